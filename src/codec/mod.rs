@@ -67,6 +67,11 @@ impl Encoder {
         Encoder(codec)
     }
 
+    #[inline]
+    pub(crate) fn is_none(&self) -> bool {
+        self.0.is_none()
+    }
+
     pub(crate) fn id(&self) -> Option<NonZeroU16> {
         self.0.as_ref().map(|codec| codec.id())
     }

@@ -72,7 +72,11 @@ impl Batch {
 
     /// Adds a record.
     pub fn push(&mut self, payload: impl AsRef<[u8]>) -> RecordOffset {
-        self.add(None, &[payload.as_ref()])
+        self.push_plain(payload.as_ref())
+    }
+
+    fn push_plain(&mut self, payload: &[u8]) -> RecordOffset {
+        self.add(None, &[payload])
     }
 
     /// Adds a record with a label; its payload is the concatenation of `parts`.
@@ -83,7 +87,7 @@ impl Batch {
     /// Adds a record that says again what others in the log say: [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
     pub(crate) fn push_again(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
         let largest = self.largest;
-        let offset = self.add(Some(label), parts);
+        let offset = self.push_labelled(label, parts);
         if self.largest <= u64::from(u32::MAX) {
             self.largest = largest;
         }
@@ -131,21 +135,29 @@ impl Batch {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn add(&mut self, label: Option<Label>, parts: &[&[u8]]) -> RecordOffset {
         let offset = RecordOffset(self.body.len() as u64);
         self.records += 1;
-        // The limit applies to the payload before encoding. A larger encoded form matters only if no log could hold
-        // it.
-        let given = match self.encoder.encode(parts, &mut self.encoded) {
-            Some(codec) => match frame(&mut self.body, label, Some(codec), &[&self.encoded]) {
-                stored if stored > u64::from(u32::MAX) => stored,
-                _ => total(parts),
-            },
-            None => frame(&mut self.body, label, None, parts),
+        let given = match parts {
+            // Nearly all records: with one part and no codec, framing is a straight line.
+            [payload] if self.encoder.is_none() => frame(&mut self.body, label, None, &[payload]),
+            _ => self.encode_and_frame(label, parts),
         };
         self.largest = self.largest.max(given);
         offset
+    }
+
+    /// Returns the length to which the limit on records applies: that of the payload before encoding. A larger encoded form matters only if no log
+    /// could hold it.
+    #[inline(never)]
+    fn encode_and_frame(&mut self, label: Option<Label>, parts: &[&[u8]]) -> u64 {
+        let codec = self.encoder.encode(parts, &mut self.encoded);
+        let encoded = [self.encoded.as_slice()];
+        match frame(&mut self.body, label, codec, if codec.is_some() { &encoded } else { parts }) {
+            stored if stored > u64::from(u32::MAX) => stored,
+            _ => total(parts),
+        }
     }
 
     /// Number of records.
@@ -204,6 +216,7 @@ fn total(parts: &[&[u8]]) -> u64 {
 
 /// Appends a record to `body`. A payload too large for any log is not copied: submitting the batch reports its
 /// length.
+#[inline(always)]
 fn frame(body: &mut Vec<u8>, label: Option<Label>, codec: Option<NonZeroU16>, parts: &[&[u8]]) -> u64 {
     let len = total(parts);
     if let Ok(len) = u32::try_from(len) {

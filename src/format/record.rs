@@ -155,6 +155,7 @@ pub fn record_len(payload: u64, labelled: bool) -> u64 {
 
 /// Appends a record to `out` with its header not yet sealed. The payload is the concatenation of `parts`, encoded by
 /// `codec` if given; together they must not be longer than `payload_len`, which the caller computed from them.
+#[inline(always)]
 pub fn encode_unsealed(
     out: &mut Vec<u8>,
     label: Option<Label>,
@@ -176,6 +177,7 @@ pub fn encode_dated(
     encode(out, Some((DATED, label)), codec, parts, payload_len);
 }
 
+#[inline(always)]
 fn encode(
     out: &mut Vec<u8>,
     label: Option<(u8, Label)>,
