@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
-use super::error::{Error, Result};
+use super::error::Error;
 use super::ids::ById;
 use super::summary::recent::Recent;
 use super::summary::{SegmentSummary, builder};
@@ -44,12 +44,14 @@ impl Groups {
         self.by_id.read().get(&id).cloned()
     }
 
-    pub(super) fn has(&self, id: u64) -> bool {
-        self.by_id.read().contains_key(&id)
+    /// The group, and where in memory it was found.
+    #[inline]
+    pub(super) fn locate(&self, id: u64) -> Option<(Arc<SharedGroup>, usize)> {
+        self.by_id.read().get(&id).map(|group| (Arc::clone(group), std::ptr::from_ref(group).addr()))
     }
 
-    pub(super) fn require(&self, id: u64) -> Result<Arc<SharedGroup>> {
-        self.get(id).ok_or(Error::NoSuchGroup { group: id })
+    pub(super) fn has(&self, id: u64) -> bool {
+        self.by_id.read().contains_key(&id)
     }
 
     pub(super) fn put(&self, group: Arc<SharedGroup>) {

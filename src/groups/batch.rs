@@ -55,7 +55,7 @@ impl WriteBatch {
     pub(super) fn of(store: Arc<Store>, group: &Arc<SharedGroup>) -> Result<Self> {
         store.check_opener()?;
         let mut batch = WriteBatch::new(store);
-        batch.staged.add(InBatch::of(group));
+        batch.staged.take_in(Arc::clone(group), 0);
         Ok(batch)
     }
 
@@ -86,7 +86,7 @@ impl WriteBatch {
         check_start(group, after)?;
         let root = Root { start: Start::after(after), state };
         let record = push_state(&mut self.staged.records, StateKind::Created, group, &root);
-        let nth = self.staged.add(InBatch::created(group, &root, replaces));
+        let nth = self.staged.create(group, &root, replaces);
         let change = Change::State(StateKind::Created, record, Arc::new(root));
         self.staged.note(nth, &change, Touched::ALL)
     }
@@ -110,8 +110,17 @@ impl WriteBatch {
     /// [`Error::NoSuchGroup`]; [`Error::Gap`], [`Error::BelowFirst`], [`Error::IndexExhausted`].
     pub fn append(&mut self, group: u64, first: u64) -> Result<Appender<'_>> {
         let nth = self.existing(group)?;
-        self.draft(nth)?.check_append(first)?;
-        Ok(Appender { batch: self, group, nth, next: first })
+        self.append_to(nth, first)
+    }
+
+    /// The same for the group with a number from [`WriteBatch::existing`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn append_to(&mut self, nth: usize, first: u64) -> Result<Appender<'_>> {
+        let draft = self.draft(nth)?;
+        draft.exists()?;
+        draft.check_append(first)?;
+        Ok(Appender { group: draft.group.id, batch: self, nth, next: first })
     }
 
     /// Stages the removal of all entries from `from` on, without replacement.
@@ -200,7 +209,7 @@ impl WriteBatch {
         if in_batch.depends.any() {
             return Err(Error::BatchConflict { group: group.id });
         }
-        *in_batch = InBatch::seen(&group, &contents);
+        *in_batch = InBatch::of(Arc::clone(&group), contents.seen());
         in_batch.draft.exists()?;
         Ok(look(&contents))
     }
@@ -228,6 +237,7 @@ impl WriteBatch {
 
     /// The last purged entry and the last entry of that group, with the changes of this batch.
     #[doc(hidden)]
+    #[inline]
     pub fn ends(&self, nth: usize) -> Result<(Option<Position>, Option<Position>)> {
         Ok(self.draft(nth)?.ends())
     }
@@ -240,14 +250,31 @@ impl WriteBatch {
 
     /// The group's number in this batch; it exists and was not removed.
     #[doc(hidden)]
+    #[inline]
     pub fn existing(&mut self, group: u64) -> Result<usize> {
         self.store.check_opener()?;
         let nth = match self.staged.nth_of(group) {
             Some(nth) => nth,
-            None => self.staged.add(InBatch::of(&self.store.groups.require(group)?)),
+            None => self.take_in(group)?,
         };
         self.draft(nth)?.exists()?;
         Ok(nth)
+    }
+
+    /// Adds a group of the log to those of this batch.
+    fn take_in(&mut self, group: u64) -> Result<usize> {
+        self.staged.ahead.expect_after(group);
+        let Some((found, in_map)) = self.store.groups.locate(group) else {
+            return Err(Error::NoSuchGroup { group });
+        };
+        Ok(self.staged.take_in(found, in_map))
+    }
+
+    /// How many groups the batch has looked at: the next one gets this number.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn looked_at(&self) -> usize {
+        self.staged.groups().len()
     }
 
     /// The group with a number from [`WriteBatch::existing`].
@@ -307,7 +334,8 @@ impl WriteBatch {
         if self.store.groups.placed() == self.begun_after {
             return Ok(());
         }
-        for in_batch in self.staged.groups() {
+        for (nth, in_batch) in self.staged.groups().iter().enumerate() {
+            self.staged.ahead.fetch_after(nth);
             let group = in_batch.draft.group.id;
             match in_batch.created {
                 Some(Replaces::None) if self.store.groups.has(group) => {
@@ -338,7 +366,11 @@ impl WriteBatch {
         awaited: &mut Vec<&'a SharedGroup>,
     ) {
         self.store.groups.recent.add(at, &self.staged.changes);
-        for in_batch in self.staged.groups().iter().filter(|in_batch| in_batch.touched.any()) {
+        for (nth, in_batch) in self.staged.groups().iter().enumerate() {
+            self.staged.ahead.fetch_after(nth);
+            if !in_batch.touched.any() {
+                continue;
+            }
             let group = &in_batch.draft.group;
             let mut contents = group.contents.write();
             self.staged.apply(in_batch, &mut contents, at, lost);
@@ -371,6 +403,7 @@ impl Appender<'_> {
     ///
     /// # Errors
     /// [`Error::IndexExhausted`].
+    #[inline]
     pub fn push(&mut self, term: u64, kind: EntryKind, parts: &[&[u8]]) -> Result<u64> {
         let index = self.next;
         if index == u64::MAX {

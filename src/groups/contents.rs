@@ -11,9 +11,9 @@ use parking_lot::RwLock;
 
 use super::codec::{Kind, StateKind};
 use super::error::{Error, Missing, Result};
-use super::index::{Positions, SegmentPositions, Slice, Written};
+use super::index::{Adjacent, Positions, SegmentPositions, Slice, Written};
 use super::listeners::Listeners;
-use super::state::{Field, Position, Root, State};
+use super::state::{Field, Position, Root, Start, State};
 use super::stored::Stored;
 use super::summary::EntryRange;
 use super::summary::changes::Change;
@@ -124,7 +124,24 @@ pub struct Contents {
     pub(super) gone: bool,
 }
 
+/// What a batch takes from a group when it first looks at it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seen {
+    pub(super) start: Start,
+    /// The index after the last one.
+    pub(super) end: u64,
+    pub(super) last: Option<Position>,
+    pub(super) gone: bool,
+    pub(super) versions: Versions,
+}
+
 impl Contents {
+    #[inline]
+    pub(super) fn seen(&self) -> Seen {
+        let Contents { gone, versions, .. } = *self;
+        Seen { start: self.root.start, end: self.end_index(), last: self.last(), gone, versions }
+    }
+
     /// A group that begins with this State.
     pub(super) fn created(root: Root, record: Stored) -> Contents {
         Contents { root, record: Some(record), reset_lsn: Some(record.lsn), ..Contents::default() }
@@ -136,19 +153,15 @@ impl Contents {
     }
 
     /// Makes the change of a submitted record.
+    #[inline]
     pub(super) fn apply(&mut self, change: Change<'_>) {
         match change {
             Change::Append { first, term, lsn, sizes } => {
                 self.cut_for(first);
-                let mut lsn = lsn;
-                for (index, size) in (first..).zip(sizes) {
-                    let size = u64::from(*size);
-                    self.push(term, Written { index, lsn, size });
-                    lsn = lsn.plus(size);
-                }
+                self.push(term, Adjacent { first, lsn, sizes });
             }
             Change::Relocate(at, record) => {
-                self.relocate(&[Written { index: at.index, lsn: record.lsn, size: record.bytes.into() }]);
+                self.relocate(&[Written { index: at.index, lsn: record.lsn, size: record.bytes }]);
             }
             Change::Truncate(from) => self.cut_for(from),
             Change::Purge(to) => self.purge(to),
@@ -184,20 +197,26 @@ impl Contents {
     }
 
     /// Removes entries from `first` on; replacements may follow one by one.
+    #[inline]
     pub(super) fn cut_for(&mut self, first: u64) {
-        if first >= self.end_index() {
-            return;
+        if first < self.end_index() {
+            self.cut(first);
         }
+    }
+
+    #[cold]
+    fn cut(&mut self, first: u64) {
         self.cuts += 1;
         self.positions.cut_from(first);
         self.terms.cut_from(first);
         self.durable_below = self.durable_below.min(first);
     }
 
-    /// Adds an entry at the end.
-    pub(super) fn push(&mut self, term: u64, entry: Written) {
-        self.positions.push(entry);
-        self.terms.push(entry.index, term);
+    /// Adds entries of one term at the end; there is at least one.
+    #[inline]
+    pub(super) fn push(&mut self, term: u64, entries: Adjacent<'_>) {
+        self.positions.push(entries);
+        self.terms.push(entries.first, term);
     }
 
     /// Adds entries at the end whose positions are in a segment's summary. During replay they may leave a gap: the
@@ -255,7 +274,7 @@ impl Contents {
 
     /// Removes entries up to and including `to`, even if that is beyond the last one.
     pub(super) fn purge(&mut self, to: Position) {
-        self.root.start = super::state::Start::after(Some(to));
+        self.root.start = Start::after(Some(to));
         self.trim();
     }
 
@@ -384,7 +403,6 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
-    use super::super::state::Start;
     use super::*;
 
     fn written(index: u64, lsn: u64) -> Written {
@@ -402,7 +420,7 @@ mod tests {
     fn with_entries(first: u64, entries: std::ops::Range<u64>) -> Contents {
         let mut group = Contents::created(root(first), stored(1));
         for i in entries {
-            group.push(1, written(i, i * 10));
+            group.push(1, written(i, i * 10).alone());
         }
         group
     }
@@ -425,7 +443,7 @@ mod tests {
     fn a_gap_left_by_released_segments_closes_when_the_purge_comes() {
         let mut group = with_entries(5, 5..9);
         group.cut_for(20);
-        group.push(2, written(20, 900));
+        group.push(2, written(20, 900).alone());
         group.verify_whole(1).unwrap_err();
         group.purge(Position { index: 19, term: 1 });
         group.verify_whole(1).unwrap();
@@ -436,13 +454,13 @@ mod tests {
     fn a_log_may_begin_at_0_and_may_be_purged_beyond_its_end() {
         let mut group = Contents::created(Root::default(), stored(1));
         assert_eq!((group.first_index(), group.end_index(), group.last(), group.term(0)), (0, 0, None, None));
-        group.push(3, written(0, 10));
+        group.push(3, written(0, 10).alone());
         assert_eq!((group.last(), group.term(0)), (Some(Position { index: 0, term: 3 }), Some(3)));
         let to = Position { index: 9, term: 4 };
         group.purge(to);
         assert_eq!((group.first_index(), group.end_index(), group.last()), (10, 10, Some(to)));
         assert_eq!((group.term(9), group.term(8), group.term(10)), (Some(4), None, None));
-        group.push(5, written(10, 20));
+        group.push(5, written(10, 20).alone());
         group.verify_whole(1).unwrap();
     }
 
@@ -451,7 +469,7 @@ mod tests {
         let mut group = with_entries(1, 1..10);
         group.cut_for(6);
         assert_eq!(group.last(), Some(Position { index: 5, term: 1 }));
-        group.push(2, written(6, 500));
+        group.push(2, written(6, 500).alone());
         assert_eq!(group.last(), Some(Position { index: 6, term: 2 }));
         assert_eq!(group.term(5), Some(1));
         assert_eq!(group.term(7), None);
@@ -492,7 +510,7 @@ mod tests {
         let mut group = with_entries(1, 1..5);
         group.replay_relocated(&range(5, 1, &[(5, 2)]), &array()).unwrap();
         assert_eq!(group.last(), Some(Position { index: 5, term: 2 }));
-        group.push(3, written(6, 700));
+        group.push(3, written(6, 700).alone());
         assert_eq!(group.last(), Some(Position { index: 6, term: 3 }));
         assert_eq!(group.terms.runs().collect::<Vec<_>>(), [(1, 1), (5, 2), (6, 3)]);
     }
@@ -501,7 +519,7 @@ mod tests {
     fn a_relocated_entry_of_another_term_is_a_contradiction() {
         let mut group = with_entries(1, 1..10);
         group.cut_for(6);
-        group.push(2, written(6, 500));
+        group.push(2, written(6, 500).alone());
         group.replay_relocated(&range(4, 3, &[(4, 1), (6, 2)]), &array()).unwrap();
         assert_eq!(group.replay_relocated(&range(4, 3, &[(4, 1)]), &array()), Err(6));
         assert_eq!(group.replay_relocated(&range(3, 3, &[(3, 1), (5, 2)]), &array()), Err(5));

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use super::contents::{Contents, SharedGroup};
+use super::contents::{Seen, SharedGroup};
 use super::error::{Error, Result};
 use super::state::{Position, Start};
 use super::terms::Terms;
 
-/// The part of [`Contents`] that the rules need. A batch changes this, because a copy of a whole group would cost as much
+/// The part of [`Contents`](super::contents::Contents) that the rules need. A batch changes this, because a copy of a whole group would cost as much
 /// as the group is long.
 #[derive(Debug)]
 pub(super) struct Draft {
@@ -27,16 +27,10 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    pub(super) fn of(group: Arc<SharedGroup>, contents: &Contents) -> Draft {
-        Draft {
-            group,
-            start: contents.root.start,
-            end: contents.end_index(),
-            last: contents.last(),
-            own_from: u64::MAX,
-            own_terms: Terms::default(),
-            removed: contents.gone,
-        }
+    #[inline]
+    pub(super) fn of(group: Arc<SharedGroup>, seen: Seen) -> Draft {
+        let Seen { start, end, last, gone: removed, .. } = seen;
+        Draft { group, start, end, last, own_from: u64::MAX, own_terms: Terms::default(), removed }
     }
 
     fn id(&self) -> u64 {
@@ -47,6 +41,7 @@ impl Draft {
         self.removed
     }
 
+    #[inline]
     pub(super) fn exists(&self) -> Result<()> {
         if self.removed { Err(Error::NoSuchGroup { group: self.id() }) } else { Ok(()) }
     }
@@ -56,6 +51,7 @@ impl Draft {
     }
 
     /// The entry before the first one, and the last one.
+    #[inline]
     pub(super) fn ends(&self) -> (Option<Position>, Option<Position>) {
         (self.start.before(), self.last)
     }
@@ -73,6 +69,7 @@ impl Draft {
     }
 
     /// Checks that entries may be appended from `first` on, replacing existing ones.
+    #[inline]
     pub(super) fn check_append(&self, first: u64) -> Result<()> {
         let group = self.id();
         if first < self.start.first {

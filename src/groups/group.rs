@@ -436,7 +436,7 @@ mod tests {
         for lsn in elsewhere {
             let mut state = group.group.contents.write();
             state.cut_for(9);
-            state.push(1, Written { index: 9, lsn, size: 48 });
+            state.push(1, Written { index: 9, lsn, size: 48 }.alone());
             drop(state);
             let error = group.entries(0..10, u64::MAX).unwrap_err();
             let Error::Log(crate::Error::Corruption(c)) = &error else { panic!("{error}") };

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use thin_vec::ThinVec;
 
-pub(super) use super::run::{Counted, SegmentPositions, Slice, Width, Written};
+pub(super) use super::run::{Adjacent, Counted, SegmentPositions, Slice, Width, Written};
 use super::run::{Run, Uncounted};
 use crate::Lsn;
 
@@ -228,12 +228,20 @@ impl Positions {
         last.or_else(|| self.earlier.get(run_of(&self.earlier, index)?))
     }
 
-    /// Adds the entry after the last one.
+    /// Adds entries after the last one.
     #[inline]
-    pub(super) fn push(&mut self, entry: Written) {
-        if !self.last.as_mut().is_some_and(|run| run.take(entry)) {
-            self.add(Run::begin(entry));
+    pub(super) fn push(&mut self, entries: Adjacent<'_>) {
+        let mut rest = self.last.as_mut().map_or(entries, |run| run.take(entries));
+        while let Some((run, more)) = Run::begin(rest) {
+            self.add(run);
+            rest = more;
         }
+    }
+
+    /// Where in memory [`Positions::push`] would write.
+    #[inline]
+    pub(super) fn address_of_next(&self) -> Option<usize> {
+        self.last.as_ref()?.address_of_next()
     }
 
     /// Adds the entries after the last one whose positions are in a segment's array.
@@ -247,8 +255,9 @@ impl Positions {
     pub(super) fn relocate(&mut self, entries: &[Written]) {
         let mut run: Option<Run> = None;
         for entry in entries {
-            if !run.as_mut().is_some_and(|run| run.take(*entry))
-                && let Some(full) = run.replace(Run::begin(*entry))
+            let rest = run.as_mut().map_or(entry.alone(), |run| run.take(entry.alone()));
+            if let Some((next, _)) = Run::begin(rest)
+                && let Some(full) = run.replace(next)
             {
                 self.place(full);
             }
@@ -342,9 +351,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
             continue;
         };
         runs.extend(run.part(0, lo));
-        let confirmed =
-            (lo..hi).all(|index| array.lsn(index).is_some() && array.lsn(index) == run.lsn(index));
-        match array.part(lo, hi).filter(|_| confirmed) {
+        match array.part(lo, hi).filter(|_| run.is_confirmed_by(&array, lo, hi)) {
             Some(mut mapped) => {
                 if (lo, hi) == (run.first, run.end()) {
                     mapped.weigh_as(&run);

@@ -56,7 +56,7 @@
 //! | `summary` | what a segment does to each group, kept in its footer |
 //! | `listeners`, `contents` | who waits for an entry; one group in memory |
 //! | `replay`, `all` | from segments to groups; all groups |
-//! | `draft`, `staged` | a group as a batch sees it; what a batch holds |
+//! | `draft`, `ahead`, `staged` | a group as a batch sees it; which groups the processor fetches next; what a batch holds |
 //! | `store` | the log and its groups, shared by everything below |
 //! | `batch`, `entries` | changing and reading groups |
 //! | `space`, `recount`, `gauges` | which bytes are live |
@@ -65,6 +65,7 @@
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `protocol` | what the layer of a protocol uses besides |
 
+mod ahead;
 mod all;
 mod batch;
 mod bytes;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | opening a log whose groups follow the protocol's rules | `GroupLog::{open_for, all_groups}`, and [`AfterPurge`] for its own files |
 //! | looking at a group that does not change meanwhile | `Group::{read, read_last, read_each}`, [`Contents`] |
-//! | checking an operation against the batch so far | `WriteBatch::{existing, before, term}` |
+//! | checking an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
 //! | writing to a full disk what must be there before space can be freed | `WriteBatch::lead_to_room` |
 //! | learning which states a batch has replaced | `GroupLog::submit_noting` |
 //! | reading a log that is not open | `GroupView::{contents, get, remove}`, [`Kind`] of a record |

@@ -413,7 +413,7 @@ fn note(pieces: &[Piece], records: &[Stored], at: &Placement) {
         let mut written = Vec::new();
         while let Some((piece, record)) = rest.next_if(|(piece, _)| Arc::ptr_eq(&piece.group, &first.group)) {
             let Stored { lsn, bytes } = record.placed(at.lsn());
-            written.push(Written { index: piece.index, lsn, size: bytes.into() });
+            written.push(Written { index: piece.index, lsn, size: bytes });
         }
         first.group.contents.write().relocate(&written);
     }

@@ -89,12 +89,20 @@ pub(super) struct Written {
     pub(super) index: u64,
     pub(super) lsn: Lsn,
     /// Size of its record in bytes.
-    pub(super) size: u64,
+    pub(super) size: u32,
+}
+
+/// Entries from `first` on whose records lie one after the other from `lsn` on, and have these sizes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Adjacent<'a> {
+    pub(super) first: u64,
+    pub(super) lsn: Lsn,
+    pub(super) sizes: &'a [u32],
 }
 
 impl Written {
-    fn sum(&self) -> Sum {
-        Sum::new(self.index, 1, self.size)
+    pub(super) fn alone(&self) -> Adjacent<'_> {
+        Adjacent { first: self.index, lsn: self.lsn, sizes: std::slice::from_ref(&self.size) }
     }
 }
 
@@ -214,22 +222,65 @@ impl Run {
         matches!(&self.addresses, Addresses::Mapped { from, .. } if Arc::ptr_eq(from, array))
     }
 
-    pub(super) fn begin(entry: Written) -> Run {
-        let addresses = Addresses::Memory { base: entry.lsn, distances: vec![0] };
-        Run { first: entry.index, sum: Some(entry.sum()), addresses }
+    /// A run that begins with these entries, and those that it has no room for. `None` if there are none.
+    pub(super) fn begin(entries: Adjacent<'_>) -> Option<(Run, Adjacent<'_>)> {
+        let Adjacent { first, lsn, sizes } = entries;
+        let (size, sizes) = sizes.split_first().map(|(size, rest)| (u64::from(*size), rest))?;
+        let addresses = Addresses::Memory { base: lsn, distances: vec![0] };
+        let mut run = Run { first, sum: Some(Sum::new(first, 1, size)), addresses };
+        let rest = run.take(Adjacent { first: first.saturating_add(1), lsn: lsn.plus(size), sizes });
+        Some((run, rest))
     }
 
-    /// Adds one more entry if it is the next one and there is room.
-    pub(super) fn take(&mut self, entry: Written) -> bool {
-        let follows = entry.index == self.end();
-        let Addresses::Memory { base, distances } = &mut self.addresses else { return false };
-        let distance = entry.lsn.distance_from(*base).and_then(|d| u32::try_from(d).ok());
-        match distance.filter(|d| distances.last().is_some_and(|last| last < d)) {
-            Some(distance) if follows && distances.len() < CHUNK => distances.push(distance),
-            _ => return false,
+    /// Adds entries if they are the next ones, as many as there is room for. Returns the others.
+    #[inline]
+    pub(super) fn take<'a>(&mut self, entries: Adjacent<'a>) -> Adjacent<'a> {
+        let Adjacent { first, lsn, mut sizes } = entries;
+        let follows = first == self.end();
+        let Addresses::Memory { base, distances } = &mut self.addresses else { return entries };
+        let is_behind = |start: &u64| distances.last().is_some_and(|last| u64::from(*last) < *start);
+        let Some(start) = lsn.distance_from(*base).filter(|start| follows && is_behind(start)) else {
+            return entries;
+        };
+        let (mut next, mut count) = (start, 0);
+        while let (Some((size, rest)), Ok(distance)) = (sizes.split_first(), u32::try_from(next))
+            && distances.len() < CHUNK
+        {
+            distances.push(distance);
+            (next, count, sizes) = (next + u64::from(*size), count + 1, rest);
         }
-        self.sum = self.sum.and_then(|sum| sum.with(entry.sum()));
-        true
+        if count > 0 {
+            self.sum = self.sum.and_then(|sum| sum.with(Sum::new(first, count, next - start)));
+        }
+        Adjacent { first: first.saturating_add(count.into()), lsn: base.plus(next), sizes }
+    }
+
+    /// Where in memory the next position would go.
+    #[inline]
+    pub(super) fn address_of_next(&self) -> Option<usize> {
+        match &self.addresses {
+            Addresses::Memory { distances, .. } => Some(distances.as_ptr_range().end.addr()),
+            Addresses::Mapped { .. } => None,
+        }
+    }
+
+    /// Whether this run and a mapped one have the same positions for the entries in `[lo, hi)`.
+    pub(super) fn is_confirmed_by(&self, array: &Run, lo: u64, hi: u64) -> bool {
+        if let Addresses::Memory { base, distances } = &self.addresses
+            && let Addresses::Mapped { at, from, .. } = &array.addresses
+            && from.width == Width::Four
+        {
+            let part =
+                |first: u64| Some(in_memory(lo.checked_sub(first)?)..in_memory(hi.checked_sub(first)?));
+            let own = part(self.first).and_then(|part| distances.get(part));
+            let mapped = from.body.as_chunks::<4>().0.get(*at as usize..);
+            let mapped = part(array.first).filter(|_| hi <= array.end()).and_then(|part| mapped?.get(part));
+            let is_same = |(own, mapped): (&u32, &[u8; 4])| {
+                base.plus(u64::from(*own)) == from.first_lsn.plus(u32::from_le_bytes(*mapped).into())
+            };
+            return own.zip(mapped).is_some_and(|(own, mapped)| own.iter().zip(mapped).all(is_same));
+        }
+        (lo..hi).all(|index| array.lsn(index).is_some() && array.lsn(index) == self.lsn(index))
     }
 
     /// Bytes of its records, if that is known.

@@ -10,9 +10,10 @@
 
 use std::sync::Arc;
 
+use super::ahead::{Ahead, Whereabouts};
 use super::codec::root::encode_root;
 use super::codec::{Kind, StateKind, label};
-use super::contents::{Contents, SharedGroup, Side, Touched, Versions};
+use super::contents::{Contents, Seen, SharedGroup, Side, Touched, Versions};
 use super::draft::Draft;
 use super::error::{Error, Result};
 use super::ids::ById;
@@ -34,6 +35,8 @@ pub(super) struct Staged {
     pub(super) changes: Changes,
     /// For each of the changes, the next one to the same group. Changes to different groups are independent.
     next: Vec<Option<usize>>,
+    /// Has an item for each of `groups`.
+    pub(super) ahead: Ahead,
 }
 
 /// A group in a batch.
@@ -60,16 +63,12 @@ pub(super) enum Replaces {
 }
 
 impl InBatch {
-    /// A group that exists, as it is now.
-    pub(super) fn of(group: &Arc<SharedGroup>) -> InBatch {
-        InBatch::seen(group, &group.contents.read())
-    }
-
-    /// The same, with what was read of it.
-    pub(super) fn seen(group: &Arc<SharedGroup>, contents: &Contents) -> InBatch {
+    /// A group that exists, with what was read of it.
+    #[inline]
+    pub(super) fn of(group: Arc<SharedGroup>, seen: Seen) -> InBatch {
         InBatch {
-            draft: Draft::of(Arc::clone(group), contents),
-            versions: contents.versions,
+            draft: Draft::of(group, seen),
+            versions: seen.versions,
             depends: Touched::default(),
             touched: Touched::default(),
             created: None,
@@ -78,10 +77,10 @@ impl InBatch {
     }
 
     /// A group that the batch creates.
-    pub(super) fn created(group: u64, root: &Root, replaces: Replaces) -> InBatch {
+    fn created(group: u64, root: &Root, replaces: Replaces) -> InBatch {
         let contents = Contents { root: root.clone(), ..Contents::default() };
         InBatch {
-            draft: Draft::of(SharedGroup::new(group, Contents::default()), &contents),
+            draft: Draft::of(SharedGroup::new(group, Contents::default()), contents.seen()),
             versions: Versions::default(),
             depends: Touched::ALL,
             touched: Touched::ALL,
@@ -110,21 +109,44 @@ impl Staged {
     }
 
     /// The group's number, if the batch concerns it already.
+    #[inline]
     pub(super) fn nth_of(&mut self, group: u64) -> Option<usize> {
         // Most operations concern the same group as the one before.
         match self.groups.last() {
-            Some(last) if last.id() == group => return Some(self.groups.len() - 1),
-            _ if self.highest.is_none_or(|highest| highest < group) => return None,
-            _ => {}
+            _ if self.highest.is_none_or(|highest| highest < group) => None,
+            Some(last) if last.id() == group => Some(self.groups.len() - 1),
+            _ => self.look_up(group),
         }
+    }
+
+    fn look_up(&mut self, group: u64) -> Option<usize> {
         let unnamed = self.groups.iter().enumerate().skip(self.named);
         self.nth_of.extend(unnamed.map(|(nth, in_batch)| (in_batch.id(), nth)));
         self.named = self.groups.len();
         self.nth_of.get(&group).copied()
     }
 
-    pub(super) fn add(&mut self, in_batch: InBatch) -> usize {
-        self.highest = self.highest.max(Some(in_batch.id()));
+    /// Adds a group that exists, as it is now; `in_map` is where its handle lies in memory.
+    #[inline(always)]
+    pub(super) fn take_in(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
+        let contents = group.contents.read();
+        let (seen, positions) = (contents.seen(), contents.positions.address_of_next());
+        drop(contents);
+        let address = Arc::as_ptr(&group).addr();
+        let at =
+            Whereabouts { id: group.id, in_map, group: address, positions: positions.unwrap_or(address) };
+        self.add(InBatch::of(group, seen), at)
+    }
+
+    /// Adds a group that the batch creates.
+    pub(super) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
+        self.add(InBatch::created(group, root, replaces), Whereabouts { id: group, ..Whereabouts::default() })
+    }
+
+    #[inline(always)]
+    fn add(&mut self, in_batch: InBatch, at: Whereabouts) -> usize {
+        self.highest = self.highest.max(Some(at.id));
+        self.ahead.note(at);
         self.groups.push(in_batch);
         self.groups.len() - 1
     }
@@ -141,10 +163,18 @@ impl Staged {
     /// group.
     pub(super) fn note(&mut self, nth: usize, change: &Change<'_>, depends: Touched) -> Result<()> {
         let leaves_nothing = matches!(change, Change::State(StateKind::Reset, ..) | Change::Remove);
+        let group = self.link(nth, depends, if leaves_nothing { Touched::ALL } else { depends })?;
+        self.changes.push(group, change);
+        Ok(())
+    }
+
+    /// The next change is one to this group; returns its id.
+    #[inline]
+    fn link(&mut self, nth: usize, depends: Touched, touched: Touched) -> Result<u64> {
         let number = self.next.len();
         let group = self.groups.get_mut(nth).ok_or_else(no_such_number)?;
         group.depends.add(depends);
-        group.touched.add(if leaves_nothing { Touched::ALL } else { depends });
+        group.touched.add(touched);
         let first = match group.changes {
             Some((first, last)) => {
                 *self.next.get_mut(last).ok_or_else(no_such_number)? = Some(number);
@@ -154,19 +184,18 @@ impl Staged {
         };
         group.changes = Some((first, number));
         self.next.push(None);
-        self.changes.push(group.id(), change);
-        Ok(())
+        Ok(group.id())
     }
 
     /// Appends the entry whose record, at `at`, was added last.
     #[inline]
     pub(super) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
         let (group, record) = (self.at(nth)?.id(), Stored::last_of(&self.records, at));
-        if self.changes.append(group, entry, record.bytes) {
-            return Ok(());
+        if self.changes.append(group, entry, record) {
+            let log = Touched::side(Side::Log);
+            self.link(nth, log, log)?;
         }
-        let (Position { index: first, term }, sizes) = (entry, &[record.bytes]);
-        self.note(nth, &Change::Append { first, term, lsn: record.lsn, sizes }, Touched::side(Side::Log))
+        Ok(())
     }
 
     /// Bytes of memory that it keeps.
@@ -174,10 +203,12 @@ impl Staged {
         self.records.capacity()
             + self.groups.capacity() * size_of::<InBatch>()
             + self.changes.capacity()
+            + self.ahead.capacity()
             + self.next.capacity() * size_of::<Option<usize>>()
     }
 
     /// Applies the changes to one group, in order. `lost` gets each state of which nothing is left.
+    #[inline]
     pub(super) fn apply(
         &self,
         in_batch: &InBatch,
@@ -205,6 +236,7 @@ impl Staged {
         self.named = 0;
         self.changes.clear();
         self.next.clear();
+        self.ahead.clear();
     }
 }
 

@@ -261,6 +261,7 @@ impl Put for Head {
     }
 }
 
+#[inline]
 fn take<'a>(cursor: &mut Cursor<'a>) -> Result<(Field, Position, &'a [u8]), ContentProblem> {
     let field = Field::new(cursor.u8()?).ok_or(ContentProblem::Field("field"))?;
     let at = Position { index: cursor.varint()?, term: cursor.varint()? };

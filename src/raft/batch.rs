@@ -105,7 +105,7 @@ impl WriteBatch {
         if has_snapshot {
             self.stage_install(group, snapshot, received, &before, &mut view)?;
         }
-        self.stage_entries(group, rd.entries())?;
+        self.stage_entries(nth, rd.entries())?;
         if let Some(hard) = hard {
             self.stage_hard(group, hard)?;
         }
@@ -121,18 +121,23 @@ impl WriteBatch {
     /// [`Error::NoSuchGroup`], [`Error::Gap`], [`Error::BelowFirst`], [`Error::NotContiguous`], [`Error::TermFalls`],
     /// [`Error::OverwritesCommitted`].
     pub fn append(&mut self, group: u64, entries: &[Entry]) -> Result<()> {
+        let known = self.groups.looked_at();
         let nth = self.groups.existing(group)?;
         if let Some(mut view) = self.known(nth) {
             view.append(&|index| self.groups.term(nth, index), entries)?;
-            self.stage_entries(group, entries)?;
+            self.stage_entries(nth, entries)?;
             self.settle(nth, view);
-        } else {
-            // In a batch of many groups that each get an entry, decoding their states would take a fifth of the time.
-            let commit = self.groups.look(nth, |group| fields::commit_of(group.state()))?;
-            self.extent(group, nth)?.append(&|index| self.groups.term(nth, index), commit, entries)?;
-            self.stage_entries(group, entries)?;
+            return Ok(());
         }
-        Ok(())
+        // In a batch of many groups that each get an entry, their states would take a third of the time. Entries behind the last one replace
+        // nothing, so what is committed does not matter.
+        let (mut extent, mut commit) = (self.extent(group, nth)?, 0);
+        if nth < known || !extent.ends_before(entries) {
+            commit = self.groups.look(nth, |group| fields::commit_of(group.state()))?;
+            extent = self.extent(group, nth)?;
+        }
+        extent.append(&|index| self.groups.term(nth, index), commit, entries)?;
+        self.stage_entries(nth, entries)
     }
 
     /// Stages a HardState.
@@ -339,9 +344,9 @@ impl WriteBatch {
         Ok(())
     }
 
-    fn stage_entries(&mut self, group: u64, entries: &[Entry]) -> Result<()> {
+    fn stage_entries(&mut self, nth: usize, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
-        let mut appender = self.groups.append(group, first.index)?;
+        let mut appender = self.groups.append_to(nth, first.index)?;
         for entry in entries {
             entry::push(&mut appender, entry)?;
         }
@@ -404,11 +409,13 @@ impl WriteBatch {
         Ok((nth, view))
     }
 
+    #[inline]
     fn known(&self, nth: usize) -> Option<View> {
-        self.views.get(nth).copied().flatten()
+        *self.views.get(nth)?
     }
 
     /// Where the log of the group with this number begins and ends, with the changes of this batch.
+    #[inline]
     fn extent(&self, group: u64, nth: usize) -> Result<Extent> {
         let (purged, last) = self.groups.ends(nth)?;
         Ok(Extent::of(group, purged, last))

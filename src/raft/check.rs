@@ -37,8 +37,14 @@ impl Extent {
         known.map(|known| known.term).or_else(|| terms(index)).unwrap_or(0)
     }
 
+    /// Whether these entries come after the last one.
+    pub(crate) fn ends_before(&self, entries: &[Entry]) -> bool {
+        entries.first().is_some_and(|first| first.index > self.last.index)
+    }
+
     /// Entries must be consecutive, leave no gap, not touch what is compacted or committed, and terms must never
     /// fall.
+    #[inline]
     pub(crate) fn append(&mut self, terms: TermAt<'_>, commit: u64, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first().map(|e| e.index) else { return Ok(()) };
         let group = self.group;

@@ -15,7 +15,7 @@ fn array(segment: u64, first_lsn: u64, distances: &[u32]) -> Arc<SegmentPosition
 }
 
 fn written(index: u64, lsn: u64) -> Written {
-    Written { index, lsn: Lsn::new(lsn), size: size_at(Lsn::new(lsn)) }
+    Written { index, lsn: Lsn::new(lsn), size: size_at(Lsn::new(lsn)) as u32 }
 }
 
 fn slice(first: u64, count: u32) -> Slice {
@@ -74,7 +74,7 @@ fn all(p: &Positions) -> Vec<(u64, u64)> {
 fn filled(range: std::ops::Range<u64>) -> Positions {
     let mut p = Positions::default();
     for i in range {
-        p.push(written(i, i * 10));
+        p.push(written(i, i * 10).alone());
     }
     p
 }
@@ -107,7 +107,7 @@ fn what_was_overwritten_or_compacted_before_the_summary_came_stays_out() {
     let mut p = filled(95..250);
     p.cut_from(150);
     for i in 150..160 {
-        p.push(written(i, 5000 + i));
+        p.push(written(i, 5000 + i).alone());
     }
     p.drop_below(110);
     let before = all(&p);
@@ -125,6 +125,34 @@ fn an_array_that_disagrees_is_not_taken() {
     p.adopt(slice(100, 100), &array(1, 1000, &body));
     assert_eq!(all(&p), before);
     assert_eq!(p.in_memory().1, 100);
+}
+
+#[test]
+fn an_array_that_is_too_short_is_not_taken() {
+    let mut p = filled(100..200);
+    let body: Vec<u32> = (0..99).map(|n| n * 10).collect();
+    p.adopt(slice(100, 100), &array(1, 1000, &body));
+    assert_eq!(p.in_memory().1, 100);
+}
+
+/// A run ends when it has 1,024 positions, or when one is 4 GiB away from its first.
+#[test]
+fn entries_that_come_together_go_on_in_the_next_run() {
+    for (size, count, runs) in [(48, 3000, 3), (1 << 30, 10, 3)] {
+        let sizes: Vec<u32> = (0..count).map(|n| size + 8 * (n % 5)).collect();
+        let starts =
+            sizes.iter().scan(800, |next, size| Some(std::mem::replace(next, *next + u64::from(*size))));
+        let expected: Vec<(u64, u64)> = (7..).zip(starts).collect();
+        let mut p = Positions::default();
+        for (from, to) in [(0, 3), (3, sizes.len())] {
+            let (first, lsn) = expected[from];
+            p.push(Adjacent { first, lsn: Lsn::new(lsn), sizes: &sizes[from..to] });
+        }
+        assert_eq!((all(&p), p.in_memory().0), (expected, runs));
+        let pieces = measured_by(&mut p, &[], |_| panic!("all sizes are known"));
+        let bytes: u64 = pieces.iter().map(|(_, bytes)| bytes).sum();
+        assert_eq!(bytes, sizes.iter().map(|size| u64::from(*size)).sum::<u64>());
+    }
 }
 
 #[test]
@@ -158,7 +186,7 @@ proptest! {
             match op {
                 0..=2 => {
                     for _ in 0..n {
-                        p.push(written(next, lsn));
+                        p.push(written(next, lsn).alone());
                         list.insert(next, lsn);
                         let held = segments.entry(lsn / span).or_default();
                         held.retain(|index, _| *index < next);
@@ -336,7 +364,7 @@ fn a_purge_needs_no_record_of_what_was_cut() {
 fn what_long_records_leave_behind_in_an_estimate_goes_with_time() {
     let mut p = Positions::default();
     let push = |p: &mut Positions, range: std::ops::Range<u64>, size| {
-        range.for_each(|index| p.push(Written { index, lsn: Lsn::new(index), size }));
+        range.for_each(|index| p.push(Written { index, lsn: Lsn::new(index), size }.alone()));
     };
     push(&mut p, 0..500, 1_000_000);
     for end in (1000..5000).step_by(500) {

@@ -141,7 +141,10 @@ fn assemble(groups: ById<OfGroup>, segment: &SegmentReader) -> Result<SegmentSum
         for place in of.relocated.values().map(|(place, _)| place).chain(&of.appended) {
             let distance = within(place.lsn)?.to_le_bytes();
             // The lower bytes come first, so the first four are the number if it fits into them.
-            body.extend(distance.iter().take(width.bytes()));
+            match width {
+                Width::Four => body.extend_from_slice(distance.split_at(4).0),
+                Width::Eight => body.extend_from_slice(&distance),
+            }
         }
         effects.insert(group, of.effect);
     }
@@ -185,6 +188,7 @@ impl OfGroup {
         })
     }
 
+    #[inline]
     fn add(&mut self, change: Change<'_>) -> Result<(), ContentProblem> {
         if self.effect.removed && !matches!(change, Change::State(StateKind::Created, ..)) {
             return Err(ContentProblem::Order);

@@ -42,7 +42,7 @@ pub(in crate::groups) type Change<'a> = ChangeWith<&'a [u32], &'a [u8]>;
 
 impl<S, B> ChangeWith<S, B> {
     /// The same change when its batch begins at `start`, with what these functions make of the sizes and the content.
-    #[inline]
+    #[inline(always)]
     fn placed<T, C>(
         &self,
         start: Lsn,
@@ -113,14 +113,19 @@ impl Changes {
         self.steps.push(Step { group, change });
     }
 
-    /// Adds an entry to the last change, if that appends those before it: then its record lies behind theirs, and has this size.
-    pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, size: u32) -> bool {
-        let follows = self.lengthen(group, entry, 1);
-        if follows {
-            self.records += 1;
-            self.sizes.push(size);
+    /// Adds an entry whose record lies behind the last one. Returns whether that is one more change: not if the last one appends the entries before
+    /// it.
+    #[inline]
+    pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, record: Stored) -> bool {
+        let is_new = !self.lengthen(group, entry, 1);
+        if is_new {
+            let (Position { index: first, term }, at) = (entry, self.sizes.len());
+            let change = ChangeWith::Append { first, term, lsn: record.lsn, sizes: at..at + 1 };
+            self.steps.push(Step { group, change });
         }
-        follows
+        self.records += 1;
+        self.sizes.push(record.bytes);
+        is_new
     }
 
     /// Adds the changes of a batch that has got this place. Nobody can submit meanwhile, so whole arrays are appended.
@@ -149,6 +154,7 @@ impl Changes {
     }
 
     /// Has the last change append `count` more entries, if `next` follows those that it appends. Their sizes must be added to the array.
+    #[inline]
     fn lengthen(&mut self, group: u64, next: Position, count: usize) -> bool {
         let Some(Step { group: last, change: ChangeWith::Append { first, term, sizes, .. } }) =
             self.steps.last_mut()
@@ -169,10 +175,12 @@ impl Changes {
     }
 
     /// One of the changes of a batch whose first record is at `first`.
+    #[inline]
     pub(in crate::groups) fn get(&self, number: usize, first: Lsn) -> Option<Change<'_>> {
         self.steps.get(number).map(|step| self.change(step, first))
     }
 
+    #[inline(always)]
     fn change(&self, step: &Step, start: Lsn) -> Change<'_> {
         step.change.placed(start, |sizes| part(&self.sizes, sizes), |bytes| part(&self.bytes, bytes))
     }
