@@ -25,6 +25,14 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Waits until the segment manager's thread has made the next segment, or has failed to: the batch that needs it gets that error.
+    pub(crate) fn wait_for_manager(&self) {
+        let mut state = self.state.lock();
+        while matches!(state.next, Next::Wanted) && state.current.is_none() && state.poison.is_none() {
+            self.changed.wait(&mut state);
+        }
+    }
+
     fn manage(&self) {
         let _guard = self.panic_guard(MANAGER);
         loop {

@@ -52,6 +52,10 @@ impl Log {
             log.segments.want_footer(id, end, digest);
         }
         options.observed.tell(|o| o.opened(&log.recovery));
+        if log.recovery.created && options.threads {
+            // So the first append takes one sync, as all others do, and is not refused where it must not wait.
+            log.pipeline.wait_for_manager();
+        }
         Ok(Arc::new(log))
     }
 

@@ -42,6 +42,18 @@ fn a_log_with_few_records_is_a_few_mebibytes() {
 }
 
 #[test]
+fn the_first_append_of_a_new_log_waits_for_no_segment() {
+    for _ in 0..10 {
+        let dir = tempfile::tempdir().unwrap();
+        let wal = Wal::open(dir.path()).unwrap();
+        let mut batch = wal.batch();
+        batch.push(b"the first record");
+        wal.try_submit(batch).unwrap().wait().unwrap();
+        assert_eq!(wal.stats().segment_waits, 0);
+    }
+}
+
+#[test]
 fn segments_grow_while_much_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(8 * MIB).open(dir.path()).unwrap();
