@@ -23,7 +23,7 @@ static HEAP: heap::Counting = heap::Counting;
 
 /// Workloads: a = blocking writers, b = one wait for many records, c = batches of many groups, d, e = reading entries in
 /// order and at random, f = opening, g = the slowest appends, h = bytes written and kept, i = groups at work, j = tasks that await
-/// their records, k = compressing the entries of a batch, l = writers that do not wait for the device, m = a small service.
+/// their records, k = compressing the entries of a batch, l = writers that do not wait for the device, m = a new log, and a small service.
 #[derive(Parser)]
 struct Args {
     /// The workloads to run, by their letters

@@ -179,7 +179,7 @@ pub fn processor() -> Duration {
 
 /// Processor time so far of the threads that Seawall has started.
 pub fn processor_of_seawall() -> Duration {
-    const NAMES: [&str; 3] = ["seawall-manager", "seawall-commit", "seawall-purge"];
+    const NAMES: [&str; 4] = ["seawall-manager", "seawall-commit", "seawall-pack", "seawall-purge"];
     let threads = std::fs::read_dir("/proc/self/task").expect("Linux");
     let threads = threads.map(|thread| thread.expect("a thread").path());
     let is_seawalls = |thread: &PathBuf| {

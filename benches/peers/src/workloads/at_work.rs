@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Plan;
-use crate::measure::{Content, Pool, Row, payload, percentile, processor, processor_of_seawall, written};
+use super::groups::add_device;
+use crate::measure::{Content, Pool, Row, percentile, processor, processor_of_seawall, written};
 use crate::subject::Groups;
-use crate::subjects::{AT_WORK, Device, entries as make, padded};
+use crate::subjects::AT_WORK;
 
 const DATA: usize = 256;
 
@@ -82,24 +83,7 @@ pub fn at_work(plan: &Plan) -> Vec<Row> {
         for content in [Content::Random, Content::Typical] {
             let mut of = Rows::new(&setting, content);
             for _ in 0..plan.rounds {
-                let place = plan.place();
-                let mut device = Device::open(place.path());
-                let bytes = payload(padded((writing * entries) as usize * DATA), 1);
-                let rate = plan.rate(|| {
-                    device.write(&bytes);
-                    writing * entries
-                });
-                of.rate.add("device", rate);
-                // What a log without any cost of its own would reach: the program still has to make the entries.
-                let (data, mut next) = (Pool::of(content, DATA), 1);
-                let rate = plan.rate(|| {
-                    let made: Vec<_> = (1..=writing).map(|group| make(group, next, entries, &data)).collect();
-                    device.write(&bytes);
-                    next += entries;
-                    drop(made);
-                    writing * entries
-                });
-                of.rate.add("device, entries made", rate);
+                add_device(plan, &mut of.rate, writing, entries, content);
                 for subject in AT_WORK {
                     let place = plan.place();
                     let store = (subject.open)(place.path(), groups);

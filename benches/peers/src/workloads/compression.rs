@@ -11,7 +11,22 @@ const SIZE: usize = 256;
 const ENTRIES: usize = 800;
 
 /// How many entries are compressed together.
-const TOGETHER: [(&str, usize); 3] = [("each alone", 1), ("8 of a group", 8), ("the whole batch", ENTRIES)];
+const TOGETHER: [(&str, usize, Compress); 4] = [
+    ("24, as Seawall does", 24, in_rust),
+    ("each alone", 1, in_rust),
+    ("the whole batch", ENTRIES, in_rust),
+    ("the same with LZ4 in C", ENTRIES, in_c),
+];
+
+type Compress = fn(&[u8], &mut [u8]) -> usize;
+
+fn in_rust(run: &[u8], out: &mut [u8]) -> usize {
+    compress_into(run, out).expect("there is room")
+}
+
+fn in_c(run: &[u8], out: &mut [u8]) -> usize {
+    lz4::block::compress_to_buffer(run, None, false, out).expect("there is room")
+}
 
 /// Bytes and processor time of LZ4 for a batch of 100 groups x 8 entries, without any log.
 #[allow(clippy::cast_precision_loss)]
@@ -22,12 +37,12 @@ pub fn compression(plan: &Plan) -> Vec<Row> {
     let mut time = Row::new("k", format!("{setting}: time"), "us", false);
     let mut bytes = Row::new("k", format!("{setting}: left of a byte"), "B", false);
     for _ in 0..plan.rounds {
-        for (name, together) in TOGETHER {
+        for (name, together, compress) in TOGETHER {
             let runs: Vec<Vec<u8>> = entries.chunks(together).map(<[&[u8]]>::concat).collect();
             let mut out = vec![0; get_maximum_output_size(together * SIZE)];
             let (start, mut batches, mut left) = (Instant::now(), 0u32, 0);
             while start.elapsed() < plan.span {
-                left = runs.iter().map(|run| compress_into(run, &mut out).expect("there is room")).sum();
+                left = runs.iter().map(|run| compress(run, &mut out)).sum();
                 batches += 1;
             }
             time.add(name, start.elapsed().as_secs_f64() * 1e6 / f64::from(batches));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::Plan;
 use crate::measure::{Content, Pool, Row, payload, written};
 use crate::subject::{GroupSubject, Groups};
-use crate::subjects::{ALWAYS, COMPRESSING, Device, GROUP_STORES, RECYCLING, padded};
+use crate::subjects::{ALWAYS, COMPRESSING, Device, GROUP_STORES, RECYCLING, entries as make, padded};
 
 const DATA: usize = 256;
 
@@ -25,6 +25,24 @@ pub fn batches(plan: &Plan) -> Vec<Row> {
     rows
 }
 
+/// Adds the rate at which the device takes the data of such batches, into a file that was filled before; and the rate of a log that costs nothing and does
+/// not compress: the program still has to make the entries.
+pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, content: Content) {
+    let place = plan.place();
+    let mut device = Device::open(place.path());
+    let bytes = payload(padded((groups * entries) as usize * DATA), 1);
+    let (data, mut next) = (Pool::of(content, DATA), 1);
+    for (name, makers) in [("device", 0), ("device, entries made", groups)] {
+        let batch = || {
+            (1..=makers).for_each(|group| drop(std::hint::black_box(make(group, next, entries, &data))));
+            device.write(&bytes);
+            next += entries;
+            groups * entries
+        };
+        rate.add(name, plan.rate(batch));
+    }
+}
+
 #[allow(clippy::cast_precision_loss)]
 fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
     let setting = format!("{groups} groups x {entries} entries of {DATA} B a batch, {content}");
@@ -32,16 +50,7 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
     let mut bytes = Row::new("c", setting, "bytes written for a byte of data", false);
     let each = groups * entries;
     for _ in 0..plan.rounds {
-        let place = plan.place();
-        let mut device = Device::open(place.path());
-        let block = payload(padded(each as usize * DATA), 1);
-        rate.add(
-            "device",
-            plan.rate(|| {
-                device.write(&block);
-                each
-            }),
-        );
+        add_device(plan, &mut rate, groups, entries, content);
         let compressing = matches!(content, Content::Typical).then_some(&ALWAYS);
         for subject in GROUP_STORES.iter().chain(compressing) {
             let place = plan.place();

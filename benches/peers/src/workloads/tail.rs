@@ -82,7 +82,7 @@ fn appended(plan: &Plan, subject: &Subject, appends: usize, writers: usize) -> V
     taken.into_inner().expect("the lock")
 }
 
-fn timed(call: impl FnOnce()) -> u64 {
+pub fn timed(call: impl FnOnce()) -> u64 {
     let start = Instant::now();
     call();
     u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX)
