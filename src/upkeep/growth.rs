@@ -16,6 +16,9 @@ const QUICK: Duration = Duration::from_secs(4);
 const MANY_BLOCKS: u64 = 512;
 const SLOW: Duration = Duration::from_secs(60);
 
+/// In a log that is shorter than so many first segments, a quarter of those blocks is enough: its directory has five files, each as large as a segment.
+const SHORT: u64 = 8;
+
 /// A segment is at least this part of the log, so that the log has some dozens of files.
 const PART: u64 = 64;
 
@@ -55,8 +58,10 @@ impl Growth {
 
     /// Bytes for blocks in the next segment.
     pub(super) fn next(&self, need: &Need, options: &Checked) -> u64 {
+        let is_short = need.log < options.first_size.saturating_mul(SHORT);
+        let blocks = if is_short { MANY_BLOCKS / 4 } else { MANY_BLOCKS };
         let size = match self.since.map(|since| since.elapsed()) {
-            Some(lasted) if lasted < QUICK && self.newest < MANY_BLOCKS * need.block => 2 * self.newest,
+            Some(lasted) if lasted < QUICK && self.newest < blocks * need.block => 2 * self.newest,
             Some(lasted) if lasted > SLOW => self.newest / 2,
             _ => self.newest,
         };
@@ -97,7 +102,7 @@ mod tests {
     use super::*;
     use crate::Options;
 
-    const NEED: Need = Need { log: 0, batch: 0, block: 256 << 10 };
+    const NEED: Need = Need { log: 16 << 20, batch: 0, block: 256 << 10 };
 
     fn ago(time: Duration) -> Option<Instant> {
         Instant::now().checked_sub(time)
@@ -114,6 +119,12 @@ mod tests {
             sizes.push((DATA_START + capacity) >> 20);
         }
         assert_eq!(sizes, [1, 1, 2, 4, 8, 16, 32, 64, 64]);
+        growth.newest = 1 << 20;
+        assert_eq!(growth.next(&Need { block: 4096, ..NEED }, &options), (2 << 20) - DATA_START);
+        assert_eq!(
+            growth.next(&Need { block: 4096, log: 5 << 20, ..NEED }, &options),
+            (1 << 20) - DATA_START
+        );
         growth.newest = 2 << 20;
         assert_eq!(growth.next(&Need { block: 4096, ..NEED }, &options), (2 << 20) - DATA_START);
         growth.newest = 64 << 20;

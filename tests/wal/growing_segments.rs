@@ -42,6 +42,18 @@ fn a_log_with_few_records_is_a_few_mebibytes() {
 }
 
 #[test]
+fn a_busy_log_that_keeps_little_stays_small() {
+    let wal = Options::new().threads(false).open_on(Arc::new(SimDisk::new())).unwrap();
+    for n in 1..=4000 {
+        let lsn = wal.append([7; 256]).unwrap();
+        if n % 1000 == 0 {
+            wal.release(lsn).unwrap();
+            assert!(wal.stats().disk_bytes < 9 * MIB, "{:?}", wal.stats());
+        }
+    }
+}
+
+#[test]
 fn the_first_append_of_a_new_log_waits_for_no_segment() {
     for _ in 0..10 {
         let dir = tempfile::tempdir().unwrap();
