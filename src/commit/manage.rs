@@ -29,6 +29,7 @@ impl Pipeline {
     pub(crate) fn wait_for_manager(&self) {
         let mut state = self.state.lock();
         while matches!(state.next, Next::Wanted) && state.current.is_none() && state.poison.is_none() {
+            self.progress.set_hurry(true);
             self.changed.wait(&mut state);
         }
     }
