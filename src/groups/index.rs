@@ -17,8 +17,8 @@
 //! mapped run replaces what memory runs hold of that segment ([`Positions::adopt`]); entries that were overwritten or
 //! purged in the meantime are in no run any more and stay out.
 //!
-//! A run knows the total size of its records. If it was cut since, its part of that is good enough for a purge, until the next one finds it as it
-//! was. To know it to the byte, sizes are read from the record headers, once ([`Positions::measure`]): of a mapped run that has lost its first
+//! A run knows the total size of its records. If it was cut since, its part of that is good enough for a few purges, or until one finds it as
+//! it was. To know it to the byte, sizes are read from the record headers, once ([`Positions::measure`]): of a mapped run that has lost its first
 //! entries only theirs, if they are fewer than those left.
 //!
 //! Mapped bytes are not trusted: the label of a record read at a position is compared with what was looked up.
@@ -37,8 +37,8 @@ use crate::Lsn;
 pub(super) enum Accuracy {
     /// To the byte, whatever has to be read for that.
     Exact,
-    /// Entries that were cut from others count as much as those on average, unless that was so when this was asked last: busy groups are cut again
-    /// and again.
+    /// Entries that were cut from others count as much as those on average, unless that was so when this was asked last, or several times
+    /// before: the runs of busy groups are cut again and again, and are soon gone.
     Lasting,
     /// Entries that were cut from others always count as much as those on average.
     About,
@@ -163,7 +163,7 @@ impl Positions {
         for run in self.earlier.iter_mut().chain(&mut self.last) {
             let about = match accuracy {
                 Accuracy::Exact => None,
-                Accuracy::Lasting if run.was_seen() => None,
+                Accuracy::Lasting if run.lasts() => None,
                 Accuracy::Lasting | Accuracy::About => run.about(),
             };
             if about.is_none() {

@@ -284,8 +284,7 @@ mod tests {
     }
 
     /// Long records first, and short ones behind them: what is left of them is not as long as they were on average.
-    #[test]
-    fn what_a_purge_finds_again_is_counted() {
+    fn without_its_long_records() -> crate::groups::GroupLog {
         let options = Options::new().threads(false).segment_size(64 << 10);
         let log = GroupOptions::new().wal(options).max_relocated_size(0);
         let log = log.open_on(Arc::new(SimDisk::new())).unwrap();
@@ -297,12 +296,33 @@ mod tests {
                 log.group(group).unwrap().append(&[vec![1; size]]).unwrap().1.wait().unwrap();
             }
         }
+        cut(&log, 5);
+        log
+    }
+
+    fn cut(log: &crate::groups::GroupLog, index: u64) {
         let mut batch = log.batch();
-        let last = Position { index: 5, term: 0 };
-        (0..20).for_each(|group| batch.purge(group, last).unwrap());
+        (0..20).for_each(|group| batch.purge(group, Position { index, term: 0 }).unwrap());
         log.commit(batch).unwrap();
+    }
+
+    #[test]
+    fn what_a_purge_finds_again_is_counted() {
+        let log = without_its_long_records();
         log.purge().unwrap();
         let found_again = log.purge().unwrap().live_bytes;
         assert_eq!(found_again, log.space().unwrap().live_bytes);
+    }
+
+    #[test]
+    fn what_is_cut_before_each_purge_is_counted_after_a_few() {
+        let log = without_its_long_records();
+        let cut_and_purge = |index| {
+            cut(&log, index);
+            log.purge().unwrap().live_bytes
+        };
+        let [first, _, _, fourth] = [6, 7, 8, 9].map(cut_and_purge);
+        let live = log.space().unwrap().live_bytes;
+        assert!(first > 2 * live && fourth < live + live / 10, "{first}, then {fourth} for {live}");
     }
 }

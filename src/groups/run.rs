@@ -125,11 +125,16 @@ struct Sum {
     is_exact: bool,
     /// A purge has seen the run as it is now.
     was_seen: bool,
+    /// So many purges have made do with a share of it.
+    estimates: u8,
 }
+
+/// The runs of a busy group are gone after so many purges. One that is cut bit by bit may keep a wrong share for long.
+const MOST_ESTIMATES: u8 = 3;
 
 impl Sum {
     fn new(first: u64, count: u32, bytes: u64) -> Sum {
-        Sum { first, count, bytes, is_exact: true, was_seen: false }
+        Sum { first, count, bytes, is_exact: true, was_seen: false, estimates: 0 }
     }
 
     fn end(&self) -> u64 {
@@ -153,7 +158,7 @@ impl Sum {
         let follows = self.end() == next.first;
         let (count, bytes) = (self.count.checked_add(next.count)?, self.bytes.checked_add(next.bytes)?);
         let is_exact = self.is_exact && next.is_exact;
-        follows.then_some(Sum { count, bytes, is_exact, was_seen: false, ..self })
+        follows.then_some(Sum { is_exact, ..Sum::new(self.first, count, bytes) })
     }
 }
 
@@ -294,14 +299,16 @@ impl Run {
         self.sum?.share(self.len())
     }
 
-    /// Whether no entry has come or gone since a purge has seen it.
-    pub(super) fn was_seen(&self) -> bool {
-        self.sum.is_some_and(|sum| sum.was_seen)
+    /// Whether no entry has come or gone since a purge has seen it, or several purges have had an estimate of it.
+    pub(super) fn lasts(&self) -> bool {
+        self.sum.is_some_and(|sum| sum.was_seen || sum.estimates >= MOST_ESTIMATES)
     }
 
     /// A purge knows its size.
     pub(super) fn note_seen(&mut self) {
-        self.sum = self.sum.map(|sum| Sum { was_seen: true, ..sum });
+        let more = u8::from(self.bytes().is_none());
+        self.sum =
+            self.sum.map(|sum| Sum { was_seen: true, estimates: sum.estimates.saturating_add(more), ..sum });
     }
 
     /// Takes over what another run of the same records knows of them.

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! None of this is stored twice: it follows from the groups' positions. A run of positions knows the size of its
-//! records, from the batch that wrote them or from the summary in the segment's footer. If it was cut since, a purge takes what is left for
-//! as long as the rest was, and [`Space`] has record headers read, once. A test counts the records of whole logs and compares.
+//! records, from the batch that wrote them or from the summary in the segment's footer. If it was cut since, a few purges take what is left
+//! for as long as the rest was; after that, and for [`Space`], record headers are read, once. A test counts the records of whole logs and compares.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
