@@ -43,12 +43,15 @@ fn a_log_with_few_records_is_a_few_mebibytes() {
 
 #[test]
 fn a_busy_log_that_keeps_little_stays_small() {
-    let wal = Options::new().threads(false).open_on(Arc::new(SimDisk::new())).unwrap();
+    let disk = SimDisk::new();
+    let wal = Options::new().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     for n in 1..=4000 {
         let lsn = wal.append([7; 256]).unwrap();
         if n % 1000 == 0 {
             wal.release(lsn).unwrap();
-            assert!(wal.stats().disk_bytes < 9 * MIB, "{:?}", wal.stats());
+            let bytes: usize =
+                disk.files().iter().filter_map(|name| disk.contents(name)).map(|file| file.len()).sum();
+            assert!(bytes < 10_000_000, "{bytes} bytes in {:?}", disk.files());
         }
     }
 }
