@@ -78,7 +78,7 @@ impl Rows {
 
 pub fn at_work(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
-    for setting in SETTINGS {
+    for setting in SETTINGS.into_iter().take(if plan.quick { 2 } else { SETTINGS.len() }) {
         let Setting { groups, writing, entries, .. } = setting;
         for content in [Content::Random, Content::Typical] {
             let mut of = Rows::new(&setting, content);
