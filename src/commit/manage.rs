@@ -25,8 +25,10 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Waits until the segment manager's thread has made the next segment, or has failed to: the batch that needs it gets that error.
-    pub(crate) fn wait_for_manager(&self) {
+    /// Does what the first batch would have to wait for: starts the committer, and waits until the segment manager's thread has made a segment. The
+    /// batch gets the error of either.
+    pub(crate) fn get_ready(self: &Arc<Self>) {
+        drop(self.start_committer());
         let mut state = self.state.lock();
         while matches!(state.next, Next::Wanted) && state.current.is_none() && state.poison.is_none() {
             self.progress.set_hurry(true);

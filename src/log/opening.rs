@@ -54,7 +54,7 @@ impl Log {
         options.observed.tell(|o| o.opened(&log.recovery));
         if log.recovery.created && options.threads {
             // So the first append takes one sync, as all others do, and is not refused where it must not wait.
-            log.pipeline.wait_for_manager();
+            log.pipeline.get_ready();
         }
         Ok(Arc::new(log))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use super::failover::Patience;
 use super::files::Surplus;
@@ -162,6 +163,9 @@ impl SegmentManager {
         let capacity = self.capacity_of_next(first_lsn);
         self.progress.set_in_use(self.growth.lock().in_use());
         let is_urgent = std::mem::take(&mut self.ready.lock().is_urgent);
+        if !is_urgent {
+            self.let_first_block_pass();
+        }
         if !is_urgent || self.table.oldest().is_none() {
             self.replenish_reserve(capacity)?;
         }
@@ -182,6 +186,15 @@ impl SegmentManager {
         let segment = self.prepare_new(&plan)?;
         self.growth.lock().note(capacity);
         Ok(segment)
+    }
+
+    /// The first block of a new log asks for the second segment, and would wait at the device behind its zeros.
+    fn let_first_block_pass(&self) {
+        const MOST: Duration = Duration::from_millis(10);
+        let begun = Instant::now();
+        while self.table.oldest().is_none() && !self.progress.is_in_a_hurry() && begun.elapsed() < MOST {
+            std::thread::sleep(MOST / 20);
+        }
     }
 
     /// Bytes for blocks in the segment that begins at `first_lsn`.
