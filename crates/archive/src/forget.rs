@@ -93,8 +93,7 @@ impl Archiver {
         let (store, needed) = (&*self.store, &mut self.needed);
         let begun = Instant::now();
         let all = moment::all(store)?;
-        // At least as long as listing takes: otherwise a large archive would grow faster than anything is removed.
-        let turn = Turn { until: most.map(|most| Instant::now() + most.max(begun.elapsed())) };
+        let turn = Turn { until: most.map(|most| Instant::now() + most) }.after_list(begun);
         let run = in_time(&all);
         let new = run.partition_point(|at| all.get(*at).is_some_and(|key| key.time() < since));
         let old = new.checked_sub(1).and_then(|newest| run.get(newest)).copied().unwrap_or(0);
@@ -126,9 +125,13 @@ impl Archiver {
             there.beside.retain(|_, (file, _)| !files.contains(file));
             there.files.extend(files.iter().map(|file| (file.clone(), 0)));
         }
-        for file in files {
+        for (nth, file) in files.into_iter().enumerate() {
+            if nth > 0 && turn.is_over() {
+                return Ok(None);
+            }
+            let begun = Instant::now();
             let parts = Parts::of_file(store, &file)?;
-            if !turn.remove(store, parts.names())? {
+            if !turn.after_list(begun).remove(store, parts.names())? {
                 return Ok(None);
             }
             there.iter_mut().for_each(|there| _ = there.files.remove(&file));
@@ -143,6 +146,11 @@ struct Turn {
 }
 
 impl Turn {
+    /// Goes on for at least as long as the list took that was begun then: otherwise a large archive would grow faster than anything is removed.
+    fn after_list(&self, begun: Instant) -> Turn {
+        Turn { until: self.until.map(|until| until.max(Instant::now() + begun.elapsed())) }
+    }
+
     fn is_over(&self) -> bool {
         self.until.is_some_and(|until| until < Instant::now())
     }

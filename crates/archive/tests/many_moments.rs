@@ -1,10 +1,10 @@
 //! An archive to which something is saved each second for weeks: what is done with it does not get longer and longer.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use seawall::{Options, Wal};
 use seawall_archive::{Archiver, Directory, Moment, Plan, Store, moments};
@@ -13,9 +13,11 @@ fn at(seconds: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(1_700_000_000 + seconds)
 }
 
-/// A store that lists slowly, and counts.
+/// A store that lists slowly, and counts. On a slow machine too, a list takes as long as fifty removals.
 struct Slow {
     below: Directory,
+    /// Their number, and how long they took together.
+    removals: Mutex<(u32, Duration)>,
     lists: AtomicU64,
     /// Number of names that were listed.
     names: AtomicU64,
@@ -24,7 +26,12 @@ struct Slow {
 impl Slow {
     fn new(dir: &std::path::Path) -> Arc<Slow> {
         let below = Directory::open(dir).unwrap();
-        Arc::new(Slow { below, lists: AtomicU64::new(0), names: AtomicU64::new(0) })
+        Arc::new(Slow {
+            below,
+            removals: Mutex::default(),
+            lists: AtomicU64::new(0),
+            names: AtomicU64::new(0),
+        })
     }
 }
 
@@ -38,7 +45,8 @@ impl Store for Slow {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
-        thread::sleep(Duration::from_millis(20));
+        let (count, took) = *self.removals.lock().unwrap();
+        thread::sleep(Duration::from_millis(20).max(50 * took / count.max(1)));
         let names = self.below.list(prefix)?;
         self.lists.fetch_add(1, Ordering::Relaxed);
         self.names.fetch_add(names.len() as u64, Ordering::Relaxed);
@@ -46,7 +54,11 @@ impl Store for Slow {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.below.remove(name)
+        let begun = Instant::now();
+        self.below.remove(name)?;
+        let mut removals = self.removals.lock().unwrap();
+        *removals = (removals.0 + 1, removals.1 + begun.elapsed());
+        Ok(())
     }
 }
 
