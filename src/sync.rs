@@ -15,7 +15,17 @@ use rustix::thread::futex;
 #[cfg(shuttle)]
 pub(crate) use modelled::{Condvar, Mutex, MutexGuard};
 #[cfg(shuttle)]
-pub(crate) use shuttle::{sync::atomic, sync::mpsc, thread, thread_local};
+pub(crate) use shuttle::{sync::atomic, sync::mpsc, thread_local};
+
+#[cfg(shuttle)]
+pub(crate) mod thread {
+    pub(crate) use shuttle::thread::*;
+
+    /// Others run meanwhile. Shuttle's own may choose the same thread again for ever.
+    pub(crate) fn sleep(_: std::time::Duration) {
+        yield_now();
+    }
+}
 
 use std::time::Instant;
 
