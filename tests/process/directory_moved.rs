@@ -72,7 +72,10 @@ fn w14_a_directory_that_is_removed_is_an_error_before_anything_more_is_acknowled
     let dir = above.path().join("log");
     let wal = options().open(&dir).unwrap();
     wal.append(b"one").unwrap();
-    std::fs::remove_dir_all(&dir).unwrap();
+    // The log is making its second segment, and may add that file behind the back of who empties the directory.
+    while let Err(e) = std::fs::remove_dir_all(&dir) {
+        assert_eq!(e.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+    }
     // What the open files have is kept; the next file is not made.
     let error = (0..200).find_map(|_| wal.append([7; 3000]).err()).expect("an error at the next file");
     assert!(error.to_string().contains("while the log was open"), "{error}");
