@@ -55,12 +55,14 @@ impl Disks {
     }
 
     fn open_giving_up_after(&mut self, after: Duration, back_after: Duration) -> Wal {
+        Self::options().open_on(self.pair(after, back_after)).unwrap()
+    }
+
+    fn pair(&mut self, after: Duration, back_after: Duration) -> Arc<Pair> {
         let disk = |dir: &Path| Arc::new(RealDisk::open_or_create(dir).unwrap()) as Arc<dyn Disk>;
         let (first, gate) = HangingDisk::new(disk(&self.first()));
         self.gate = gate;
-        let failover = Failover { after, back_after };
-        let pair = Pair::new(first, disk(&self.second()), failover);
-        Self::options().open_on(Arc::new(pair)).unwrap()
+        Arc::new(Pair::new(first, disk(&self.second()), Failover { after, back_after }))
     }
 }
 
@@ -130,6 +132,21 @@ fn a_disk_that_hangs_delays_a_write_and_stops_none() {
     // The log knows its standby.
     let wal = Disks::options().open(disks.first()).unwrap();
     assert_eq!(numbers(wal.iter()), left);
+}
+
+/// The open waits for the first segment. A call that nobody waits for is given ten times as long.
+#[test]
+fn the_open_of_a_new_log_leaves_a_disk_that_hangs_as_soon_as_a_write_would() {
+    let mut disks = Disks::new();
+    let pair = disks.pair(AFTER, DEADLINE);
+    disks.gate.close("allocate", ".seg");
+    let begun = Instant::now();
+    let wal = Disks::options().open_on(pair).unwrap();
+    let took = begun.elapsed();
+    assert!(took >= AFTER && took < 9 * AFTER, "{took:?}");
+    assert_eq!(wal.stats().failovers, 1);
+    append(&wal, 0..5);
+    assert_eq!(numbers(wal.iter()), [0, 1, 2, 3, 4]);
 }
 
 fn batch(payload: &[u8]) -> Batch {

@@ -504,3 +504,16 @@ fn a_log_that_has_failed_is_not_closed_before_its_last_write_has_returned() {
     assert!(matches!(close.join().unwrap(), Err(Error::Poisoned { .. })));
     assert!(matches!(append.join().unwrap(), Err(Error::Poisoned { .. })));
 }
+
+/// The zeros of the second segment would be ahead of it at the device. They do not wait for a block that hangs.
+#[test]
+fn the_first_block_of_a_new_log_has_the_device_to_itself_for_a_moment() {
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let wal = options().open_on(disk).unwrap();
+    let _opens = Opens(&gate);
+    gate.close("fdatasync", wal.disk().list().unwrap().iter().find(|name| name.contains(".seg")).unwrap());
+    let begun = Instant::now();
+    let _ticket = wal.submit(one(b"first")).unwrap();
+    until("the second segment is ready", || wal.stats().segments_prepared == 2);
+    assert!(begun.elapsed() >= Duration::from_millis(10), "{:?}", begun.elapsed());
+}
