@@ -64,7 +64,6 @@ impl SegmentManager {
                     },
                     SpacePool::Reserve => self.prepare_from_reserve(id, first_lsn),
                 };
-                self.counters.segments_prepared.add(u64::from(made.is_ok()));
                 let segment = Arc::new(made?);
                 if !self.note_prepared(&segment) {
                     let id = self.jobs.lock().take_id();
@@ -75,6 +74,7 @@ impl SegmentManager {
             }
         };
         self.name_ready(&segment)?;
+        self.counters.segments_prepared.add(1);
         Ok(segment)
     }
 
