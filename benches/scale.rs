@@ -9,6 +9,9 @@ mod rounds;
 #[path = "../tests/support/counting/mod.rs"]
 mod counting;
 
+#[path = "../tests/support/copy/mod.rs"]
+mod copy;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Instant;
@@ -86,14 +89,7 @@ fn long_log(bytes: u64, csv: &mut String) {
     let entries = rounds.max(1) * 40 * GROUPS;
     // As left by a process that ends without closing: the present files, copied elsewhere.
     let copy = tempfile::tempdir().unwrap();
-    let mut files: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|f| f.unwrap()).collect();
-    // The next segment is being prepared meanwhile. A file that names another is copied before that one.
-    files.sort_unstable_by_key(|file| file.file_name() != "superblock");
-    for file in files {
-        if file.file_type().unwrap().is_file() {
-            std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
-        }
-    }
+    copy::copy_log(dir.path(), copy.path());
     drop(log);
     drop(dir);
     let (open_ms, held) = reopen(copy.path());

@@ -1,5 +1,7 @@
 //! What waits for the disk, and what must not: while calls hang, and when they end. Each file says what it shows.
 
+#[path = "../support/copy/mod.rs"]
+mod copy_support;
 #[path = "../support/gate/mod.rs"]
 mod gate_support;
 #[path = "../support/common/rest.rs"]

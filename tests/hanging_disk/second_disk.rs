@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::copy_support::copy_log;
 use crate::gate_support::{DEADLINE, Gate, HangingDisk, quick_dir};
 use seawall::error::StandbyProblem;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
@@ -266,7 +267,7 @@ fn a_standby_that_may_hold_something_is_needed_and_one_that_holds_nothing_is_not
     append(&wal, 0..5);
     // As after a crash: the files of a log that was not closed.
     let copy = disks.dir.path().join("copy");
-    copy_files(&disks.first(), &copy);
+    copy_log(&disks.first(), &copy);
     wal.close().unwrap();
     drop(wal);
     std::fs::rename(disks.second(), &away).unwrap();
@@ -303,7 +304,7 @@ fn an_older_copy_of_the_standby_is_refused() {
     disks.gate.close_all();
     append(&wal, 5..30);
     let older = disks.dir.path().join("older");
-    copy_files(&disks.second(), &older);
+    copy_log(&disks.second(), &older);
     append(&wal, 30..60);
     disks.gate.open();
     assert!(soon(|| disks.gate.hanging() == 0));
@@ -394,7 +395,7 @@ fn a_copy_of_a_log_leaves_the_standby_of_the_other_one_alone() {
     let [copy, second_copy, standby] =
         ["copy", "second copy", "standby of the copy"].map(|name| disks.dir.path().join(name));
     for (from, to) in [(disks.first(), &copy), (disks.first(), &second_copy), (disks.second(), &standby)] {
-        copy_files(&from, to);
+        copy_log(&from, to);
     }
     let refused = Disks::options().open(&copy).unwrap_err();
     assert!(matches!(refused, Error::Standby { problem: StandbyProblem::Missing, .. }), "{refused}");
@@ -772,17 +773,6 @@ fn segment_files(dir: &Path) -> u64 {
     names(dir).iter().filter(|name| name.to_string_lossy().ends_with(".seg")).count() as u64
 }
 
-/// Copies the files of a log, which may be open.
-fn copy_files(from: &Path, to: &Path) {
-    std::fs::create_dir(to).unwrap();
-    // The next segment may be in preparation. A file that names another is copied before that one.
-    let mut files = names(from);
-    files.sort_by_key(|name| name != "superblock");
-    for name in files {
-        std::fs::copy(from.join(&name), to.join(&name)).unwrap();
-    }
-}
-
 /// Whatever a power failure leaves of the change, no open takes the log for another one, or for an empty one.
 #[test]
 fn power_may_fail_while_a_standby_is_removed_or_added() {
@@ -1022,7 +1012,7 @@ fn a_standby_that_cannot_be_opened_is_not_lost() {
     disks.gate.close_all();
     append(&wal, 3..9);
     let crashed = disks.dir.path().join("crashed");
-    copy_files(&disks.first(), &crashed);
+    copy_log(&disks.first(), &crashed);
     disks.gate.open();
     drop(wal);
     std::fs::rename(disks.second(), disks.dir.path().join("away")).unwrap();

@@ -5,6 +5,8 @@
 mod codec_support;
 #[path = "../support/common/mod.rs"]
 mod common;
+#[path = "../support/copy/mod.rs"]
+mod copy_support;
 #[path = "../support/crash/mod.rs"]
 mod crash;
 #[path = "../support/crash/raft.rs"]

@@ -100,38 +100,6 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
     check_space(node.log());
 }
 
-/// The directory as a process killed now would leave it.
-fn copy_of(dir: &std::path::Path) -> tempfile::TempDir {
-    fn copy(from: &std::path::Path, to: &std::path::Path) -> std::io::Result<()> {
-        // Before the segments that it names: one that is made ready meanwhile is named after it has its name.
-        let superblock = "superblock";
-        if from.join(superblock).exists() {
-            std::fs::copy(from.join(superblock), to.join(superblock))?;
-        }
-        for file in std::fs::read_dir(from)? {
-            let file = file?;
-            let target = to.join(file.file_name());
-            if target.exists() {
-                continue;
-            } else if file.file_type()?.is_dir() {
-                std::fs::create_dir_all(&target)?;
-                copy(&file.path(), &target)?;
-            } else {
-                std::fs::copy(file.path(), target)?;
-            }
-        }
-        Ok(())
-    }
-    // The next segment is prepared in the background, so a file may change its name while it is copied.
-    for _ in 0..100 {
-        let to = tempfile::tempdir().unwrap();
-        if copy(dir, to.path()).is_ok() {
-            return to;
-        }
-    }
-    panic!("the directory does not hold still");
-}
-
 #[test]
 fn a_process_killed_between_commits_leaves_what_was_committed() {
     let mut node = Node::new();
@@ -159,7 +127,8 @@ fn a_process_killed_between_commits_leaves_what_was_committed() {
         if round % 10 == 9 {
             node.log().purge().unwrap();
         }
-        let copy = copy_of(node.dir.path());
+        let copy = tempfile::tempdir().unwrap();
+        crate::copy_support::copy_log(node.dir.path(), copy.path());
         compare(&options().open(copy.path()).unwrap(), &models);
     }
     node.reopen();

@@ -1,5 +1,8 @@
 //! Logs that are restored, release too much, live by a wrong clock, or have a store that hangs: what comes back is what there was.
 
+#[path = "../../../tests/support/copy/mod.rs"]
+mod copy_support;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -233,7 +236,7 @@ fn a_log_whose_process_was_killed_is_the_same_one() {
         wal.release(lsns[lsns.len() - 5]).unwrap();
         // As a kill leaves it.
         std::fs::rename(world.dir("log"), world.dir("killed")).unwrap();
-        copy(&world.dir("killed"), &world.dir("log"));
+        copy_support::copy_log(&world.dir("killed"), &world.dir("log"));
         drop((wal, archiver));
         std::fs::remove_dir_all(world.dir("killed")).unwrap();
     }
@@ -242,14 +245,6 @@ fn a_log_whose_process_was_killed_is_the_same_one() {
         let restored = world.restored(Moment::Below(*lsn)).unwrap();
         let is_all_since_a_release = written[..at].ends_with(&restored) && restored.len() >= at.min(5);
         assert!(is_all_since_a_release, "below record {at}: {restored:?}");
-    }
-}
-
-fn copy(from: &std::path::Path, to: &std::path::Path) {
-    std::fs::create_dir(to).unwrap();
-    for file in std::fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
     }
 }
 

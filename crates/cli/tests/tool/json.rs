@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::copy_support::copy_log;
 use crate::golden_support as golden;
 use crate::schema_support::Schema;
 use crate::tool_support::{contents, damage_an_entry, edit, raft_log, seawall, segments, text};
@@ -34,16 +35,6 @@ fn at(dir: &TempDir) -> &str {
 
 fn flip(file: &Path, offset: usize) {
     edit(file, |bytes| bytes[offset] ^= 4);
-}
-
-/// Copies a log that is open. It may be making its next segment ready just now, so the superblock is read first: the segments
-/// that it names are there by then.
-fn copy_running(from: &TempDir, to: &TempDir) {
-    let superblock = std::fs::read(from.path().join("superblock")).unwrap();
-    for (name, bytes) in contents(from.path()) {
-        std::fs::write(to.path().join(name), bytes).unwrap();
-    }
-    std::fs::write(to.path().join("superblock"), superblock).unwrap();
 }
 
 impl Logs {
@@ -75,7 +66,7 @@ impl Logs {
             batch.push_labelled(label, &[&payload]);
             wal.commit(&batch).unwrap();
         }
-        copy_running(&running, &cut_off);
+        copy_log(running.path(), cut_off.path());
         flip(&segments(cut_off.path())[0], 8192 + 4096 + 500);
 
         let log = seawall::groups::GroupLog::open(groups.path()).unwrap();
@@ -250,10 +241,7 @@ fn giving_up_a_lost_standby() {
     let wal = seawall::Options::new().standby(&standby).open(&log).unwrap();
     wal.append(b"a record").unwrap();
     // As a crash leaves it: its standby may hold something.
-    std::fs::create_dir(&copy).unwrap();
-    for file in std::fs::read_dir(&log).unwrap().map(|file| file.unwrap()) {
-        std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
-    }
+    copy_log(&log, &copy);
     drop(wal);
     let repair = |dir: &Path, args: &[&str]| {
         documents(&[&["repair", dir.to_str().unwrap(), "--give-up-standby"], args].concat())

@@ -4,6 +4,9 @@
 #[path = "../codec_support/mod.rs"]
 mod codec_support;
 #[cfg(feature = "raft-protobuf")]
+#[path = "../../../../tests/support/copy/mod.rs"]
+mod copy_support;
+#[cfg(feature = "raft-protobuf")]
 #[path = "../../../../tests/support/gate/mod.rs"]
 mod gate;
 #[cfg(feature = "raft-protobuf")]
