@@ -60,6 +60,8 @@ impl Plan {
             if start.elapsed() > SLOW {
                 calm = Instant::now();
             }
+            // A device with a limit would hold up a probe that writes without a pause, and never seem calm.
+            std::thread::sleep(SLOW / 2);
         }
         Ok(())
     }
