@@ -120,7 +120,6 @@ impl SegmentManager {
             return self.make_in_place_of(left, id, first_lsn);
         }
         segment.date(left.newest_time());
-        self.counters.segments_prepared.add(1);
         for id in [left.id(), segment.id()] {
             self.summarizer.iter().for_each(|summarizer| summarizer.changes_places(id));
         }
@@ -128,6 +127,7 @@ impl SegmentManager {
             // It may be named nevertheless.
             self.ready.lock().left.push(Arc::clone(&segment));
         })?;
+        self.counters.segments_prepared.add(1);
         let is_unused = self.ready.lock().named.iter().any(|ready| ready.id() == left.id());
         if is_unused {
             self.note(&self.give_up_segment(left));

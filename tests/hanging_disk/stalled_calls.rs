@@ -505,7 +505,7 @@ fn a_log_that_has_failed_is_not_closed_before_its_last_write_has_returned() {
     assert!(matches!(append.join().unwrap(), Err(Error::Poisoned { .. })));
 }
 
-/// The zeros of the second segment would be ahead of it at the device. They do not wait for a block that hangs.
+/// Otherwise it would wait behind the zeros of the second segment. If it hangs, that segment is made after 10 ms all the same.
 #[test]
 fn the_first_block_of_a_new_log_has_the_device_to_itself_for_a_moment() {
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
@@ -516,4 +516,17 @@ fn the_first_block_of_a_new_log_has_the_device_to_itself_for_a_moment() {
     let _ticket = wal.submit(one(b"first")).unwrap();
     until("the second segment is ready", || wal.stats().segments_prepared == 2);
     assert!(begun.elapsed() >= Duration::from_millis(10), "{:?}", begun.elapsed());
+}
+
+#[test]
+fn a_segment_counts_as_prepared_when_the_superblock_names_it() {
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let wal = options().open_on(disk).unwrap();
+    let _opens = Opens(&gate);
+    gate.close("write", "superblock");
+    wal.append(b"first").unwrap();
+    gate.await_hanging(1);
+    assert_eq!(wal.stats().segments_prepared, 1);
+    gate.open();
+    until("the second segment is ready", || wal.stats().segments_prepared == 2);
 }

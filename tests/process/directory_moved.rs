@@ -72,7 +72,7 @@ fn w14_a_directory_that_is_removed_is_an_error_before_anything_more_is_acknowled
     let dir = above.path().join("log");
     let wal = options().open(&dir).unwrap();
     wal.append(b"one").unwrap();
-    // The log is making its second segment, and may add that file behind the back of who empties the directory.
+    // The log is making its second segment, and may add that file while the directory is emptied.
     while let Err(e) = std::fs::remove_dir_all(&dir) {
         assert_eq!(e.kind(), std::io::ErrorKind::DirectoryNotEmpty);
     }
