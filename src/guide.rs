@@ -6,7 +6,7 @@
 //! | many logs in one | [`streams`] |
 //! | Raft | [`raft`](mod@raft), [`state_machine`], [`membership`], [`snapshots`], [`many_groups`], [`raw_node`] |
 //! | operation | [`operating`], [`second_disk`], [`slow_disk`], [`observing`], [`archive`], [`lost_quorum`], [`errors`], [`systems`] |
-//! | more | [`codec`], [`testing`], [`compatibility`], [`from_another_store`], [`from_raft_engine`] |
+//! | more | [`glossary`], [`codec`], [`testing`], [`compatibility`], [`from_another_store`], [`from_raft_engine`] |
 //!
 //! The chapters are the files in `docs/guide`, and the code in them is compiled and run with the tests. The packages `seawall-replica` and
 //! `seawall-openraft` have guides of their own.
@@ -96,6 +96,10 @@ pub mod testing {}
 /// Compatibility of bytes, names and versions.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/compatibility.md"))]
 pub mod compatibility {}
+
+/// The project's terms, and public names that differ from the standard term.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/glossary.md"))]
+pub mod glossary {}
 
 /// A working node, and what remains for your program to do.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raft.md"))]
