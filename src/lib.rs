@@ -73,80 +73,55 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
-mod backup;
-mod clock;
-mod codec;
-mod commit;
-mod cores;
-mod counter;
-mod courtesy;
-mod duty;
 pub mod error;
 #[doc(hidden)]
 pub mod format;
 pub mod groups;
 pub mod guide;
-mod health;
+mod inspect;
 pub mod io;
-mod log;
 mod lsn;
-mod monitor;
-mod mutation;
-mod observe;
-mod options;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost-only"))]
 pub mod raft;
-mod reader;
-mod recovery;
 pub mod repair;
-pub mod report;
-#[doc(hidden)]
-pub mod retry;
-mod segment;
-#[cfg(feature = "serde")]
-mod serialize;
-mod size;
-mod stats;
 pub mod streams;
-mod sync;
-mod trace;
-mod upkeep;
-mod verify;
-mod view;
+mod util;
 mod wal;
 
-pub use backup::BackupReport;
-pub use codec::Codec;
-#[cfg(feature = "lz4")]
-pub use codec::Lz4;
-pub use commit::{Batch, Flush, RecordOffset, Submitting, Ticket, TrySubmitError};
 pub use error::{DecodeError, Error, LogUuid, Result};
-pub use health::{Condition, DiskCall, Health};
-pub use lsn::{Label, Lsn, SegmentId, StreamRange};
-pub use observe::{Flushed, Observer};
-pub use options::{Compression, Options, TailPolicy};
-pub use reader::{Follow, Iter, Reader};
-pub use report::Recovery;
-pub use segment::{Record, RecordHead, SegmentReader};
-pub use stats::{Bucket, Histogram, Stats};
-pub use upkeep::Hold;
-pub use verify::{
+pub use inspect::verify::{
     SegmentCheck, Verdict, VerifyProgress, VerifyReport, verify, verify_on, verify_on_with, verify_with,
 };
-pub use view::LogView;
+pub use inspect::view::LogView;
+pub use lsn::{Label, Lsn, SegmentId, StreamRange};
+pub use wal::backup::BackupReport;
+pub use wal::codec::Codec;
+#[cfg(feature = "lz4")]
+pub use wal::codec::Lz4;
+pub use wal::commit::{Batch, Flush, RecordOffset, Submitting, Ticket, TrySubmitError};
+pub use wal::manager::Hold;
+pub use wal::observe::health::{Condition, DiskCall, Health};
+pub use wal::observe::observer::{Flushed, Observer};
+#[doc(inline)]
+pub use wal::observe::recovery_report as report;
+pub use wal::observe::recovery_report::Recovery;
+pub use wal::observe::stats::{Bucket, Histogram, Stats};
+pub use wal::options::{Compression, Options, TailPolicy};
+pub use wal::reader::{Follow, Iter, Reader};
+pub use wal::segment::{Record, RecordHead, SegmentReader};
 pub use wal::{SegmentInfo, Wal};
 
 // For the layers and packages of this repository: what the documentation hides may change in any release.
 #[doc(hidden)]
-pub use backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
+pub use wal::backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
-pub use commit::{Follower, Followers, Placement, SubmitOptions, Submitter, Wait};
+pub use wal::commit::{Follower, Followers, Placement, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
-pub use log::FoundLog;
+pub use wal::inner::FoundLog;
 #[doc(hidden)]
-pub use recovery::{forget_standby, open_log, standby_of};
+pub use wal::recovery::{forget_standby, open_log, standby_of};
 #[doc(hidden)]
-pub use segment::{LastBlock, Salvage, StoredRecord, Summarizer, Summary};
+pub use wal::segment::{LastBlock, Salvage, StoredRecord, Summarizer, Summary};
 
 #[cfg(all(feature = "raft", not(any(feature = "raft-protobuf", feature = "raft-prost-only"))))]
 compile_error!(

@@ -14,7 +14,7 @@ use crate::lsn::{Lsn, SegmentId, StreamRange};
 pub struct Corruption {
     /// The damaged file. If a segment is missing: the file that names it. If a file of a higher layer is missing:
     /// that file.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::path"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: PathBuf,
     /// Offset of the first byte that does not verify, or of the name of what is missing.
     pub offset: u64,

@@ -37,7 +37,7 @@ pub enum BlockKind {
     Data,
     /// Holds no records; proves that everything before it is durable.
     Marker,
-    /// Holds records, and more may have joined them: see [`growing`](super::growing).
+    /// Holds records, and more may have joined them: see [`growing`](super::partial_block).
     Growing,
 }
 

@@ -22,10 +22,10 @@
 //! zero is never valid; "never written" means exactly that the whole header is zero.
 
 pub mod block;
-pub mod earlier;
+pub mod compressed;
 pub mod footer;
-pub mod growing;
-pub mod packed;
+pub mod legacy;
+pub mod partial_block;
 pub mod record;
 pub mod segment;
 pub mod superblock;
@@ -131,7 +131,7 @@ pub fn crc32(bytes: &[u8]) -> u32 {
 #[cfg_attr(not(mutation), allow(unused_variables))]
 fn checksum(codec: &str, covered: &[u8]) -> u32 {
     #[cfg(mutation)]
-    let covered = &crate::mutation::covered(codec, covered);
+    let covered = &crate::util::mutant::covered(codec, covered);
     crc32(covered)
 }
 

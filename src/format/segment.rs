@@ -243,8 +243,8 @@ pub fn parse_file_name(name: &str) -> Option<(SegmentId, Lsn)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::VERSION;
     use super::*;
+    use crate::format::VERSION;
 
     fn generation() -> Generation {
         Generation {

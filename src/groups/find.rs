@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::error::{Error, Result};
 use super::group::Group;
 use super::index::Accuracy;
-use super::space::account;
+use super::purge::space::account;
 use crate::{Error as LogError, Lsn};
 
 impl Group {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use parking_lot::RwLockReadGuard;
 
 use super::batch::WriteBatch;
-use super::contents::{Contents, SharedGroup};
-use super::entries::{Entries, ReadEntry};
 use super::error::{Error, Result};
+use super::index::contents::{Contents, SharedGroup};
+use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, Position, State};
 use crate::{Flush, Follower, Lsn, Ticket, Wait};
@@ -329,11 +329,11 @@ impl Contents {
 #[allow(clippy::cast_possible_truncation)]
 #[cfg(test)]
 mod tests {
-    use super::super::index::Written;
-    use super::super::summary::builder;
-    use super::super::{GroupLog, GroupOptions};
     use super::*;
     use crate::Options;
+    use crate::groups::index::Written;
+    use crate::groups::summary::builder;
+    use crate::groups::{GroupLog, GroupOptions};
 
     fn log(dir: &tempfile::TempDir) -> GroupLog {
         GroupOptions::new().wal(Options::new().segment_size(64 << 10)).open(dir.path()).unwrap()

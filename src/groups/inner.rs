@@ -9,13 +9,13 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::LABEL_KINDS;
-use super::all::{GroupSummarizer, Groups};
+use super::batch::ops::Staged;
 use super::error::{Error, Result};
+use super::index::table::{GroupSummarizer, Groups};
 use super::options::PurgeLimits;
 use super::replay::replay;
-use super::staged::Staged;
-use crate::cores::Cores;
-use crate::counter::Counter;
+use crate::util::counter::Counter;
+use crate::wal::parallel::Cores;
 use crate::{Error as LogError, FoundLog, Lsn, Options, SegmentReader, Summarizer, Wal};
 
 /// The log and its groups.

@@ -65,42 +65,29 @@
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `protocol` | what the layer of a protocol uses besides |
 
-mod ahead;
-mod all;
 mod batch;
-mod bytes;
 mod codec;
-mod contents;
-mod draft;
-mod entries;
 mod error;
+mod find;
 #[cfg(feature = "metrics")]
 mod gauges;
 mod group;
 mod ids;
 mod index;
-mod listeners;
+mod inner;
 mod log;
-mod newest;
 mod options;
 #[doc(hidden)]
 pub mod protocol;
 mod purge;
-mod purger;
-mod recount;
-mod relocate;
+mod read;
 pub mod repair;
 mod replay;
-mod run;
 mod shared;
-mod space;
-mod staged;
 mod state;
-mod store;
-mod stored;
-mod submitting;
+mod submit_async;
+mod subscribers;
 mod summary;
-mod terms;
 mod verify;
 mod view;
 
@@ -112,10 +99,10 @@ pub use gauges::LargestGroups;
 pub use group::{Entry, Group};
 pub use log::GroupLog;
 pub use options::GroupOptions;
+pub use purge::space::{GroupSpace, SegmentSpace, Space};
 pub use purge::{Pin, PurgeReport};
-pub use space::{GroupSpace, SegmentSpace, Space};
 pub use state::{EntryKind, Field, Position, State};
-pub use submitting::Submitting;
+pub use submit_async::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};
 pub use view::GroupView;
 

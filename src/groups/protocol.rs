@@ -12,14 +12,14 @@
 //! | encoding its fields and files | [`Cursor`], [`Put`] |
 //! | saying that a group lacks something | [`incomplete`] |
 
-pub use super::all::Groups;
-pub use super::bytes::{Cursor, Put};
+pub use super::codec::fields::{Cursor, Put};
 pub use super::codec::{Kind, StateKind};
-pub use super::contents::{Contents, Versions};
-pub use super::entries::ReadEntry;
 pub use super::error::incomplete;
+pub use super::index::contents::{Contents, Versions};
+pub use super::index::table::Groups;
+pub use super::index::terms::Terms;
+pub use super::inner::Accept;
+pub use super::read::ReadEntry;
 pub use super::repair::Damage;
 pub use super::shared::AfterPurge;
-pub use super::store::Accept;
-pub use super::terms::Terms;
 pub use super::verify::{Problem, verify_for};

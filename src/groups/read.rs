@@ -6,10 +6,10 @@
 use std::ops::{ControlFlow, Range};
 
 use super::codec::Kind;
-use super::contents::{Contents, SharedGroup};
 use super::error::{Error, Result};
+use super::index::contents::{Contents, SharedGroup};
+use super::inner::Store;
 use super::state::EntryKind;
-use super::store::Store;
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, StreamRange};
 

@@ -23,13 +23,13 @@ use std::collections::binary_heap::PeekMut;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use super::all::Groups;
-use super::contents::{Contents, SharedGroup};
 use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
+use super::index::contents::{Contents, SharedGroup};
+use super::index::table::Groups;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
-use crate::cores::Cores;
 use crate::error::Error as LogError;
+use crate::wal::parallel::Cores;
 use crate::{FoundLog, Lsn, SegmentReader, Summary};
 
 /// A segment without a footer that holds less than twice this is read by one core.
@@ -381,8 +381,8 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::index::location::Stored;
     use crate::groups::state::{EntryKind, Field, Position, Root, State};
-    use crate::groups::stored::Stored;
     use crate::groups::{GroupLog, GroupOptions};
     use crate::{Options, Wal};
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
+use super::inner::Store;
+use super::purge::worker::Purger;
 use super::purge::{PurgeReport, purge};
-use super::purger::Purger;
 use super::state::State;
-use super::store::Store;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
 /// Owned by every handle of the program. A clone is another handle on the same log.

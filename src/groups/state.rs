@@ -12,7 +12,7 @@ use std::fmt;
 
 use thin_vec::ThinVec;
 
-use super::bytes::{Cursor, Put};
+use super::codec::fields::{Cursor, Put};
 use super::error::ContentProblem;
 
 /// An entry's position in its group: its index, and the term of the leader that created it.

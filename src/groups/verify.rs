@@ -1,4 +1,4 @@
-//! Verifies a log of groups without opening it: everything that [`seawall::verify`](crate::verify) checks, and that
+//! Verifies a log of groups without opening it: everything that [`seawall::verify`](crate::inspect::verify) checks, and that
 //! every group is complete.
 //!
 //! The verdicts correspond to those of a plain log: what it calls whole can be opened and read to the end, and what
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use super::error::{Error, Result};
 use super::view::GroupView;
 use crate::error::{Corruption, Error as LogError};
+use crate::inspect::recheck::{Fault, Outcome, Place, unsettled, until_certain};
 use crate::io::Disk;
-use crate::retry::{Fault, Outcome, Place, unsettled, until_certain};
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
 
 /// The result of [`verify`].
@@ -25,7 +25,7 @@ pub struct GroupVerifyReport {
     /// Number of groups, complete or not.
     pub groups: usize,
     /// Problems of groups.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::texts"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
     pub problems: Vec<Error>,
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for GroupVerifyReport {
 /// changes nothing.
 ///
 /// # Errors
-/// As [`crate::verify`].
+/// As [`crate::inspect::verify`].
 pub fn verify(dir: impl AsRef<Path>) -> Result<GroupVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &Options::new(), |_| {})
 }

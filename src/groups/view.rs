@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
-use super::contents::Contents;
 use super::error::{Error, Result};
+use super::index::contents::Contents;
 use super::replay::{Halt, Part, merge, of_rest};
 use super::state::{Position, State};
 use crate::{Label, LogView, RecordHead};

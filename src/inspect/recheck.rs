@@ -51,10 +51,10 @@ use crate::format::segment::parse_file_name;
 use crate::format::superblock;
 use crate::io::Disk;
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::SuperblockFile;
+use crate::wal::segment::SuperblockFile;
 
 /// Something wrong that a look found. Two are equal if they concern the same place.
-pub trait Fault: PartialEq {
+pub(crate) trait Fault: PartialEq {
     /// The oldest segment that this fault depends on, if it is about segments. Once that segment is released, the
     /// fault is void.
     fn rests_on(&self) -> Option<SegmentId>;
@@ -62,7 +62,7 @@ pub trait Fault: PartialEq {
 
 /// The outcome of several looks.
 #[derive(Debug)]
-pub enum Outcome<T, F> {
+pub(crate) enum Outcome<T, F> {
     /// Nothing was wrong.
     Intact(T),
     /// The last look and its certain faults; there is at least one.
@@ -87,7 +87,7 @@ pub(crate) const PATIENCE: Patience =
     Patience { looks: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
 
 /// Looks until it is certain what is wrong. See the module's documentation.
-pub fn until_certain<T, F: Fault>(
+pub(crate) fn until_certain<T, F: Fault>(
     disk: &Arc<dyn Disk>,
     look: impl FnMut() -> T,
     faults: impl Fn(&T) -> Vec<F>,
@@ -137,7 +137,7 @@ pub(crate) fn overtaken(disk: &Arc<dyn Disk>, newest: SegmentId, oldest: Segment
 }
 
 /// It cannot be determined whether the log in `dir` is damaged.
-pub fn unsettled(dir: &Path) -> Error {
+pub(crate) fn unsettled(dir: &Path) -> Error {
     let why =
         "a writer changes the log faster than it can be read: try again, or when the writer is less busy";
     Error::io("look at", dir, std::io::Error::new(std::io::ErrorKind::WouldBlock, why))
@@ -145,7 +145,7 @@ pub fn unsettled(dir: &Path) -> Error {
 
 /// A place in a log's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub(crate) struct Place {
     file: std::path::PathBuf,
     offset: u64,
     reason: Option<CorruptionReason>,
@@ -156,14 +156,14 @@ pub struct Place {
 impl Place {
     /// The place of damage.
     #[must_use]
-    pub fn of(c: &Corruption) -> Self {
+    pub(crate) fn of(c: &Corruption) -> Self {
         Place { file: c.file.clone(), offset: c.offset, reason: Some(c.reason), missing: c.missing }
     }
 
     /// The place of a failure that a writer may have caused; `None` for any other, which a second look would not
     /// change.
     #[must_use]
-    pub fn of_failure(e: &Error) -> Option<Self> {
+    pub(crate) fn of_failure(e: &Error) -> Option<Self> {
         let gone = |kind| matches!(kind, std::io::ErrorKind::NotFound | std::io::ErrorKind::UnexpectedEof);
         match e {
             Error::Corruption(c) => Some(Place::of(c)),

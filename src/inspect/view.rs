@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::codec::{Codec, Decoder};
-use crate::cores::Cores;
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
+use crate::inspect::recheck::{Outcome, Place, overtaken, unsettled, until_certain};
 use crate::io::{Access, Disk, Pair, Side};
 use crate::lsn::{Lsn, SegmentId};
-use crate::options::{MOST_DECODED, Options, TailPolicy};
-use crate::recovery::{Catalog, Look, Loose, assumed, open_log, predecessors_since, survey};
-use crate::report::Cut;
-use crate::retry::{Outcome, Place, overtaken, unsettled, until_certain};
-use crate::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
-use crate::size::in_memory;
+use crate::util::size::in_memory;
+use crate::wal::codec::{Codec, Decoder};
+use crate::wal::observe::recovery_report::Cut;
+use crate::wal::options::{MOST_DECODED, Options, TailPolicy};
+use crate::wal::parallel::Cores;
+use crate::wal::recovery::{Catalog, Look, Loose, assumed, open_log, predecessors_since, survey};
+use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
 
 /// A read-only view of a log as it was at one moment. Later writes are not in it. A segment that a writer releases can
 /// be read until its file is reused; then its records read as damaged, and [`LogView::has_released`] says why. So may
@@ -122,7 +122,7 @@ impl LogView {
         if let Some(fault) = overtaken(disk, newest, SuperblockFile::read(disk)?.oldest) {
             return Err(fault.into());
         }
-        let of = |m: &crate::recovery::ChainSegment| {
+        let of = |m: &crate::wal::recovery::ChainSegment| {
             let own_end = m.segment.end().unwrap_or(end).max(m.segment.first_lsn());
             reader(Arc::clone(&m.segment), own_end)
         };

@@ -15,14 +15,12 @@
 //!
 //! This module does not know the format.
 
-mod limited;
 pub(crate) mod mapping;
-mod pair;
 pub(crate) mod process;
 mod real;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
-mod watch;
+mod standby;
 
 use std::any::Any;
 use std::fmt;
@@ -31,20 +29,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{Error, SYNC_NAMES};
-use crate::mutation::or_fault;
-use crate::size::at_most;
-#[cfg(all(test, shuttle))]
-pub(crate) use limited::{Calls, Hurry};
-pub(crate) use limited::{Urgent, allow_for_slowness, forget_slowness};
-#[doc(hidden)]
-pub use pair::{Failover, Pair};
-pub(crate) use pair::{SecondDirectory, Side};
+use crate::util::mutant::mutant;
+use crate::util::size::at_most;
 pub use process::{Opener, Process};
 #[doc(hidden)]
 pub use real::leads_to;
 pub(crate) use real::make_directory;
 pub use real::{RealDisk, open_directory};
-pub(crate) use watch::{Watch, Watched};
+#[doc(hidden)]
+pub use standby::dirs::{Failover, Pair};
+pub(crate) use standby::dirs::{SecondDirectory, Side};
+#[cfg(all(test, shuttle))]
+pub(crate) use standby::timeout::{Calls, Hurry};
+pub(crate) use standby::timeout::{Urgent, allow_for_slowness, forget_slowness};
+pub(crate) use standby::watchdog::{Watch, Watched};
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,7 +275,7 @@ pub(crate) fn names(disk: &dyn Disk) -> crate::error::Result<Vec<String>> {
 pub(crate) fn create_in_place(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn File>> {
     let file = disk.create(name)?;
     // A file that cannot be marked serves too.
-    or_fault!(drop(file.write_in_place()), InPlace => ());
+    mutant!(drop(file.write_in_place()), InPlace => ());
     Ok(file)
 }
 

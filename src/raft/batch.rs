@@ -7,16 +7,16 @@ use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{LightReady, Ready};
 
 use super::check::{Extent, View};
-use super::codec::conf::encode_conf;
-use super::codec::forced::encode_forced;
+use super::codec::conf_state::encode_conf;
+use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, fields};
 use super::error::{Error, Result};
-use super::receiver::ReceivedSnapshot;
+use super::inner::RaftShared;
 use super::snapshot::Meta;
+use super::snapshot::receiver::ReceivedSnapshot;
 use super::state::{ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
-use super::store::RaftShared;
 use crate::groups::{self, Position};
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 use crate::{Flush, Lsn, Ticket, Wait};
 
 /// Operations on groups that become durable together or not at all.
@@ -354,7 +354,7 @@ impl WriteBatch {
     }
 
     fn stage_hard(&mut self, group: u64, hard: Hard) -> Result<()> {
-        let value = fields::hard(&or_fault!(hard, VoteUnsaved => Hard { vote: 0, ..hard }));
+        let value = fields::hard(&mutant!(hard, VoteUnsaved => Hard { vote: 0, ..hard }));
         Ok(self.groups.set(group, fields::HARD, value.at, &value.bytes)?)
     }
 

@@ -11,7 +11,7 @@ use super::error::{ContentProblem, Error, Missing, Result};
 use super::state::{Durable, Fixed, Forgotten, Hard, SnapshotRef, Snapshots};
 use crate::groups::Position;
 use crate::groups::protocol::Contents;
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// The term of an entry of the group before the operation being checked.
 pub(crate) type TermAt<'a> = &'a dyn Fn(u64) -> Option<u64>;
@@ -142,7 +142,7 @@ impl View {
             return Err(Error::CommitFalls { group, index: hard.commit, current: now.commit });
         }
         let has_voted = hard.term == now.term && now.vote != 0;
-        if has_voted && or_fault!(hard.vote != now.vote, VoteCheck => false) {
+        if has_voted && mutant!(hard.vote != now.vote, VoteCheck => false) {
             return Err(Error::VoteChanges { group, term: hard.term, vote: hard.vote, current: now.vote });
         }
         if hard.commit > self.log.last.index {
@@ -259,7 +259,7 @@ impl View {
                 }
             }
             Snapshots::OnDemand(Durable { applied, .. }) => {
-                if or_fault!(index > applied.index, CompactBeforeDurable => false) {
+                if mutant!(index > applied.index, CompactBeforeDurable => false) {
                     return Err(Error::CompactBeyondDurable { group, index, durable: applied.index });
                 }
             }

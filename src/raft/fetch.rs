@@ -34,7 +34,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::error::Result;
 use crate::io::Opener;
-use crate::trace::event;
+use crate::util::trace::event;
 
 /// Requests that wait, and results that are kept.
 const REQUESTS: usize = 32;

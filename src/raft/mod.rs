@@ -75,24 +75,20 @@ mod log;
 pub mod lost_quorum;
 pub mod node;
 mod options;
-mod provider;
-mod receiver;
 /// The earlier name of [`lost_quorum`].
 #[doc(hidden)]
 #[deprecated(note = "renamed to `lost_quorum`")]
 pub mod recover {
     pub use super::lost_quorum::*;
 }
-mod references;
+mod inner;
 pub mod repair;
-mod safe;
-mod sink;
+mod safe_storage;
 mod snapshot;
 mod start;
 mod state;
 mod storage;
-mod store;
-mod submitting;
+mod submit_async;
 mod verify;
 mod view;
 
@@ -112,15 +108,15 @@ pub use node::{
     ProposalId, ReadError, ReadId, Role, SnapshotReceiving, SnapshotWriter, drive_all, drive_all_async,
 };
 pub use options::RaftOptions;
-pub use provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
-pub use receiver::{ReceivedSnapshot, SnapshotReceiver};
-pub use safe::SafeStorage;
-pub use sink::SnapshotSink;
+pub use safe_storage::SafeStorage;
 pub use snapshot::SnapshotSource;
+pub use snapshot::provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
+pub use snapshot::receiver::{ReceivedSnapshot, SnapshotReceiver};
+pub use snapshot::sink::SnapshotSink;
 pub use start::Start;
 pub use state::{Forgotten, SnapshotPolicy};
 pub use storage::{GroupStorage, Recovered};
-pub use submitting::Submitting;
+pub use submit_async::Submitting;
 pub use verify::{RaftVerifyReport, verify, verify_on};
 pub use view::RaftView;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::error::{Error, Result};
-use super::provider::{Providers, SnapshotProvider};
+use super::snapshot::provider::{Providers, SnapshotProvider};
 use super::state::SnapshotPolicy;
 use crate::Options;
 use crate::groups::GroupOptions;

@@ -20,7 +20,7 @@ use parking_lot::RwLockReadGuard;
 use super::error::{Error, Result};
 use super::storage::{GroupStorage, last, term_in};
 use crate::groups::protocol::Contents;
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// A group as raft's `Storage`, at whose errors raft does not panic: for programs that drive `RawNode` themselves.
 ///
@@ -108,7 +108,7 @@ impl Storage for SafeStorage {
             // It sends a snapshot.
             Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
             Err(e) if for_member => self.instead(e, later()),
-            Err(e) => or_fault!(self.instead(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
+            Err(e) => mutant!(self.instead(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
         }
     }
 

@@ -13,11 +13,11 @@ use super::check::compacted;
 use super::codec::{entry, fields};
 use super::error::{Error, Missing, Result};
 use super::fetch::{Fetch, Wanted};
-use super::receiver::SnapshotReceiver;
-use super::sink::SnapshotSink;
+use super::inner::RaftShared;
 use super::snapshot::SnapshotSource;
+use super::snapshot::receiver::SnapshotReceiver;
+use super::snapshot::sink::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
-use super::store::RaftShared;
 use crate::groups::protocol::Contents;
 use crate::groups::{Group, Position};
 

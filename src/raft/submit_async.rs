@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use super::batch::WriteBatch;
 use super::error::Result;
-use super::store::RaftShared;
+use super::inner::RaftShared;
 use crate::{Flush, Ticket};
 
 /// A submit that is awaited; made by [`RaftLog::submit_async`](super::RaftLog::submit_async).

@@ -1,9 +1,9 @@
-//! Verifies a Raft log without opening it: everything that [`seawall::verify`](crate::verify) checks, and what the
+//! Verifies a Raft log without opening it: everything that [`seawall::verify`](crate::inspect::verify) checks, and what the
 //! groups need in addition.
 //!
 //! | finding | source |
 //! |---|---|
-//! | damage in the log | [`crate::verify`] |
+//! | damage in the log | [`crate::inspect::verify`] |
 //! | an incomplete group, as after a cut | the groups, built as an open would build them |
 //! | a snapshot that a group refers to, missing or damaged | reading it to its end; an open reads only the beginning |
 //!
@@ -35,7 +35,7 @@ pub struct RaftVerifyReport {
     /// Number of snapshots that verify to their end.
     pub snapshots: usize,
     /// Problems of groups and of the snapshots that they refer to.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::texts"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
     pub problems: Vec<Error>,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Display for RaftVerifyReport {
 /// nothing.
 ///
 /// # Errors
-/// As [`crate::verify`].
+/// As [`crate::inspect::verify`].
 pub fn verify(dir: impl AsRef<Path>) -> Result<RaftVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &RaftOptions::new(), |_| {})
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::check;
-use super::codec::conf::decode_conf;
+use super::codec::conf_state::decode_conf;
 use super::codec::{entry, fields};
 use super::error::{Error, Result};
 use super::snapshot::SnapshotFiles;

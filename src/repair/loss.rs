@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::codec::Decoder;
 use crate::error::{Corruption, Error, Result};
 use crate::format::superblock::Superblock;
 use crate::lsn::{Lsn, StreamRange};
-use crate::recovery::{Beyond, KeptSegment};
-use crate::segment::{Segment, SegmentReader, last_block_end};
+use crate::wal::codec::Decoder;
+use crate::wal::recovery::{Beyond, KeptSegment};
+use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 
 /// Everything that a cut gives up.
 #[derive(Clone, Debug)]

@@ -12,13 +12,13 @@ use super::repaired::Repaired;
 use super::undo_dir::{Layer, copy_to_undo_dir};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
+use crate::inspect::view::LogView;
 use crate::io::{Disk, Lock};
-use crate::log::FoundLog;
-use crate::options::Options;
-use crate::recovery::take_lock;
-use crate::segment::{SegmentReader, Summarizer};
-use crate::view::LogView;
 use crate::wal::Wal;
+use crate::wal::inner::FoundLog;
+use crate::wal::options::Options;
+use crate::wal::recovery::take_lock;
+use crate::wal::segment::{SegmentReader, Summarizer};
 
 /// A log that is locked but not open. Dropping it releases the lock.
 #[derive(Debug)]

@@ -10,9 +10,9 @@ use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, is_ours,
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::{TEMPORARY, UNDO};
 use crate::io::{Disk, names, sync_names};
-use crate::recovery::is_foreign;
-use crate::recovery::take_lock;
-use crate::segment::SuperblockFile;
+use crate::wal::recovery::is_foreign;
+use crate::wal::recovery::take_lock;
+use crate::wal::segment::SuperblockFile;
 
 /// The result of an undo.
 #[derive(Clone, Debug, Default)]

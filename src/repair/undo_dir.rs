@@ -23,7 +23,7 @@ use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME;
 use crate::format::{TEMPORARY, crc32};
 use crate::io::{Access, Disk, File, PIECE, create_in_place, names, read_full_at, sync_names, write_all_at};
-use crate::recovery::{is_foreign, is_temporary};
+use crate::wal::recovery::{is_foreign, is_temporary};
 
 /// Prefix of the names of undo directories in the log's directory; a number follows.
 pub const UNDO_DIR_PREFIX: &str = "repair-";

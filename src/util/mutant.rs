@@ -4,19 +4,19 @@
 //! fault that only the code itself can make is written beside the correct code:
 //!
 //! ```text
-//! let durable = or_fault!(durable, DurableInBlock => Lsn::ZERO);
+//! let durable = mutant!(durable, DurableInBlock => Lsn::ZERO);
 //! ```
 //!
 //! This is `durable`. A build with `--cfg mutation` takes the code after the arrow instead if the environment
 //! variable `SEAWALL_MUTATION` has the fault's name; an ordinary build compiles only the correct code. If a fault
-//! consists of an additional action, there is no correct code: `or_fault!(Name => more)`.
+//! consists of an additional action, there is no correct code: `mutant!(Name => more)`.
 //!
 //! `cargo run -p seawall-checks --bin mutations` makes such a build of the tests, runs for each fault the tests that should detect
 //! it, and prints a table of them. The faults are listed in `crates/checks/src/bin/mutations/faults.rs`.
 
 /// The correct code, or that of a deliberate fault if the fault is chosen.
 #[cfg(not(mutation))]
-macro_rules! or_fault {
+macro_rules! mutant {
     ($name:ident => $more:expr) => {};
     ($right:expr, $($name:ident => $wrong:expr),+) => {
         $right
@@ -25,18 +25,18 @@ macro_rules! or_fault {
 
 /// The correct code, or that of a deliberate fault if the fault is chosen.
 #[cfg(mutation)]
-macro_rules! or_fault {
+macro_rules! mutant {
     ($name:ident => $more:expr) => {
-        if crate::mutation::is_chosen(stringify!($name)) {
+        if crate::util::mutant::is_chosen(stringify!($name)) {
             $more
         }
     };
     ($right:expr, $($name:ident => $wrong:expr),+) => {
-        $(if crate::mutation::is_chosen(stringify!($name)) { $wrong } else)+ { $right }
+        $(if crate::util::mutant::is_chosen(stringify!($name)) { $wrong } else)+ { $right }
     };
 }
 
-pub(crate) use or_fault;
+pub(crate) use mutant;
 
 /// Whether `SEAWALL_MUTATION` has this fault's name.
 #[cfg(mutation)]

@@ -36,7 +36,7 @@ macro_rules! span {
 macro_rules! span {
     ($level:ident, $name:literal $(, $key:ident = $value:expr)*) => {{
         if false { $(let _ = &$value;)* }
-        $crate::trace::NoSpan
+        $crate::util::trace::NoSpan
     }};
 }
 

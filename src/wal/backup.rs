@@ -25,8 +25,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::codec::Decoder;
-use crate::commit::{Batch, Flush, SubmitOptions};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::format::segment::parse_file_name;
@@ -36,11 +34,13 @@ use crate::io::{
     Disk, File, Lock, copy_changed, create_in_place, make_directory, names, read_exact_at, sync_names,
 };
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
-use crate::recovery::LOCK;
-use crate::segment::{Segment, SegmentReader, SuperblockFile};
-use crate::size::in_memory;
+use crate::util::mutant::mutant;
+use crate::util::size::in_memory;
 use crate::wal::Wal;
+use crate::wal::codec::Decoder;
+use crate::wal::commit::{Batch, Flush, SubmitOptions};
+use crate::wal::recovery::LOCK;
+use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
 /// What a backup holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -376,7 +376,7 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
     for gap in gaps.iter().filter(|gap| gap.start < end && from < gap.end) {
         let (start, end) = (gap.start.max(from) - from, gap.end.min(end) - from);
         let stale = bytes.split_at_mut(in_memory(end)).0.split_at_mut(in_memory(start)).1;
-        or_fault!(stale.fill(0), Gap => ());
+        mutant!(stale.fill(0), Gap => ());
     }
 }
 

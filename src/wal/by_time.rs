@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use super::Wal;
-use crate::clock::{seconds, time_of};
 use crate::error::{Error, Result};
 use crate::format::WITH_TIMES;
-use crate::log::durable_end;
 use crate::lsn::Lsn;
+use crate::util::clock::{seconds, time_of};
+use crate::wal::inner::durable_end;
 
 impl Wal {
     /// The first durable record written at this time or later; `None` if there is none, and for a time that is yet to come. Reads a few

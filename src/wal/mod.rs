@@ -1,7 +1,20 @@
 //! The log: opening, appending, reading, releasing, closing.
 
-mod opening;
-mod times;
+pub(crate) mod backup;
+mod by_time;
+pub(crate) mod codec;
+pub(crate) mod commit;
+pub(crate) mod inner;
+pub(crate) mod manager;
+pub(crate) mod observe;
+mod open;
+pub(crate) mod options;
+pub(crate) mod parallel;
+pub(crate) mod reader;
+pub(crate) mod recovery;
+pub(crate) mod reentrancy;
+pub(crate) mod segment;
+pub(crate) mod stall_detector;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -10,19 +23,19 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::commit::{
+use crate::error::{Error, LogUuid, Result};
+use crate::io::{Disk, Opener, Pair};
+use crate::lsn::{Lsn, SegmentId};
+use crate::wal::commit::{
     Batch, Flush, Follower, Placement, SubmitOptions, Submitter, Submitting, Ticket, TrySubmitError, Wait,
 };
-use crate::error::{Error, LogUuid, Result};
-use crate::health::Health;
-use crate::io::{Disk, Opener, Pair};
-use crate::log::Log;
-use crate::lsn::{Lsn, SegmentId};
-use crate::reader::{Follow, Iter, Reader};
-use crate::report::Recovery;
-use crate::segment::{Record, Segment, SegmentReader, Summary};
-use crate::stats::Stats;
-use crate::upkeep::{Hold, ReleasedSegment};
+use crate::wal::inner::Log;
+use crate::wal::manager::{Hold, ReleasedSegment};
+use crate::wal::observe::health::Health;
+use crate::wal::observe::recovery_report::Recovery;
+use crate::wal::observe::stats::Stats;
+use crate::wal::reader::{Follow, Iter, Reader};
+use crate::wal::segment::{Record, Segment, SegmentReader, Summary};
 
 /// A write-ahead log, open for writing. Clones are handles on the same log; dropping the last one closes it.
 ///

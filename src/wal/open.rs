@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use super::Wal;
 use crate::error::{Error, Result};
 use crate::io::{Disk, Failover, Lock, make_directory, open_directory};
-use crate::log::{FoundLog, Log};
-use crate::options::Options;
-use crate::recovery::{take_lock, with_standby};
-use crate::segment::Summarizer;
+use crate::wal::inner::{FoundLog, Log};
+use crate::wal::options::Options;
+use crate::wal::recovery::{take_lock, with_standby};
+use crate::wal::segment::Summarizer;
 
 impl Options {
     /// Takes the lock of the log in this directory, as soon as an earlier process has let go of it.

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::clock::Clock;
-use crate::codec::{Codec, Decoder, Encoder};
 use crate::error::{Error, Result};
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::LABELLED_HEADER;
 use crate::format::{DATA_START, PAGE, align_up};
-use crate::observe::{Observed, Observer};
-use crate::size::{at_most, in_header, in_memory};
+use crate::util::clock::Clock;
+use crate::util::size::{at_most, in_header, in_memory};
+use crate::wal::codec::{Codec, Decoder, Encoder};
+use crate::wal::observe::observer::{Observed, Observer};
 
 /// What `open` does in the one case that no evidence decides: the newest block is damaged, and nothing written after
 /// it says whether it was durable.

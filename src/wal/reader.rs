@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::record::record_len;
-use crate::log::{Log, durable_end};
 use crate::lsn::Lsn;
-use crate::segment::{Blocks, Record, RecordHead, Segment};
+use crate::wal::inner::{Log, durable_end};
+use crate::wal::segment::{Blocks, Record, RecordHead, Segment};
 
 /// The durable records of a log, oldest first. See [`Wal::iter`](crate::Wal::iter).
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use std::cell::RefCell;
 
 use crate::error::{Error, Result};
 use crate::io::Opener;
-use crate::sync::thread_local;
+use crate::util::sync::thread_local;
 
 /// What a log waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

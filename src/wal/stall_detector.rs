@@ -35,14 +35,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::duty::Duty;
 use crate::error::{Error, Result};
-use crate::health::{DiskCall, Health};
 use crate::io::Opener;
-use crate::observe::Observed;
-use crate::options::Checked;
-use crate::stats::Counters;
-use crate::trace::event;
+use crate::util::trace::event;
+use crate::wal::observe::health::{DiskCall, Health};
+use crate::wal::observe::observer::Observed;
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Checked;
+use crate::wal::reentrancy::Duty;
 
 /// A call is not reported and does not make the log busy before it has lasted this long, whatever the options say:
 /// watchers do not check more often.
@@ -403,8 +403,8 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::Observer;
-    use crate::options::Options;
+    use crate::wal::observe::observer::Observer;
+    use crate::wal::options::Options;
 
     #[derive(Default)]
     struct Told(Mutex<Vec<(&'static str, &'static str)>>);

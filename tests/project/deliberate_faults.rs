@@ -55,7 +55,7 @@ fn names_in(call: &str) -> BTreeSet<String> {
 fn each_fault_in_the_code_has_a_row() {
     let mut code = String::new();
     sources(&root().join("src"), &mut code);
-    let calls = code.split("or_fault!(").skip(1);
+    let calls = code.split("mutant!(").skip(1);
     let found: BTreeSet<String> = calls.flat_map(|rest| names_in(inside(rest))).collect();
     assert_eq!(found, names(IN_THE_CODE));
 }

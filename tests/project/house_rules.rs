@@ -210,7 +210,7 @@ fn unsafe_lives_in_the_mapping_and_in_what_tells_processes_apart() {
 /// Everything else is the same on each system. The waiting of threads and the meaning of error numbers are used by `io` itself; paths are quoted as the shell of a system wants it.
 #[test]
 fn what_differs_by_system_stands_in_few_places() {
-    let places = ["src/io/", "src/sync.rs", "src/error/cause.rs", "src/error/shell.rs"]
+    let places = ["src/io/", "src/util/sync.rs", "src/error/cause.rs", "src/error/shell.rs"]
         .map(|place| root().join(place));
     for (path, text) in [sources_of_the_library(), sources_in(ARCHIVE)].concat() {
         let by_system = |line: &str| {
@@ -267,7 +267,7 @@ fn files_and_functions_can_be_read() {
 /// The steps at the top of `commit/mod.rs` name the functions to read, and the files that have them.
 #[test]
 fn the_way_of_a_record_can_be_followed() {
-    let read = |file: &str| std::fs::read_to_string(root().join("src/commit").join(file)).unwrap();
+    let read = |file: &str| std::fs::read_to_string(root().join("src/wal/commit").join(file)).unwrap();
     let text = read("mod.rs").replace("\n//!   ", "");
     let way = text.split("**The way of a record**").nth(1).unwrap().split("**Invariants**").next().unwrap();
     let mut seen = 0;

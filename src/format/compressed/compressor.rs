@@ -8,7 +8,7 @@ use crate::format::block::BLOCK_HEADER;
 use crate::format::record::{PLAIN_HEADER, RecordHeader, split_record};
 use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
-use crate::size::{in_header, in_memory};
+use crate::util::size::{in_header, in_memory};
 
 /// Records are compressed together up to the second of these sizes; from the first on, a piece ends where another stream begins, because a stream
 /// is often read by itself. Longer pieces take less space, and longer to read one record of.

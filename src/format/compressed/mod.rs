@@ -20,18 +20,18 @@
 //! get their headers back, so whoever reads one verifies it as any other. No table can be taken for a record: where that has
 //! its form, the table has a letter. Its end repeats its beginning, so one bad sector does not hide that something was written.
 
-mod packer;
+mod compressor;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 use lz4_flex::block::decompress_into;
 
-pub use packer::{Packer, Press, halves};
+pub use compressor::{Packer, Press, halves};
 
 use super::block::BLOCK_HEADER;
 use super::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, is_labelled, record_len, split_record};
 use super::{Identity, align_up, checksum, crc32};
 use crate::lsn::Lsn;
-use crate::size::in_memory;
+use crate::util::size::in_memory;
 
 /// The size of a table without its pieces.
 pub const TABLE: usize = 16;

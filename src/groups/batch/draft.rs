@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use super::contents::{Seen, SharedGroup};
-use super::error::{Error, Result};
-use super::state::{Position, Start};
-use super::terms::Terms;
+use crate::groups::error::{Error, Result};
+use crate::groups::index::contents::{Seen, SharedGroup};
+use crate::groups::index::terms::Terms;
+use crate::groups::state::{Position, Start};
 
-/// The part of [`Contents`](super::contents::Contents) that the rules need. A batch changes this, because a copy of a whole group would cost as much
+/// The part of [`Contents`](crate::groups::index::contents::Contents) that the rules need. A batch changes this, because a copy of a whole group would cost as much
 /// as the group is long.
 #[derive(Debug)]
-pub(super) struct Draft {
-    pub(super) group: Arc<SharedGroup>,
+pub(in crate::groups) struct Draft {
+    pub(in crate::groups) group: Arc<SharedGroup>,
     start: Start,
     /// The index after the last one.
     end: u64,
@@ -28,7 +28,7 @@ pub(super) struct Draft {
 
 impl Draft {
     #[inline]
-    pub(super) fn of(group: Arc<SharedGroup>, seen: Seen) -> Draft {
+    pub(in crate::groups) fn of(group: Arc<SharedGroup>, seen: Seen) -> Draft {
         let Seen { start, end, last, gone: removed, .. } = seen;
         Draft { group, start, end, last, own_from: u64::MAX, own_terms: Terms::default(), removed }
     }
@@ -37,28 +37,28 @@ impl Draft {
         self.group.id
     }
 
-    pub(super) fn is_removed(&self) -> bool {
+    pub(in crate::groups) fn is_removed(&self) -> bool {
         self.removed
     }
 
     #[inline]
-    pub(super) fn exists(&self) -> Result<()> {
+    pub(in crate::groups) fn exists(&self) -> Result<()> {
         if self.removed { Err(Error::NoSuchGroup { group: self.id() }) } else { Ok(()) }
     }
 
-    pub(super) fn end_index(&self) -> u64 {
+    pub(in crate::groups) fn end_index(&self) -> u64 {
         self.end
     }
 
     /// The entry before the first one, and the last one.
     #[inline]
-    pub(super) fn ends(&self) -> (Option<Position>, Option<Position>) {
+    pub(in crate::groups) fn ends(&self) -> (Option<Position>, Option<Position>) {
         (self.start.before(), self.last)
     }
 
     /// The term at an index from the one before the first to the last. If the group has changed since the batch first
     /// touched it, the answer does not matter, because the batch will be refused when it is submitted.
-    pub(super) fn term(&self, index: u64) -> Option<u64> {
+    pub(in crate::groups) fn term(&self, index: u64) -> Option<u64> {
         let known = [self.start.before(), self.last].into_iter().flatten().find(|known| known.index == index);
         match known {
             Some(known) => Some(known.term),
@@ -70,7 +70,7 @@ impl Draft {
 
     /// Checks that entries may be appended from `first` on, replacing existing ones.
     #[inline]
-    pub(super) fn check_append(&self, first: u64) -> Result<()> {
+    pub(in crate::groups) fn check_append(&self, first: u64) -> Result<()> {
         let group = self.id();
         if first < self.start.first {
             return Err(Error::BelowFirst { group, index: first, first: self.start.first });
@@ -86,7 +86,7 @@ impl Draft {
 
     /// Appends an entry at `index`, after [`Draft::check_append`].
     #[inline]
-    pub(super) fn append(&mut self, index: u64, term: u64) -> Result<()> {
+    pub(in crate::groups) fn append(&mut self, index: u64, term: u64) -> Result<()> {
         if index < self.end {
             self.cut(index)?;
         }
@@ -98,7 +98,7 @@ impl Draft {
     }
 
     /// Removes entries from `from` on; returns whether there were any.
-    pub(super) fn truncate(&mut self, from: u64) -> Result<bool> {
+    pub(in crate::groups) fn truncate(&mut self, from: u64) -> Result<bool> {
         let group = self.id();
         if from < self.start.first {
             return Err(Error::BelowFirst { group, index: from, first: self.start.first });
@@ -129,7 +129,7 @@ impl Draft {
     }
 
     /// Removes entries up to and including `to`, which may lie beyond the last one; returns whether anything changes.
-    pub(super) fn purge(&mut self, to: Position) -> Result<bool> {
+    pub(in crate::groups) fn purge(&mut self, to: Position) -> Result<bool> {
         let (group, Position { index, term }) = (self.id(), to);
         if index < self.start.first {
             return Ok(false);
@@ -151,7 +151,7 @@ impl Draft {
     }
 
     /// Restarts the log after this entry.
-    pub(super) fn reset(&mut self, after: Option<Position>) -> Result<()> {
+    pub(in crate::groups) fn reset(&mut self, after: Option<Position>) -> Result<()> {
         check_start(self.id(), after)?;
         self.begin_at(Start::after(after));
         Ok(())
@@ -166,17 +166,17 @@ impl Draft {
     }
 
     /// Whether the batch changes the log below `first`.
-    pub(super) fn reaches_below(&self, first: u64) -> bool {
+    pub(in crate::groups) fn reaches_below(&self, first: u64) -> bool {
         self.own_from < first
     }
 
-    pub(super) fn remove(&mut self) {
+    pub(in crate::groups) fn remove(&mut self) {
         self.removed = true;
     }
 }
 
 /// Checks that a log can begin after this entry.
-pub(super) fn check_start(group: u64, after: Option<Position>) -> Result<()> {
+pub(in crate::groups) fn check_start(group: u64, after: Option<Position>) -> Result<()> {
     match after {
         Some(Position { index: u64::MAX, .. }) => Err(Error::IndexExhausted { group, index: u64::MAX }),
         _ => Ok(()),

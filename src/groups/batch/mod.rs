@@ -3,19 +3,23 @@
 //! Records are framed while operations are staged, outside any lock. At submission only three things remain: checking
 //! that no group has changed in the meantime, ordering in the log, and updating the groups in memory.
 
+pub(super) mod draft;
+pub(super) mod ops;
+pub(super) mod prefetch;
+
 use std::sync::Arc;
 
 use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
-use super::contents::{Contents, SharedGroup, Side, Touched};
-use super::draft::{Draft, check_start};
 use super::error::{Error, Result};
-use super::staged::{InBatch, Replaces, Staged, push_state};
+use super::index::contents::{Contents, SharedGroup, Side, Touched};
+use super::inner::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
-use super::store::Store;
 use super::summary::changes::Change;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
+use draft::{Draft, check_start};
+use ops::{InBatch, Replaces, Staged, push_state};
 
 /// Maximum size of fields that may be written from the reserve together with operations that free space.
 const SMALL: usize = 1 << 10;

@@ -10,54 +10,54 @@
 
 use std::sync::Arc;
 
-use super::ahead::{Ahead, Whereabouts};
-use super::codec::root::encode_root;
-use super::codec::{Kind, StateKind, label};
-use super::contents::{Contents, Seen, SharedGroup, Side, Touched, Versions};
 use super::draft::Draft;
-use super::error::{Error, Result};
-use super::ids::ById;
-use super::state::{Position, Root, State};
-use super::stored::Stored;
-use super::summary::changes::{Change, Changes};
+use super::prefetch::{Ahead, Whereabouts};
+use crate::groups::codec::root::encode_root;
+use crate::groups::codec::{Kind, StateKind, label};
+use crate::groups::error::{Error, Result};
+use crate::groups::ids::ById;
+use crate::groups::index::contents::{Contents, Seen, SharedGroup, Side, Touched, Versions};
+use crate::groups::index::location::Stored;
+use crate::groups::state::{Position, Root, State};
+use crate::groups::summary::changes::{Change, Changes};
 use crate::{Batch, Placement, RecordOffset};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub(super) struct Staged {
-    pub(super) records: Batch,
+pub(in crate::groups) struct Staged {
+    pub(in crate::groups) records: Batch,
     groups: Vec<InBatch>,
     /// The highest id in `groups`. Most batches take their groups in this order, and need not look for them.
     highest: Option<u64>,
     /// The number in `groups` of what an id means after this batch; made when it is needed, for the first `named` groups.
     nth_of: ById<usize>,
     named: usize,
-    pub(super) changes: Changes,
+    pub(in crate::groups) changes: Changes,
     /// For each of the changes, the next one to the same group. Changes to different groups are independent.
     next: Vec<Option<usize>>,
     /// Has an item for each of `groups`.
-    pub(super) ahead: Ahead,
+    pub(in crate::groups) ahead: Ahead,
 }
 
 /// A group in a batch.
 #[derive(Debug)]
-pub(super) struct InBatch {
-    pub(super) draft: Draft,
+pub(in crate::groups) struct InBatch {
+    pub(in crate::groups) draft: Draft,
     /// The group's versions when the draft was made.
-    pub(super) versions: Versions,
+    pub(in crate::groups) versions: Versions,
     /// The sides that must not have changed since.
-    pub(super) depends: Touched,
+    pub(in crate::groups) depends: Touched,
     /// The sides that change.
-    pub(super) touched: Touched,
+    pub(in crate::groups) touched: Touched,
     /// Set if the batch creates the group, which no other batch may have done; says whether the batch removes an
     /// earlier group of this id first.
-    pub(super) created: Option<Replaces>,
+    pub(in crate::groups) created: Option<Replaces>,
     /// The first and the last change to the group.
     changes: Option<(usize, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Replaces {
+pub(in crate::groups) enum Replaces {
     None,
     Removed,
 }
@@ -65,7 +65,7 @@ pub(super) enum Replaces {
 impl InBatch {
     /// A group that exists, with what was read of it.
     #[inline]
-    pub(super) fn of(group: Arc<SharedGroup>, seen: Seen) -> InBatch {
+    pub(in crate::groups) fn of(group: Arc<SharedGroup>, seen: Seen) -> InBatch {
         InBatch {
             draft: Draft::of(group, seen),
             versions: seen.versions,
@@ -96,21 +96,21 @@ impl InBatch {
 
 impl Staged {
     /// Nothing yet; `records` is an empty batch of the log.
-    pub(super) fn of(records: Batch) -> Staged {
+    pub(in crate::groups) fn of(records: Batch) -> Staged {
         Staged { records, ..Staged::default() }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::groups) fn is_empty(&self) -> bool {
         self.next.is_empty()
     }
 
-    pub(super) fn groups(&self) -> &[InBatch] {
+    pub(in crate::groups) fn groups(&self) -> &[InBatch] {
         &self.groups
     }
 
     /// The group's number, if the batch concerns it already.
     #[inline]
-    pub(super) fn nth_of(&mut self, group: u64) -> Option<usize> {
+    pub(in crate::groups) fn nth_of(&mut self, group: u64) -> Option<usize> {
         // Most operations concern the same group as the one before.
         match self.groups.last() {
             _ if self.highest.is_none_or(|highest| highest < group) => None,
@@ -128,7 +128,7 @@ impl Staged {
 
     /// Adds a group that exists, as it is now; `in_map` is where its handle lies in memory.
     #[inline(always)]
-    pub(super) fn take_in(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
+    pub(in crate::groups) fn take_in(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
         let contents = group.contents.read();
         let (seen, positions) = (contents.seen(), contents.positions.address_of_next());
         drop(contents);
@@ -139,7 +139,7 @@ impl Staged {
     }
 
     /// Adds a group that the batch creates.
-    pub(super) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
+    pub(in crate::groups) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
         self.add(InBatch::created(group, root, replaces), Whereabouts { id: group, ..Whereabouts::default() })
     }
 
@@ -151,17 +151,22 @@ impl Staged {
         self.groups.len() - 1
     }
 
-    pub(super) fn at(&self, nth: usize) -> Result<&InBatch> {
+    pub(in crate::groups) fn at(&self, nth: usize) -> Result<&InBatch> {
         self.groups.get(nth).ok_or_else(no_such_number)
     }
 
-    pub(super) fn at_mut(&mut self, nth: usize) -> Result<&mut InBatch> {
+    pub(in crate::groups) fn at_mut(&mut self, nth: usize) -> Result<&mut InBatch> {
         self.groups.get_mut(nth).ok_or_else(no_such_number)
     }
 
     /// Adds a change that depends on these sides of the group and changes them; it changes all if it leaves nothing of the
     /// group.
-    pub(super) fn note(&mut self, nth: usize, change: &Change<'_>, depends: Touched) -> Result<()> {
+    pub(in crate::groups) fn note(
+        &mut self,
+        nth: usize,
+        change: &Change<'_>,
+        depends: Touched,
+    ) -> Result<()> {
         let leaves_nothing = matches!(change, Change::State(StateKind::Reset, ..) | Change::Remove);
         let group = self.link(nth, depends, if leaves_nothing { Touched::ALL } else { depends })?;
         self.changes.push(group, change);
@@ -189,7 +194,7 @@ impl Staged {
 
     /// Appends the entry whose record, at `at`, was added last.
     #[inline]
-    pub(super) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
+    pub(in crate::groups) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
         let (group, record) = (self.at(nth)?.id(), Stored::last_of(&self.records, at));
         if self.changes.append(group, entry, record) {
             let log = Touched::side(Side::Log);
@@ -199,7 +204,7 @@ impl Staged {
     }
 
     /// Bytes of memory that it keeps.
-    pub(super) fn capacity(&self) -> usize {
+    pub(in crate::groups) fn capacity(&self) -> usize {
         self.records.capacity()
             + self.groups.capacity() * size_of::<InBatch>()
             + self.changes.capacity()
@@ -209,7 +214,7 @@ impl Staged {
 
     /// Applies the changes to one group, in order. `lost` gets each state of which nothing is left.
     #[inline]
-    pub(super) fn apply(
+    pub(in crate::groups) fn apply(
         &self,
         in_batch: &InBatch,
         contents: &mut Contents,
@@ -228,7 +233,7 @@ impl Staged {
     }
 
     /// Forgets everything, and keeps the memory for another batch.
-    pub(super) fn clear(&mut self) {
+    pub(in crate::groups) fn clear(&mut self) {
         self.records.clear();
         self.groups.clear();
         self.highest = None;
@@ -241,7 +246,7 @@ impl Staged {
 }
 
 /// Adds the State record of a group to a batch.
-pub(super) fn push_state(batch: &mut Batch, kind: StateKind, group: u64, root: &Root) -> Stored {
+pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u64, root: &Root) -> Stored {
     let label = label(Kind::State(kind), group, root.start.as_position());
     let encoded = encode_root(root);
     let at = match kind {

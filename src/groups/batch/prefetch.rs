@@ -12,7 +12,7 @@
 //!
 //! **Addresses are hints.** Nothing is read through them, so one that is out of date costs a useless fetch.
 
-use super::contents::SharedGroup;
+use crate::groups::index::contents::SharedGroup;
 
 /// So many groups take longer than memory does.
 const AHEAD: usize = 3;
@@ -22,11 +22,11 @@ const LINE: usize = 64;
 
 /// Where a group was in memory.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Whereabouts {
-    pub(super) id: u64,
-    pub(super) in_map: usize,
-    pub(super) group: usize,
-    pub(super) positions: usize,
+pub(in crate::groups) struct Whereabouts {
+    pub(in crate::groups) id: u64,
+    pub(in crate::groups) in_map: usize,
+    pub(in crate::groups) group: usize,
+    pub(in crate::groups) positions: usize,
 }
 
 impl Whereabouts {
@@ -42,7 +42,7 @@ impl Whereabouts {
 
 /// The whereabouts of the groups of a batch, and of those of the one before it.
 #[derive(Debug, Default)]
-pub(super) struct Ahead {
+pub(in crate::groups) struct Ahead {
     present: Vec<Whereabouts>,
     earlier: Vec<Whereabouts>,
     /// Which of the earlier ones is expected next.
@@ -52,7 +52,7 @@ pub(super) struct Ahead {
 impl Ahead {
     /// The batch takes this group in: fetches one that followed it in the batch before.
     #[inline]
-    pub(super) fn expect_after(&mut self, id: u64) {
+    pub(in crate::groups) fn expect_after(&mut self, id: u64) {
         if let Some(later) = self.later_than(id) {
             fetch(later.in_map);
             later.fetch();
@@ -71,18 +71,18 @@ impl Ahead {
 
     /// The batch has one more group.
     #[inline]
-    pub(super) fn note(&mut self, group: Whereabouts) {
+    pub(in crate::groups) fn note(&mut self, group: Whereabouts) {
         self.present.push(group);
     }
 
     /// The batch's group with this number is changed now: fetches one of the next.
     #[inline]
-    pub(super) fn fetch_after(&self, nth: usize) {
+    pub(in crate::groups) fn fetch_after(&self, nth: usize) {
         self.present.get(nth + AHEAD).into_iter().for_each(Whereabouts::fetch);
     }
 
     /// Another batch begins. One of a few groups says nothing about the next large one.
-    pub(super) fn clear(&mut self) {
+    pub(in crate::groups) fn clear(&mut self) {
         if self.present.len() > AHEAD {
             std::mem::swap(&mut self.present, &mut self.earlier);
         }
@@ -91,7 +91,7 @@ impl Ahead {
     }
 
     /// Bytes of memory that it keeps.
-    pub(super) fn capacity(&self) -> usize {
+    pub(in crate::groups) fn capacity(&self) -> usize {
         (self.present.capacity() + self.earlier.capacity()) * size_of::<Whereabouts>()
     }
 }

@@ -2,7 +2,7 @@
 
 use byteorder::{ByteOrder as _, LittleEndian};
 
-use super::error::ContentProblem;
+use crate::groups::error::ContentProblem;
 
 /// Reads consecutive fields, never beyond the end.
 #[doc(hidden)]
@@ -36,7 +36,7 @@ impl<'a> Cursor<'a> {
         self.bytes(1)?.first().copied().ok_or(ContentProblem::Short)
     }
 
-    pub(super) fn u16(&mut self) -> Result<u16, ContentProblem> {
+    pub(in crate::groups) fn u16(&mut self) -> Result<u16, ContentProblem> {
         Ok(LittleEndian::read_u16(self.bytes(2)?))
     }
 
@@ -90,7 +90,7 @@ impl<'a> Cursor<'a> {
 
     /// A count of items of `size` bytes each that follow; at most as many as the remaining bytes allow, so the count
     /// is safe for an allocation.
-    pub(super) fn count(&mut self, size: usize) -> Result<usize, ContentProblem> {
+    pub(in crate::groups) fn count(&mut self, size: usize) -> Result<usize, ContentProblem> {
         let count = self.u32()? as usize;
         match count.checked_mul(size) {
             Some(bytes) if bytes <= self.rest.len() => Ok(count),
@@ -111,7 +111,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// All remaining bytes.
-    pub(super) fn rest(&mut self) -> &'a [u8] {
+    pub(in crate::groups) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.rest)
     }
 

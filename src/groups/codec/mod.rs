@@ -20,7 +20,8 @@
 //! A State record says everything about a group except its entries. Fields, purges and truncations each change a part
 //! of it.
 
-pub(in crate::groups) mod root;
+pub(super) mod fields;
+pub(super) mod root;
 
 use std::ops::RangeInclusive;
 
@@ -75,7 +76,7 @@ pub enum StateKind {
 }
 
 impl Kind {
-    pub(in crate::groups) fn to_u8(self) -> u8 {
+    pub(super) fn to_u8(self) -> u8 {
         match self {
             Kind::Entry(kind) => ENTRY | kind.get(),
             Kind::Relocated(kind) => RELOCATED | kind.get(),
@@ -90,7 +91,7 @@ impl Kind {
     }
 
     /// The kind with this number; `None` if it does not belong to this layer.
-    pub(in crate::groups) fn from_u8(raw: u8) -> Result<Option<Kind>, ContentProblem> {
+    pub(super) fn from_u8(raw: u8) -> Result<Option<Kind>, ContentProblem> {
         let unknown = ContentProblem::UnknownKind(raw);
         Ok(Some(match raw {
             kind if !LABEL_KINDS.contains(&kind) => return Ok(None),
@@ -109,7 +110,7 @@ impl Kind {
 
     /// The entry's kind, if this is the number of an entry record, relocated or not.
     #[inline]
-    pub(in crate::groups) fn entry(raw: u8) -> Option<EntryKind> {
+    pub(super) fn entry(raw: u8) -> Option<EntryKind> {
         if (ENTRY..FIELD).contains(&raw) { Some(EntryKind::from_low_bits(raw)) } else { None }
     }
 
@@ -121,7 +122,7 @@ impl Kind {
 }
 
 /// The label of a record about a group.
-pub(in crate::groups) fn label(kind: Kind, group: u64, at: Position) -> Label {
+pub(super) fn label(kind: Kind, group: u64, at: Position) -> Label {
     Label { kind: kind.to_u8(), stream: group, sequence: at.index, extra: at.term }
 }
 

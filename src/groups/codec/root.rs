@@ -6,9 +6,9 @@
 //! | = 1 u8   |
 //! ```
 
-use super::super::bytes::{Cursor, Put};
-use super::super::error::ContentProblem;
-use super::super::state::{Root, Start, State};
+use super::fields::{Cursor, Put};
+use crate::groups::error::ContentProblem;
+use crate::groups::state::{Root, Start, State};
 
 const VERSION: u8 = 1;
 
@@ -38,8 +38,8 @@ pub(in crate::groups) fn decode_root(bytes: &[u8]) -> Result<Root, ContentProble
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::state::{Field, Position};
     use super::*;
+    use crate::groups::state::{Field, Position};
 
     fn sample() -> Root {
         let at = Position { index: 300, term: 7 };

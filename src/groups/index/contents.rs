@@ -9,34 +9,34 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::codec::{Kind, StateKind};
-use super::error::{Error, Missing, Result};
-use super::index::{Adjacent, Positions, SegmentPositions, Slice, Written};
-use super::listeners::Listeners;
-use super::state::{Field, Position, Root, Start, State};
-use super::stored::Stored;
-use super::summary::EntryRange;
-use super::summary::changes::Change;
+use super::location::Stored;
 use super::terms::Terms;
+use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
+use crate::groups::codec::{Kind, StateKind};
+use crate::groups::error::{Error, Missing, Result};
+use crate::groups::state::{Field, Position, Root, Start, State};
+use crate::groups::subscribers::Listeners;
+use crate::groups::summary::EntryRange;
+use crate::groups::summary::changes::Change;
 use crate::{Lsn, RecordHead};
 
 /// One group, shared by the log, its batches and its handles.
 #[derive(Debug)]
-pub(super) struct SharedGroup {
-    pub(super) id: u64,
-    pub(super) contents: RwLock<Contents>,
-    pub(super) listeners: Listeners,
+pub(in crate::groups) struct SharedGroup {
+    pub(in crate::groups) id: u64,
+    pub(in crate::groups) contents: RwLock<Contents>,
+    pub(in crate::groups) listeners: Listeners,
 }
 
 impl SharedGroup {
-    pub(super) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
+    pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
         Arc::new(SharedGroup { id, contents: RwLock::new(contents), listeners: Listeners::default() })
     }
 }
 
 /// A side of a group: the unit of conflicts between batches. See [`Field`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(in crate::groups) enum Side {
     /// Entries, and the first four fields.
     Log,
     /// Purging, and the next four.
@@ -46,7 +46,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    pub(super) fn of(field: Field) -> Side {
+    pub(in crate::groups) fn of(field: Field) -> Side {
         match field.number() / 4 {
             0 => Side::Log,
             1 => Side::Purge,
@@ -62,43 +62,43 @@ impl Side {
 pub struct Versions([u64; 3]);
 
 impl Versions {
-    pub(super) fn raise(&mut self, touched: Touched) {
+    pub(in crate::groups) fn raise(&mut self, touched: Touched) {
         for (version, touched) in self.0.iter_mut().zip(touched.0) {
             *version += u64::from(touched);
         }
     }
 
     /// Whether any touched side has a different version.
-    pub(super) fn differ(self, other: Versions, touched: Touched) -> bool {
+    pub(in crate::groups) fn differ(self, other: Versions, touched: Touched) -> bool {
         self.0.iter().zip(other.0).zip(touched.0).any(|((a, b), touched)| touched && *a != b)
     }
 }
 
 /// The sides of a group that a batch changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Touched([bool; 3]);
+pub(in crate::groups) struct Touched([bool; 3]);
 
 impl Touched {
-    pub(super) const ALL: Touched = Touched([true; 3]);
+    pub(in crate::groups) const ALL: Touched = Touched([true; 3]);
 
     /// What a batch that leaves nothing of the group depends on: the last four fields do not matter then.
-    pub(super) const LOG_AND_PURGE: Touched = Touched([true, true, false]);
+    pub(in crate::groups) const LOG_AND_PURGE: Touched = Touched([true, true, false]);
 
-    pub(super) fn side(side: Side) -> Touched {
+    pub(in crate::groups) fn side(side: Side) -> Touched {
         Touched([side == Side::Log, side == Side::Purge, side == Side::Rest])
     }
 
-    pub(super) fn add(&mut self, other: Touched) {
+    pub(in crate::groups) fn add(&mut self, other: Touched) {
         for (touched, more) in self.0.iter_mut().zip(other.0) {
             *touched |= more;
         }
     }
 
-    pub(super) fn any(self) -> bool {
+    pub(in crate::groups) fn any(self) -> bool {
         self.0 != [false; 3]
     }
 
-    pub(super) fn has(self, side: Side) -> bool {
+    pub(in crate::groups) fn has(self, side: Side) -> bool {
         Touched::side(side).0.iter().zip(self.0).any(|(wanted, touched)| *wanted && touched)
     }
 }
@@ -107,54 +107,54 @@ impl Touched {
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
-    pub(super) root: Root,
-    pub(super) terms: Terms,
-    pub(super) positions: Positions,
+    pub(in crate::groups) root: Root,
+    pub(in crate::groups) terms: Terms,
+    pub(in crate::groups) positions: Positions,
     /// The newest State record; `None` while replay has seen only later records.
-    pub(super) record: Option<Stored>,
+    pub(in crate::groups) record: Option<Stored>,
     /// Where the log was reset, if that was since it was opened.
-    pub(super) reset_lsn: Option<Lsn>,
+    pub(in crate::groups) reset_lsn: Option<Lsn>,
     /// Entries below this index were durable before they were relocated. Their new place may not be durable yet, but
     /// the old one is kept until it is.
-    pub(super) durable_below: u64,
-    pub(super) versions: Versions,
+    pub(in crate::groups) durable_below: u64,
+    pub(in crate::groups) versions: Versions,
     /// How often entries at the end were dropped, mostly to be replaced.
-    pub(super) cuts: u64,
+    pub(in crate::groups) cuts: u64,
     /// The group was removed; there may still be handles on it.
-    pub(super) gone: bool,
+    pub(in crate::groups) gone: bool,
 }
 
 /// What a batch takes from a group when it first looks at it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seen {
-    pub(super) start: Start,
+pub(in crate::groups) struct Seen {
+    pub(in crate::groups) start: Start,
     /// The index after the last one.
-    pub(super) end: u64,
-    pub(super) last: Option<Position>,
-    pub(super) gone: bool,
-    pub(super) versions: Versions,
+    pub(in crate::groups) end: u64,
+    pub(in crate::groups) last: Option<Position>,
+    pub(in crate::groups) gone: bool,
+    pub(in crate::groups) versions: Versions,
 }
 
 impl Contents {
     #[inline]
-    pub(super) fn seen(&self) -> Seen {
+    pub(in crate::groups) fn seen(&self) -> Seen {
         let Contents { gone, versions, .. } = *self;
         Seen { start: self.root.start, end: self.end_index(), last: self.last(), gone, versions }
     }
 
     /// A group that begins with this State.
-    pub(super) fn created(root: Root, record: Stored) -> Contents {
+    pub(in crate::groups) fn created(root: Root, record: Stored) -> Contents {
         Contents { root, record: Some(record), reset_lsn: Some(record.lsn), ..Contents::default() }
     }
 
     /// Whoever waits for an entry below this need not wait for it to be appended.
-    pub(super) fn reached(&self) -> u64 {
+    pub(in crate::groups) fn reached(&self) -> u64 {
         if self.gone { u64::MAX } else { self.end_index() }
     }
 
     /// Makes the change of a submitted record.
     #[inline]
-    pub(super) fn apply(&mut self, change: Change<'_>) {
+    pub(in crate::groups) fn apply(&mut self, change: Change<'_>) {
         match change {
             Change::Append { first, term, lsn, sizes } => {
                 self.cut_for(first);
@@ -179,14 +179,14 @@ impl Contents {
     }
 
     /// A State record repeats the present state.
-    pub(super) fn restate(&mut self, root: Root, record: Stored) {
+    pub(in crate::groups) fn restate(&mut self, root: Root, record: Stored) {
         self.root = root;
         self.record = Some(record);
         self.trim();
     }
 
     /// The log begins again with this State.
-    pub(super) fn reset(&mut self, root: Root, record: Stored) {
+    pub(in crate::groups) fn reset(&mut self, root: Root, record: Stored) {
         self.terms.clear();
         self.positions.clear();
         self.cuts += 1;
@@ -198,7 +198,7 @@ impl Contents {
 
     /// Removes entries from `first` on; replacements may follow one by one.
     #[inline]
-    pub(super) fn cut_for(&mut self, first: u64) {
+    pub(in crate::groups) fn cut_for(&mut self, first: u64) {
         if first < self.end_index() {
             self.cut(first);
         }
@@ -214,7 +214,7 @@ impl Contents {
 
     /// Adds entries of one term at the end; there is at least one.
     #[inline]
-    pub(super) fn push(&mut self, term: u64, entries: Adjacent<'_>) {
+    pub(in crate::groups) fn push(&mut self, term: u64, entries: Adjacent<'_>) {
         self.positions.push(entries);
         self.terms.push(entries.first, term);
     }
@@ -222,7 +222,7 @@ impl Contents {
     /// Adds entries at the end whose positions are in a segment's summary. During replay they may leave a gap: the
     /// missing entries were in released segments and were relocated to later ones, or a purge that covers them
     /// follows.
-    pub(super) fn push_mapped(&mut self, range: &EntryRange, from: &Arc<SegmentPositions>) {
+    pub(in crate::groups) fn push_mapped(&mut self, range: &EntryRange, from: &Arc<SegmentPositions>) {
         self.positions.push_mapped(range.slice, from);
         for (index, term) in &range.terms {
             self.terms.push(*index, *term);
@@ -230,7 +230,7 @@ impl Contents {
     }
 
     /// Records the new positions of existing entries. Within one segment they ascend by index.
-    pub(super) fn relocate(&mut self, entries: &[Written]) {
+    pub(in crate::groups) fn relocate(&mut self, entries: &[Written]) {
         self.positions.relocate(entries);
         if let Some(highest) = entries.iter().map(|entry| entry.index).max() {
             self.durable_below = self.durable_below.max(highest.saturating_add(1));
@@ -239,7 +239,7 @@ impl Contents {
 
     /// Existing entries, or entries lost with released segments, are now where a segment's summary says. An entry
     /// present with a different term was never relocated: `Err` has its index.
-    pub(super) fn replay_relocated(
+    pub(in crate::groups) fn replay_relocated(
         &mut self,
         range: &EntryRange,
         from: &Arc<SegmentPositions>,
@@ -268,18 +268,18 @@ impl Contents {
     }
 
     /// Sets the fields that are set in `changed`.
-    pub(super) fn change(&mut self, changed: &State) {
+    pub(in crate::groups) fn change(&mut self, changed: &State) {
         self.root.state.merge(changed);
     }
 
     /// Removes entries up to and including `to`, even if that is beyond the last one.
-    pub(super) fn purge(&mut self, to: Position) {
+    pub(in crate::groups) fn purge(&mut self, to: Position) {
         self.root.start = Start::after(Some(to));
         self.trim();
     }
 
     /// Drops positions and terms of purged entries.
-    pub(super) fn trim(&mut self) {
+    pub(in crate::groups) fn trim(&mut self) {
         let first = self.first_index();
         self.positions.drop_below(first);
         if self.positions.first().is_none() {
@@ -366,13 +366,13 @@ impl Contents {
     }
 
     /// An address at or below everything that this group still needs, in the segment of the lowest.
-    pub(super) fn lowest_lsn(&self) -> Option<Lsn> {
+    pub(in crate::groups) fn lowest_lsn(&self) -> Option<Lsn> {
         let entries = self.positions.lowest();
         self.record.map(|record| record.lsn).into_iter().chain(entries).min()
     }
 
     /// Whether the group needs this record: an entry at its newest place, or the newest State.
-    pub(super) fn needs(&self, head: &RecordHead) -> bool {
+    pub(in crate::groups) fn needs(&self, head: &RecordHead) -> bool {
         let Some(label) = head.label.filter(|_| !self.gone) else { return false };
         match Kind::of(label) {
             Some(Kind::Entry(_) | Kind::Relocated(_)) => self.positions.lsn(label.sequence) == Some(head.lsn),
@@ -386,7 +386,7 @@ impl Contents {
     /// Remnants of released segments are dropped first: entries below the first index, and changes made before the
     /// State record. A release frees a prefix of the log below everything live. So either a State record, every entry
     /// from the first index on, and all later changes are there, or something promised is missing.
-    pub(super) fn verify_whole(&self, group: u64) -> Result<()> {
+    pub(in crate::groups) fn verify_whole(&self, group: u64) -> Result<()> {
         let missing = |index, what| Err(Error::Incomplete { group, index, what });
         if self.record.is_none() {
             return missing(self.last().map_or(0, |last| last.index), Missing::State);
@@ -485,7 +485,7 @@ mod tests {
             segment: crate::SegmentId::new(9),
             first_lsn: Lsn::new(9000),
             end_lsn: Lsn::new(9999),
-            width: super::super::index::Width::Four,
+            width: crate::groups::index::Width::Four,
             body: vec![0; 64].into(),
         })
     }

@@ -4,21 +4,21 @@ use crate::{Batch, Lsn, RecordOffset};
 
 /// A record's position and size. A batch without a place counts as beginning at address 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
-    pub(super) lsn: Lsn,
-    pub(super) bytes: u32,
+pub(in crate::groups) struct Stored {
+    pub(in crate::groups) lsn: Lsn,
+    pub(in crate::groups) bytes: u32,
 }
 
 impl Stored {
     /// The record that was added last to this batch, at `at`.
-    pub(super) fn last_of(batch: &Batch, at: RecordOffset) -> Stored {
+    pub(in crate::groups) fn last_of(batch: &Batch, at: RecordOffset) -> Stored {
         // The log's limits keep a record below 4 GiB; a batch with a longer one is refused.
         let bytes = u32::try_from(batch.size_in_log() - at.get()).unwrap_or(u32::MAX);
         Stored { lsn: Lsn::new(at.get()), bytes }
     }
 
     /// The same record when its batch begins at `start`.
-    pub(super) fn placed(self, start: Lsn) -> Stored {
+    pub(in crate::groups) fn placed(self, start: Lsn) -> Stored {
         Stored { lsn: start.plus(self.lsn.get()), ..self }
     }
 }

@@ -28,9 +28,9 @@ use std::sync::Arc;
 
 use thin_vec::ThinVec;
 
-pub(super) use super::run::{Adjacent, Counted, SegmentPositions, Slice, Width, Written};
-use super::run::{Run, Uncounted};
 use crate::Lsn;
+pub(super) use run::{Adjacent, Counted, SegmentPositions, Slice, Width, Written};
+use run::{Run, Uncounted};
 
 /// How well the size of records must be known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -373,6 +373,11 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
     its.filter(|run| run.is_mapped_from(from) && run.bytes().is_none()).for_each(|run| run.weigh_as(&array));
 }
 
+pub(super) mod contents;
+pub(super) mod location;
+pub(super) mod run;
+pub(super) mod table;
+pub(super) mod terms;
 #[cfg(test)]
 #[allow(clippy::cast_possible_truncation)]
 mod tests;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use byteorder::{ByteOrder as _, LittleEndian};
 use bytes::Bytes;
 
-use crate::courtesy::giving_way;
-use crate::size::{in_header, in_memory};
+use crate::util::size::{in_header, in_memory};
+use crate::util::yielding::giving_way;
 use crate::{Lsn, SegmentId};
 
 /// Entries per allocation of a memory run; bounds both the copying when it grows and the wasted space.
@@ -17,13 +17,13 @@ const CHUNK: usize = 1024;
 
 /// Width of the positions of a segment: four bytes, unless the segment is too long for that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Width {
+pub(in crate::groups) enum Width {
     Four,
     Eight,
 }
 
 impl Width {
-    pub(super) fn bytes(self) -> usize {
+    pub(in crate::groups) fn bytes(self) -> usize {
         match self {
             Width::Four => 4,
             Width::Eight => 8,
@@ -33,17 +33,17 @@ impl Width {
 
 /// The position array of one segment: for each entry the distance of its record from the segment's first LSN.
 #[derive(Clone, Debug)]
-pub(super) struct SegmentPositions {
-    pub(super) segment: SegmentId,
-    pub(super) first_lsn: Lsn,
-    pub(super) end_lsn: Lsn,
-    pub(super) width: Width,
-    pub(super) body: Bytes,
+pub(in crate::groups) struct SegmentPositions {
+    pub(in crate::groups) segment: SegmentId,
+    pub(in crate::groups) first_lsn: Lsn,
+    pub(in crate::groups) end_lsn: Lsn,
+    pub(in crate::groups) width: Width,
+    pub(in crate::groups) body: Bytes,
 }
 
 impl SegmentPositions {
     /// Position number `n` of the array.
-    pub(super) fn get(&self, n: usize) -> Option<Lsn> {
+    pub(in crate::groups) fn get(&self, n: usize) -> Option<Lsn> {
         let width = self.width.bytes();
         let at = n.checked_mul(width)?;
         let bytes = self.body.get(at..at.checked_add(width)?)?;
@@ -75,41 +75,41 @@ impl SegmentPositions {
 
 /// A part of a segment's position array: `count` positions from number `at` on, of the entries from `first` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Slice {
-    pub(super) first: u64,
-    pub(super) count: u32,
-    pub(super) at: u32,
+pub(in crate::groups) struct Slice {
+    pub(in crate::groups) first: u64,
+    pub(in crate::groups) count: u32,
+    pub(in crate::groups) at: u32,
     /// Bytes of the records, if known.
-    pub(super) bytes: Option<u64>,
+    pub(in crate::groups) bytes: Option<u64>,
 }
 
 /// A written entry and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Written {
-    pub(super) index: u64,
-    pub(super) lsn: Lsn,
+pub(in crate::groups) struct Written {
+    pub(in crate::groups) index: u64,
+    pub(in crate::groups) lsn: Lsn,
     /// Size of its record in bytes.
-    pub(super) size: u32,
+    pub(in crate::groups) size: u32,
 }
 
 /// Entries from `first` on whose records lie one after the other from `lsn` on, and have these sizes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Adjacent<'a> {
-    pub(super) first: u64,
-    pub(super) lsn: Lsn,
-    pub(super) sizes: &'a [u32],
+pub(in crate::groups) struct Adjacent<'a> {
+    pub(in crate::groups) first: u64,
+    pub(in crate::groups) lsn: Lsn,
+    pub(in crate::groups) sizes: &'a [u32],
 }
 
 impl Written {
-    pub(super) fn alone(&self) -> Adjacent<'_> {
+    pub(in crate::groups) fn alone(&self) -> Adjacent<'_> {
         Adjacent { first: self.index, lsn: self.lsn, sizes: std::slice::from_ref(&self.size) }
     }
 }
 
 /// Entries of one group with consecutive indexes.
 #[derive(Clone, Debug)]
-pub(super) struct Run {
-    pub(super) first: u64,
+pub(in crate::groups) struct Run {
+    pub(in crate::groups) first: u64,
     /// `None` if nothing is known of its size.
     sum: Option<Sum>,
     addresses: Addresses,
@@ -164,16 +164,16 @@ impl Sum {
 
 /// Records whose bytes must be counted.
 #[derive(Debug)]
-pub(super) struct Uncounted {
+pub(in crate::groups) struct Uncounted {
     /// All of a run, or what it has lost.
-    pub(super) part: Run,
+    pub(in crate::groups) part: Run,
     /// Where the run ends.
     end: u64,
 }
 
 /// What was counted for the runs of a group, without holding its lock.
 #[derive(Debug, Default)]
-pub(super) struct Counted {
+pub(in crate::groups) struct Counted {
     /// The sizes of records of runs in memory.
     records: HashMap<Lsn, u64>,
     /// The bytes of mapped runs or of what they have lost, by the run's end. `None` if that cannot be read any more.
@@ -182,7 +182,7 @@ pub(super) struct Counted {
 
 impl Counted {
     /// Counts these records; `size` says how many bytes one takes.
-    pub(super) fn add<E>(
+    pub(in crate::groups) fn add<E>(
         &mut self,
         uncounted: Uncounted,
         mut size: impl FnMut(Lsn) -> Result<u64, E>,
@@ -216,19 +216,19 @@ enum Addresses {
 }
 
 impl Run {
-    pub(super) fn mapped(slice: Slice, from: &Arc<SegmentPositions>) -> Run {
+    pub(in crate::groups) fn mapped(slice: Slice, from: &Arc<SegmentPositions>) -> Run {
         let Slice { first, count, at, bytes } = slice;
         let sum = bytes.map(|bytes| Sum::new(first, count, bytes));
         Run { first, sum, addresses: Addresses::Mapped { count, at, from: Arc::clone(from) } }
     }
 
     /// Whether the positions are those of this array.
-    pub(super) fn is_mapped_from(&self, array: &Arc<SegmentPositions>) -> bool {
+    pub(in crate::groups) fn is_mapped_from(&self, array: &Arc<SegmentPositions>) -> bool {
         matches!(&self.addresses, Addresses::Mapped { from, .. } if Arc::ptr_eq(from, array))
     }
 
     /// A run that begins with these entries, and those that it has no room for. `None` if there are none.
-    pub(super) fn begin(entries: Adjacent<'_>) -> Option<(Run, Adjacent<'_>)> {
+    pub(in crate::groups) fn begin(entries: Adjacent<'_>) -> Option<(Run, Adjacent<'_>)> {
         let Adjacent { first, lsn, sizes } = entries;
         let (size, sizes) = sizes.split_first().map(|(size, rest)| (u64::from(*size), rest))?;
         let addresses = Addresses::Memory { base: lsn, distances: vec![0] };
@@ -239,7 +239,7 @@ impl Run {
 
     /// Adds entries if they are the next ones, as many as there is room for. Returns the others.
     #[inline]
-    pub(super) fn take<'a>(&mut self, entries: Adjacent<'a>) -> Adjacent<'a> {
+    pub(in crate::groups) fn take<'a>(&mut self, entries: Adjacent<'a>) -> Adjacent<'a> {
         let Adjacent { first, lsn, mut sizes } = entries;
         let follows = first == self.end();
         let Addresses::Memory { base, distances } = &mut self.addresses else { return entries };
@@ -262,7 +262,7 @@ impl Run {
 
     /// Where in memory the next position would go.
     #[inline]
-    pub(super) fn address_of_next(&self) -> Option<usize> {
+    pub(in crate::groups) fn address_of_next(&self) -> Option<usize> {
         match &self.addresses {
             Addresses::Memory { distances, .. } => Some(distances.as_ptr_range().end.addr()),
             Addresses::Mapped { .. } => None,
@@ -270,7 +270,7 @@ impl Run {
     }
 
     /// Whether this run and a mapped one have the same positions for the entries in `[lo, hi)`.
-    pub(super) fn is_confirmed_by(&self, array: &Run, lo: u64, hi: u64) -> bool {
+    pub(in crate::groups) fn is_confirmed_by(&self, array: &Run, lo: u64, hi: u64) -> bool {
         if let Addresses::Memory { base, distances } = &self.addresses
             && let Addresses::Mapped { at, from, .. } = &array.addresses
             && from.width == Width::Four
@@ -289,37 +289,37 @@ impl Run {
     }
 
     /// Bytes of its records, if that is known.
-    pub(super) fn bytes(&self) -> Option<u64> {
+    pub(in crate::groups) fn bytes(&self) -> Option<u64> {
         let is_its_own = |sum: &Sum| sum.is_exact && (sum.first, sum.end()) == (self.first, self.end());
         self.sum.filter(is_its_own).map(|sum| sum.bytes)
     }
 
     /// About how many bytes its records take: those that it has lost were as long on average. `None` if nothing is known.
-    pub(super) fn about(&self) -> Option<u64> {
+    pub(in crate::groups) fn about(&self) -> Option<u64> {
         self.sum?.share(self.len())
     }
 
     /// Whether no entry has come or gone since a purge has seen it, or several purges have had an estimate of it.
-    pub(super) fn lasts(&self) -> bool {
+    pub(in crate::groups) fn lasts(&self) -> bool {
         self.sum.is_some_and(|sum| sum.was_seen || sum.estimates >= MOST_ESTIMATES)
     }
 
     /// A purge knows its size.
-    pub(super) fn note_seen(&mut self) {
+    pub(in crate::groups) fn note_seen(&mut self) {
         let more = u8::from(self.bytes().is_none());
         self.sum =
             self.sum.map(|sum| Sum { was_seen: true, estimates: sum.estimates.saturating_add(more), ..sum });
     }
 
     /// Takes over what another run of the same records knows of them.
-    pub(super) fn weigh_as(&mut self, same: &Run) {
+    pub(in crate::groups) fn weigh_as(&mut self, same: &Run) {
         if same.bytes().is_some() {
             self.sum = same.sum;
         }
     }
 
     /// Learns its bytes from what was counted; returns what must be counted yet.
-    pub(super) fn weigh(&mut self, counted: &Counted) -> Option<Uncounted> {
+    pub(in crate::groups) fn weigh(&mut self, counted: &Counted) -> Option<Uncounted> {
         if self.bytes().is_some() {
             return None;
         }
@@ -364,18 +364,18 @@ impl Run {
         (self.first..self.end()).filter_map(|index| self.lsn(index))
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(in crate::groups) fn len(&self) -> u64 {
         match &self.addresses {
             Addresses::Mapped { count, .. } => u64::from(*count),
             Addresses::Memory { distances, .. } => distances.len() as u64,
         }
     }
 
-    pub(super) fn end(&self) -> u64 {
+    pub(in crate::groups) fn end(&self) -> u64 {
         self.first.saturating_add(self.len())
     }
 
-    pub(super) fn lsn(&self, index: u64) -> Option<Lsn> {
+    pub(in crate::groups) fn lsn(&self, index: u64) -> Option<Lsn> {
         let n = usize::try_from(index.checked_sub(self.first)?).ok()?;
         match &self.addresses {
             Addresses::Mapped { count, at, from } => {
@@ -389,7 +389,7 @@ impl Run {
     }
 
     /// Appends the positions of the run's entries in `[lo, hi)` to `out`; returns their number.
-    pub(super) fn copy(&self, lo: u64, hi: u64, out: &mut Vec<Lsn>) -> u64 {
+    pub(in crate::groups) fn copy(&self, lo: u64, hi: u64, out: &mut Vec<Lsn>) -> u64 {
         let (lo, hi) = (lo.max(self.first), hi.min(self.end()));
         let (from, to) = (in_memory(lo.saturating_sub(self.first)), in_memory(hi.saturating_sub(self.first)));
         let before = out.len();
@@ -406,7 +406,7 @@ impl Run {
     }
 
     /// The first address of the segment whose summary is the run's index, if any.
-    pub(super) fn summarized_in(&self) -> Option<Lsn> {
+    pub(in crate::groups) fn summarized_in(&self) -> Option<Lsn> {
         match &self.addresses {
             Addresses::Mapped { from, .. } => Some(from.first_lsn),
             Addresses::Memory { .. } => None,
@@ -414,7 +414,7 @@ impl Run {
     }
 
     /// An address at or below all of the run's records, in the segment of the lowest.
-    pub(super) fn lowest(&self) -> Option<Lsn> {
+    pub(in crate::groups) fn lowest(&self) -> Option<Lsn> {
         match &self.addresses {
             // The array itself is not verified, but the segment it belongs to is.
             Addresses::Mapped { from, .. } => Some(from.first_lsn),
@@ -423,7 +423,7 @@ impl Run {
     }
 
     /// The part of the run with indexes in `[lo, hi)`, if any.
-    pub(super) fn part(&self, lo: u64, hi: u64) -> Option<Run> {
+    pub(in crate::groups) fn part(&self, lo: u64, hi: u64) -> Option<Run> {
         let lo = lo.max(self.first);
         let hi = hi.min(self.end());
         if lo >= hi {
@@ -450,7 +450,7 @@ impl Run {
     }
 
     /// Whether some of its records may lie in `lsns`.
-    pub(super) fn touches(&self, lsns: &Range<Lsn>) -> bool {
+    pub(in crate::groups) fn touches(&self, lsns: &Range<Lsn>) -> bool {
         match &self.addresses {
             Addresses::Mapped { from, .. } => from.first_lsn < lsns.end && lsns.start < from.end_lsn,
             Addresses::Memory { .. } => {
@@ -461,14 +461,14 @@ impl Run {
     }
 
     /// The first index whose record lies at or after `lsn`, if the run has records on both sides.
-    pub(super) fn crossing(&self, lsn: Lsn) -> Option<u64> {
+    pub(in crate::groups) fn crossing(&self, lsn: Lsn) -> Option<u64> {
         let Addresses::Memory { base, distances } = &self.addresses else { return None };
         let below = distances.partition_point(|d| base.plus(u64::from(*d)) < lsn);
         (0 < below && below < distances.len()).then_some(self.first + below as u64)
     }
 
     /// The indexes whose records lie in the segment of `from`: one range, because LSNs rise within a memory run.
-    pub(super) fn indexes_in(&self, from: &SegmentPositions) -> Option<(u64, u64)> {
+    pub(in crate::groups) fn indexes_in(&self, from: &SegmentPositions) -> Option<(u64, u64)> {
         match &self.addresses {
             Addresses::Mapped { from: old, .. } => {
                 (old.segment == from.segment).then_some((self.first, self.end()))
@@ -484,7 +484,7 @@ impl Run {
     }
 
     /// Removes `index`, which is in the run but not its first, and everything after it.
-    pub(super) fn cut_from(&mut self, index: u64) {
+    pub(in crate::groups) fn cut_from(&mut self, index: u64) {
         let keep = in_memory(index.saturating_sub(self.first));
         match &mut self.addresses {
             Addresses::Mapped { count, .. } => {
@@ -500,7 +500,7 @@ impl Run {
     }
 
     /// Joins a mapped run that continues this one in the same array.
-    pub(super) fn join(&mut self, next: &Run) -> bool {
+    pub(in crate::groups) fn join(&mut self, next: &Run) -> bool {
         if let Addresses::Mapped { count, at, from } = &next.addresses
             && self.end() == next.first
             && let Addresses::Mapped { count: c, at: a, from: before } = &mut self.addresses
@@ -517,7 +517,7 @@ impl Run {
 
     /// Number of positions kept in memory; `None` if they are mapped.
     #[cfg(test)]
-    pub(super) fn in_memory(&self) -> Option<usize> {
+    pub(in crate::groups) fn in_memory(&self) -> Option<usize> {
         match &self.addresses {
             Addresses::Memory { distances, .. } => Some(distances.len()),
             Addresses::Mapped { .. } => None,
@@ -525,7 +525,7 @@ impl Run {
     }
 
     #[cfg(test)]
-    pub(super) fn capacity(&self) -> usize {
+    pub(in crate::groups) fn capacity(&self) -> usize {
         match &self.addresses {
             Addresses::Memory { distances, .. } => distances.capacity(),
             Addresses::Mapped { .. } => 0,

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
-use super::error::Error;
-use super::ids::ById;
-use super::summary::recent::Recent;
-use super::summary::{SegmentSummary, builder};
-use crate::courtesy::giving_way;
 use crate::error::{Corruption, CorruptionReason};
+use crate::groups::error::Error;
+use crate::groups::ids::ById;
+use crate::groups::summary::recent::Recent;
+use crate::groups::summary::{SegmentSummary, builder};
+use crate::util::yielding::giving_way;
 use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// The groups of one log.
@@ -23,7 +23,7 @@ use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 #[derive(Debug, Default)]
 pub struct Groups {
     by_id: RwLock<ById<Arc<SharedGroup>>>,
-    pub(super) recent: Recent,
+    pub(in crate::groups) recent: Recent,
     /// The number of batches that have been applied to groups.
     placed: AtomicU64,
 }
@@ -31,43 +31,43 @@ pub struct Groups {
 impl Groups {
     /// Under the log's lock: if this is the same as before, no batch has changed a group since. Whoever reads a number sees all
     /// that the batches up to it did.
-    pub(super) fn placed(&self) -> u64 {
+    pub(in crate::groups) fn placed(&self) -> u64 {
         self.placed.load(Ordering::Acquire)
     }
 
     /// Counts a batch once all of it is applied.
-    pub(super) fn count_placed(&self) {
+    pub(in crate::groups) fn count_placed(&self) {
         self.placed.fetch_add(1, Ordering::Release);
     }
 
-    pub(super) fn get(&self, id: u64) -> Option<Arc<SharedGroup>> {
+    pub(in crate::groups) fn get(&self, id: u64) -> Option<Arc<SharedGroup>> {
         self.by_id.read().get(&id).cloned()
     }
 
     /// The group, and where in memory it was found.
     #[inline]
-    pub(super) fn locate(&self, id: u64) -> Option<(Arc<SharedGroup>, usize)> {
+    pub(in crate::groups) fn locate(&self, id: u64) -> Option<(Arc<SharedGroup>, usize)> {
         self.by_id.read().get(&id).map(|group| (Arc::clone(group), std::ptr::from_ref(group).addr()))
     }
 
-    pub(super) fn has(&self, id: u64) -> bool {
+    pub(in crate::groups) fn has(&self, id: u64) -> bool {
         self.by_id.read().contains_key(&id)
     }
 
-    pub(super) fn put(&self, group: Arc<SharedGroup>) {
+    pub(in crate::groups) fn put(&self, group: Arc<SharedGroup>) {
         self.by_id.write().insert(group.id, group);
     }
 
-    pub(super) fn put_all(&self, groups: impl Iterator<Item = Arc<SharedGroup>>) {
+    pub(in crate::groups) fn put_all(&self, groups: impl Iterator<Item = Arc<SharedGroup>>) {
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
 
-    pub(super) fn remove(&self, id: u64) {
+    pub(in crate::groups) fn remove(&self, id: u64) {
         self.by_id.write().remove(&id);
     }
 
     /// By ascending id, so that work on one group after another is always done in the same order.
-    pub(super) fn all(&self) -> Vec<Arc<SharedGroup>> {
+    pub(in crate::groups) fn all(&self) -> Vec<Arc<SharedGroup>> {
         let mut all: Vec<Arc<SharedGroup>> = self.by_id.read().values().cloned().collect();
         all.sort_unstable_by_key(|group| group.id);
         all
@@ -79,7 +79,7 @@ impl Groups {
     }
 
     /// The ids, ascending.
-    pub(super) fn ids(&self) -> Vec<u64> {
+    pub(in crate::groups) fn ids(&self) -> Vec<u64> {
         let mut ids: Vec<u64> = self.by_id.read().keys().copied().collect();
         ids.sort_unstable();
         ids
@@ -101,12 +101,12 @@ impl Groups {
 
 /// Makes the summaries of sealed segments and adopts their positions.
 #[derive(Debug)]
-pub(super) struct GroupSummarizer {
+pub(in crate::groups) struct GroupSummarizer {
     groups: Arc<Groups>,
 }
 
 impl GroupSummarizer {
-    pub(super) fn new(groups: Arc<Groups>) -> Self {
+    pub(in crate::groups) fn new(groups: Arc<Groups>) -> Self {
         GroupSummarizer { groups }
     }
 }

@@ -15,7 +15,7 @@ pub struct Terms {
 impl Terms {
     /// Sets the term of the entry after the last one.
     #[inline]
-    pub(super) fn push(&mut self, index: u64, term: u64) {
+    pub(in crate::groups) fn push(&mut self, index: u64, term: u64) {
         if self.last.is_none_or(|(_, last)| last != term)
             && let Some(before) = self.last.replace((index, term))
         {
@@ -29,7 +29,7 @@ impl Terms {
 
     /// Sets the terms of the entries in `[first, end)` to these runs, the first of which begins at `first`; all
     /// others keep theirs. During replay there may be gaps between entries, where no term is known.
-    pub(super) fn put(&mut self, first: u64, end: u64, runs: &[(u64, u64)]) {
+    pub(in crate::groups) fn put(&mut self, first: u64, end: u64, runs: &[(u64, u64)]) {
         let after = self.get(end);
         let mut merged = Terms::default();
         for (index, term) in self.runs().filter(|run| run.0 < first).chain(runs.iter().copied()) {
@@ -55,19 +55,19 @@ impl Terms {
     }
 
     /// The term of the last entry.
-    pub(super) fn last(&self) -> Option<u64> {
+    pub(in crate::groups) fn last(&self) -> Option<u64> {
         self.last.map(|(_, term)| term)
     }
 
     /// Removes `index` and everything after it.
-    pub(super) fn cut_from(&mut self, index: u64) {
+    pub(in crate::groups) fn cut_from(&mut self, index: u64) {
         while self.last.is_some_and(|(first, _)| first >= index) {
             self.last = self.earlier.pop();
         }
     }
 
     /// Removes everything before `index`, which is in the range or right after its end.
-    pub(super) fn drop_below(&mut self, index: u64) {
+    pub(in crate::groups) fn drop_below(&mut self, index: u64) {
         let gone = self.runs().skip(1).take_while(|(first, _)| *first <= index).count();
         self.earlier.drain(..gone);
         if self.earlier.is_empty() {
@@ -78,12 +78,12 @@ impl Terms {
         }
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(in crate::groups) fn clear(&mut self) {
         *self = Terms::default();
     }
 
     /// The runs, each with its first index and its term.
-    pub(super) fn runs(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+    pub(in crate::groups) fn runs(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.earlier.iter().copied().chain(self.last)
     }
 }

@@ -31,19 +31,24 @@
 //! The state in memory may not be durable yet: a purge undone by a crash needs its entries again, and a relocated
 //! record needs its old place. So nothing is released before everything submitted up to the decision is durable.
 
+pub(super) mod recount;
+pub(super) mod relocate;
+pub(super) mod space;
+pub(super) mod worker;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::contents::SharedGroup;
 use super::error::{Error, Result};
 use super::index::Accuracy;
-use super::relocate::{Relocation, earlier_times};
-use super::space::{Account, GroupSpace, account, disk_bytes, span};
-use super::store::Store;
-use crate::mutation::or_fault;
-use crate::trace::span;
+use super::index::contents::SharedGroup;
+use super::inner::Store;
+use crate::util::mutant::mutant;
+use crate::util::trace::span;
 use crate::{Batch, Lsn, SegmentId, SegmentInfo};
+use relocate::{Relocation, earlier_times};
+use space::{Account, GroupSpace, account, disk_bytes, span};
 
 /// A segment is always worth relocating if at most this fraction of it is live.
 const CHEAP: u64 = 8;
@@ -141,7 +146,7 @@ fn release(store: &Store) -> Result<Lsn> {
     let to = lowest.map_or(end, |lowest| lowest.min(end));
     // The state in memory may not be durable yet. An empty batch is as durable as everything before it.
     let everything = store.wal.submit(Batch::new())?;
-    or_fault!(everything.wait()?, RelocationOrder => everything.lsn());
+    mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
     Ok(to)
 }

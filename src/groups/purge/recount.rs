@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::contents::{Contents, SharedGroup};
-use super::error::{Error, Result};
 use super::space::{Account, GroupLive};
-use super::store::Store;
+use crate::groups::error::{Error, Result};
+use crate::groups::index::contents::{Contents, SharedGroup};
+use crate::groups::inner::Store;
 use crate::{Batch, Lsn, SubmitOptions};
 
 /// A group at one moment.
@@ -21,7 +21,7 @@ struct Copied {
 }
 
 /// The same account as [`super::space::account`], recounted from all records, as of one moment during the call.
-pub(super) fn recount(store: &Store) -> Result<Account> {
+pub(in crate::groups) fn recount(store: &Store) -> Result<Account> {
     // What a purge frees would be missing here.
     let purging = store.hold_purges();
     let (end, mut groups) = copy_groups(store)?;

@@ -45,24 +45,24 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::codec::{Kind, StateKind, label};
-use super::contents::SharedGroup;
-use super::entries::{entry_kind, misplaced};
-use super::error::{Error, Result};
-use super::index::Written;
 use super::space::StateSize;
-use super::staged::push_state;
-use super::state::{EntryKind, Position, Root};
-use super::store::Store;
-use super::stored::Stored;
-use super::summary::changes::{Change, Changes};
 use crate::Error as LogError;
-use crate::courtesy::giving_way;
 use crate::error::DecodeError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::DATE;
-use crate::mutation::or_fault;
+use crate::groups::batch::ops::push_state;
+use crate::groups::codec::{Kind, StateKind, label};
+use crate::groups::error::{Error, Result};
+use crate::groups::index::Written;
+use crate::groups::index::contents::SharedGroup;
+use crate::groups::index::location::Stored;
+use crate::groups::inner::Store;
+use crate::groups::read::{entry_kind, misplaced};
+use crate::groups::state::{EntryKind, Position, Root};
+use crate::groups::summary::changes::{Change, Changes};
+use crate::util::mutant::mutant;
+use crate::util::yielding::giving_way;
 use crate::{
     Batch, LastBlock, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord,
     SubmitOptions, Ticket, Wal,
@@ -73,10 +73,10 @@ const MOST_BATCH: u64 = 256 << 10;
 
 /// The result of a relocation.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Moved {
-    pub(super) entries: usize,
-    pub(super) states: usize,
-    pub(super) bytes: u64,
+pub(in crate::groups) struct Moved {
+    pub(in crate::groups) entries: usize,
+    pub(in crate::groups) states: usize,
+    pub(in crate::groups) bytes: u64,
 }
 
 /// An entry being relocated.
@@ -103,7 +103,7 @@ enum Content {
 /// For each segment, the latest time of those before it: nothing in it is older, whatever the clock said when it was
 /// written. Later they may be gone, and only the dates of relocated entries are left. Times in the future are not
 /// believed.
-pub(super) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> BTreeMap<SegmentId, u32> {
+pub(in crate::groups) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> BTreeMap<SegmentId, u32> {
     let (now, mut latest) = (wal.present().unwrap_or(0), 0);
     let mut earlier = BTreeMap::new();
     for segment in segments {
@@ -116,13 +116,13 @@ pub(super) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> BTreeMap<Seg
 
 /// Relocates segment by segment. The remains of several segments share a batch, because a block costs its padding. A
 /// batch is written when it is large enough, and by [`Relocation::flush`].
-pub(super) struct Relocation<'a> {
+pub(in crate::groups) struct Relocation<'a> {
     store: &'a Store,
     /// See [`earlier_times`].
     earlier: &'a BTreeMap<SegmentId, u32>,
     /// Batch size: several fit into a segment, so little is lost if one does not fit into the rest.
     batch_bytes: u64,
-    pub(super) moved: Moved,
+    pub(in crate::groups) moved: Moved,
     pieces: Vec<Piece>,
     /// The groups whose State must be rewritten, and its present position.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
@@ -135,7 +135,11 @@ pub(super) struct Relocation<'a> {
 
 impl<'a> Relocation<'a> {
     /// Relocates into segments whose files have `segment_bytes`.
-    pub(super) fn new(store: &'a Store, earlier: &'a BTreeMap<SegmentId, u32>, segment_bytes: u64) -> Self {
+    pub(in crate::groups) fn new(
+        store: &'a Store,
+        earlier: &'a BTreeMap<SegmentId, u32>,
+        segment_bytes: u64,
+    ) -> Self {
         // Blocks are padded to this by default: a batch is as large as just fits together with the block's header.
         let page = PAGE as u64;
         let block = (segment_bytes / 8).clamp(page, MOST_BATCH) / page * page;
@@ -154,13 +158,13 @@ impl<'a> Relocation<'a> {
     }
 
     /// Bytes moved or about to be moved.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(in crate::groups) fn bytes(&self) -> u64 {
         self.moved.bytes + self.staged
     }
 
     /// Relocates what these groups have in an ended segment, up to `limit` bytes for this relocation in total.
     /// Returns whether that was everything.
-    pub(super) fn segment(
+    pub(in crate::groups) fn segment(
         &mut self,
         segment: &SegmentInfo,
         groups: &[&Arc<SharedGroup>],
@@ -187,7 +191,7 @@ impl<'a> Relocation<'a> {
                 let date = present.map(|present| match reader.date_of(&record, &mut last) {
                     // Too young is better than too old: entries may be dropped by their age.
                     0 => present,
-                    date => or_fault!(date, CopyUndated => present),
+                    date => mutant!(date, CopyUndated => present),
                 });
                 let Some(kind) = entry_kind(record.label(), group.id, index, term) else {
                     // The position may come from a mapped summary, which is not verified.
@@ -218,7 +222,7 @@ impl<'a> Relocation<'a> {
     }
 
     /// Submits what is staged.
-    pub(super) fn flush(&mut self) -> Result<()> {
+    pub(in crate::groups) fn flush(&mut self) -> Result<()> {
         self.staged = 0;
         let pieces = std::mem::take(&mut self.pieces);
         let states = std::mem::take(&mut self.states);

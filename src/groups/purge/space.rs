@@ -17,14 +17,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::codec::root::encode_root;
-use super::contents::{Contents, SharedGroup};
-use super::error::Result;
-use super::index::{Accuracy, Counted};
-use crate::courtesy::giving_way;
+use crate::groups::codec::root::encode_root;
+use crate::groups::error::Result;
+use crate::groups::index::contents::{Contents, SharedGroup};
+use crate::groups::index::{Accuracy, Counted};
+use crate::util::yielding::giving_way;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
-/// Space usage of a log. See [`GroupLog::space`](super::GroupLog::space).
+/// Space usage of a log. See [`GroupLog::space`](crate::groups::GroupLog::space).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -76,37 +76,37 @@ pub struct GroupSpace {
 
 /// The account of a log: live bytes by segment and group.
 #[derive(Debug, Default)]
-pub(super) struct Account {
-    pub(super) segments: Vec<SegmentInfo>,
-    pub(super) groups: Vec<GroupLive>,
+pub(in crate::groups) struct Account {
+    pub(in crate::groups) segments: Vec<SegmentInfo>,
+    pub(in crate::groups) groups: Vec<GroupLive>,
 }
 
 /// The live bytes of one group.
 #[derive(Debug)]
-pub(super) struct GroupLive {
-    pub(super) group: Arc<SharedGroup>,
+pub(in crate::groups) struct GroupLive {
+    pub(in crate::groups) group: Arc<SharedGroup>,
     /// By number of the segment in the account; numbers beyond the last stand for segments without a durable block.
-    pub(super) by_segment: BTreeMap<usize, u64>,
+    pub(in crate::groups) by_segment: BTreeMap<usize, u64>,
 }
 
 impl GroupLive {
-    pub(super) fn bytes(&self) -> u64 {
+    pub(in crate::groups) fn bytes(&self) -> u64 {
         self.by_segment.values().sum()
     }
 }
 
 /// Computes the size of a group's State when it is rewritten.
-pub(super) struct StateSize {
+pub(in crate::groups) struct StateSize {
     /// A batch of the log, because its codec matters.
     batch: Batch,
 }
 
 impl StateSize {
-    pub(super) fn in_log(wal: &Wal) -> Self {
+    pub(in crate::groups) fn in_log(wal: &Wal) -> Self {
         StateSize { batch: wal.batch() }
     }
 
-    pub(super) fn of(&mut self, contents: &Contents) -> u64 {
+    pub(in crate::groups) fn of(&mut self, contents: &Contents) -> u64 {
         self.batch.clear();
         self.batch.push_labelled(Label::default(), &[&encode_root(&contents.root)]);
         self.batch.size_in_log()
@@ -141,7 +141,11 @@ impl Sizes<'_> {
 }
 
 /// Accounts for the groups one after the other, so it can be exact only if nothing is written meanwhile.
-pub(super) fn account(wal: &Wal, groups: Vec<Arc<SharedGroup>>, accuracy: Accuracy) -> Result<Account> {
+pub(in crate::groups) fn account(
+    wal: &Wal,
+    groups: Vec<Arc<SharedGroup>>,
+    accuracy: Accuracy,
+) -> Result<Account> {
     let to_come = wal.segments_to_come();
     let segments = wal.segments();
     let mut bounds: Vec<Lsn> = segments.iter().map(|s| s.first_lsn).collect();
@@ -191,17 +195,17 @@ fn pieces_of(
 }
 
 impl Account {
-    pub(super) fn live_bytes(&self) -> u64 {
+    pub(in crate::groups) fn live_bytes(&self) -> u64 {
         self.groups.iter().map(GroupLive::bytes).sum()
     }
 
     /// The live bytes of segment number `n`.
-    pub(super) fn live_in(&self, n: usize) -> u64 {
+    pub(in crate::groups) fn live_in(&self, n: usize) -> u64 {
         self.groups.iter().filter_map(|group| group.by_segment.get(&n)).sum()
     }
 
     /// The groups with live bytes in segment number `n`, most first.
-    pub(super) fn holders(&self, n: usize) -> Vec<(&Arc<SharedGroup>, u64)> {
+    pub(in crate::groups) fn holders(&self, n: usize) -> Vec<(&Arc<SharedGroup>, u64)> {
         let held = |group: &GroupLive| group.by_segment.get(&n).copied();
         let mut holders: Vec<_> =
             self.groups.iter().filter_map(|live| Some((&live.group, held(live)?))).collect();
@@ -210,7 +214,7 @@ impl Account {
     }
 
     /// The groups with more than `limit` live bytes, most first.
-    pub(super) fn groups_above(&self, limit: u64) -> Vec<GroupSpace> {
+    pub(in crate::groups) fn groups_above(&self, limit: u64) -> Vec<GroupSpace> {
         let id = |n: usize| self.segments.get(n).map(|s| s.id);
         let of = |live: &GroupLive| GroupSpace {
             group: live.group.id,
@@ -223,7 +227,7 @@ impl Account {
         groups
     }
 
-    pub(super) fn space(&self, wal: &Wal) -> Space {
+    pub(in crate::groups) fn space(&self, wal: &Wal) -> Space {
         let segments: Vec<SegmentSpace> = self
             .segments
             .iter()
@@ -245,11 +249,11 @@ impl Account {
 }
 
 /// Bytes of log in a segment.
-pub(super) fn span(segment: &SegmentInfo) -> u64 {
+pub(in crate::groups) fn span(segment: &SegmentInfo) -> u64 {
     segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0)
 }
 
 /// Size of the segment files without their footers, which are an index: a few bytes per entry and group.
-pub(super) fn disk_bytes(segments: &[SegmentInfo]) -> u64 {
+pub(in crate::groups) fn disk_bytes(segments: &[SegmentInfo]) -> u64 {
     segments.iter().map(|s| s.file_bytes.saturating_sub(s.footer_bytes)).sum()
 }

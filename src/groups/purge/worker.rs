@@ -18,9 +18,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::error::{Error, Result};
+use crate::groups::error::{Error, Result};
 use crate::io::Opener;
-use crate::trace::event;
+use crate::util::trace::event;
 use crate::{Lsn, Wal};
 
 /// Delay between a batch that frees space and the purge it triggers; batches in between share the purge.
@@ -28,7 +28,7 @@ const DELAY: Duration = Duration::from_millis(500);
 
 /// The thread, as seen by appenders. It ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Purger {
+pub(in crate::groups) struct Purger {
     opener: Opener,
     schedule: Arc<Schedule>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -57,7 +57,7 @@ struct State {
 
 impl Purger {
     /// Starts a thread that purges this log with `purge` each time `step` bytes were appended.
-    pub(super) fn start(
+    pub(in crate::groups) fn start(
         wal: &Wal,
         step: u64,
         purge: impl Fn() -> Result<()> + Send + 'static,
@@ -79,7 +79,7 @@ impl Purger {
     }
 
     /// Reports the new end of the log; `frees` says whether the submitted batch frees space.
-    pub(super) fn submitted(&self, end: Lsn, frees: bool) {
+    pub(in crate::groups) fn submitted(&self, end: Lsn, frees: bool) {
         let schedule = &*self.schedule;
         let appended = end.get() >= schedule.due.load(Ordering::Relaxed);
         if !appended && !frees {
@@ -98,7 +98,7 @@ impl Purger {
     }
 
     /// Stops the thread after its current purge, and waits for that unless the purge may be waiting for this thread.
-    pub(super) fn stop(&self) {
+    pub(in crate::groups) fn stop(&self) {
         self.schedule.state.lock().stop = true;
         self.schedule.wake.notify_one();
         let thread = self.thread.lock().take();
@@ -112,7 +112,7 @@ impl Purger {
     }
 
     /// Why the last purge failed, if it did.
-    pub(super) fn last_error(&self) -> Option<Error> {
+    pub(in crate::groups) fn last_error(&self) -> Option<Error> {
         self.schedule.state.lock().last_error.clone()
     }
 }

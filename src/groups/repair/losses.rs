@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use super::super::codec::Kind;
-use super::super::contents::Contents;
-use super::super::error::{Error, Result};
-use super::super::replay::of_segments;
 use crate::error::Error as LogError;
+use crate::groups::codec::Kind;
+use crate::groups::error::{Error, Result};
+use crate::groups::index::contents::Contents;
+use crate::groups::replay::of_segments;
 use crate::{LogView, Lsn, SegmentReader, StoredRecord};
 
 /// Consecutive entries of one term that cannot be read.

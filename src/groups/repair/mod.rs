@@ -34,10 +34,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::all::{GroupSummarizer, Groups};
 use super::codec::{Kind, label};
-use super::contents::Contents;
 use super::error::Result;
+use super::index::contents::Contents;
+use super::index::table::{GroupSummarizer, Groups};
 use super::state::Position;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;

@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::super::codec::root::decode_root;
-use super::super::codec::{Kind, StateKind};
-use super::super::error::{ContentProblem, Error, Result};
-use super::super::ids::ById;
-use super::super::index::{SegmentPositions, Slice, Width};
-use super::super::state::{Position, Root};
-use super::super::stored::Stored;
-use super::super::terms::Terms;
 use super::changes::{Change, Changes};
 use super::{Before, Effect, EntryRange, SegmentSummary, Suffix};
-use crate::courtesy::giving_way;
 use crate::error::Error as LogError;
-use crate::mutation::or_fault;
-use crate::size::{at_most, in_header};
+use crate::groups::codec::root::decode_root;
+use crate::groups::codec::{Kind, StateKind};
+use crate::groups::error::{ContentProblem, Error, Result};
+use crate::groups::ids::ById;
+use crate::groups::index::location::Stored;
+use crate::groups::index::terms::Terms;
+use crate::groups::index::{SegmentPositions, Slice, Width};
+use crate::groups::state::{Position, Root};
+use crate::util::mutant::mutant;
+use crate::util::size::{at_most, in_header};
+use crate::util::yielding::giving_way;
 use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 
 /// The summary of a sealed segment, from everything that its records change.
@@ -234,7 +234,7 @@ impl OfGroup {
         match self.cut {
             Some(first) if first <= index => {
                 let kept = at_most(self.appended.len(), index - first);
-                or_fault!(self.appended.truncate(kept), Suffix => ());
+                mutant!(self.appended.truncate(kept), Suffix => ());
                 self.terms.cut_from(index);
             }
             _ => {
@@ -335,9 +335,9 @@ fn check_index(index: u64) -> Result<(), ContentProblem> {
 #[cfg(test)]
 #[allow(clippy::cast_possible_truncation)]
 mod tests {
-    use super::super::super::codec::root::encode_root;
-    use super::super::super::state::{EntryKind, Field};
     use super::*;
+    use crate::groups::codec::root::encode_root;
+    use crate::groups::state::{EntryKind, Field};
 
     const ZERO: EntryKind = EntryKind::new(0).unwrap();
     const ENTRY: Kind = Kind::Entry(ZERO);

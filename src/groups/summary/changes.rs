@@ -12,9 +12,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::super::codec::StateKind;
-use super::super::state::{Field, Position, Root};
-use super::super::stored::Stored;
+use crate::groups::codec::StateKind;
+use crate::groups::index::location::Stored;
+use crate::groups::state::{Field, Position, Root};
 use crate::{Lsn, Placement};
 
 /// A change to one group, from the moment a batch stages it until it is in a summary. `S` has the sizes of records, and `B` the content of a

@@ -11,12 +11,12 @@ use super::{
     ALL_FLAGS, Before, CUT, Effect, EntryRange, FIELDS, FRESH, PURGED, RANGE_CUTS, RANGE_SIZED, REMOVED,
     RESET, ROOT, SegmentSummary, Suffix, VERSION,
 };
-use crate::groups::bytes::Cursor;
+use crate::groups::codec::fields::Cursor;
 use crate::groups::codec::root::decode_root;
 use crate::groups::error::ContentProblem;
+use crate::groups::index::location::Stored;
 use crate::groups::index::{SegmentPositions, Slice, Width};
 use crate::groups::state::{Position, State};
-use crate::groups::stored::Stored;
 use crate::{Lsn, SegmentId, Summary};
 
 /// The effects in a summary by group, by ascending id. Ends after the first problem.

@@ -30,19 +30,19 @@
 //! entries: they replace the same entries in older segments and nothing else. They lie below the appended range,
 //! because what is relocated into a segment comes from an older one and existed before any append in this one.
 
-pub(in crate::groups) mod builder;
-pub(in crate::groups) mod changes;
+pub(super) mod builder;
+pub(super) mod changes;
 mod decode;
-pub(in crate::groups) mod recent;
+pub(super) mod recent;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::bytes::Put;
+use super::codec::fields::Put;
 use super::codec::root::encode_root;
+use super::index::location::Stored;
 use super::index::{SegmentPositions, Slice, Width};
 use super::state::{Position, Root, State};
-use super::stored::Stored;
 use crate::Summary;
 
 pub(in crate::groups) use decode::Effects;
@@ -65,7 +65,7 @@ const RANGE_SIZED: u8 = 2;
 
 /// What happens to a group's content in older segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::groups) enum Before {
+pub(super) enum Before {
     /// It stays.
     #[default]
     Stands,
@@ -77,7 +77,7 @@ pub(in crate::groups) enum Before {
 
 /// The effect of a segment on the end of a group's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::groups) enum Suffix {
+pub(super) enum Suffix {
     /// None: older entries stay.
     #[default]
     Stands,
@@ -89,22 +89,22 @@ pub(in crate::groups) enum Suffix {
 
 /// The net effect of a segment on one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::groups) struct Effect {
-    pub(in crate::groups) before: Before,
+pub(super) struct Effect {
+    pub(super) before: Before,
     /// The group does not exist after this segment; nothing else is set then.
-    pub(in crate::groups) removed: bool,
-    pub(in crate::groups) root: Option<(Stored, Root)>,
-    pub(in crate::groups) purged: Option<Position>,
+    pub(super) removed: bool,
+    pub(super) root: Option<(Stored, Root)>,
+    pub(super) purged: Option<Position>,
     /// The fields that changed.
-    pub(in crate::groups) state: State,
+    pub(super) state: State,
     /// The entries relocated into the segment, ascending.
-    pub(in crate::groups) relocated: Vec<EntryRange>,
-    pub(in crate::groups) suffix: Suffix,
+    pub(super) relocated: Vec<EntryRange>,
+    pub(super) suffix: Suffix,
 }
 
 impl Effect {
     /// All entries of the group in the segment.
-    pub(in crate::groups) fn ranges(&self) -> impl Iterator<Item = &EntryRange> {
+    pub(super) fn ranges(&self) -> impl Iterator<Item = &EntryRange> {
         let appended = match &self.suffix {
             Suffix::Replaced(range) => Some(range),
             Suffix::Stands | Suffix::Cut(_) => None,
@@ -115,22 +115,22 @@ impl Effect {
 
 /// Consecutive entries of one group in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::groups) struct EntryRange {
+pub(super) struct EntryRange {
     /// Their positions in the segment's array, and the size of their records.
-    pub(in crate::groups) slice: Slice,
+    pub(super) slice: Slice,
     /// The term runs: first index, term.
-    pub(in crate::groups) terms: Vec<(u64, u64)>,
+    pub(super) terms: Vec<(u64, u64)>,
 }
 
 /// The net effect of a segment.
 #[derive(Clone, Debug)]
-pub(in crate::groups) struct SegmentSummary {
-    pub(in crate::groups) effects: BTreeMap<u64, Effect>,
-    pub(in crate::groups) positions: Arc<SegmentPositions>,
+pub(super) struct SegmentSummary {
+    pub(super) effects: BTreeMap<u64, Effect>,
+    pub(super) positions: Arc<SegmentPositions>,
 }
 
 impl SegmentSummary {
-    pub(in crate::groups) fn encode(&self) -> Summary {
+    pub(super) fn encode(&self) -> Summary {
         let positions = &self.positions;
         let mut head = Vec::with_capacity(24 + 64 * self.effects.len());
         head.put_u16(VERSION);
@@ -212,9 +212,9 @@ fn flags_of(effect: &Effect) -> u16 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::error::ContentProblem;
-    use super::super::state::{Field, Start};
     use super::*;
+    use crate::groups::error::ContentProblem;
+    use crate::groups::state::{Field, Start};
     use crate::{Lsn, SegmentId};
     use bytes::Bytes;
     use proptest::prelude::*;

@@ -71,9 +71,9 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use super::super::super::state::{EntryKind, Field, Position, State};
-    use super::super::super::store::Store;
-    use super::super::changes::Change;
+    use crate::groups::inner::Store;
+    use crate::groups::state::{EntryKind, Field, Position, State};
+    use crate::groups::summary::changes::Change;
     use crate::io::sim::SimDisk;
     use crate::{Flush, Options, SubmitOptions, Wait};
 
@@ -88,7 +88,7 @@ mod tests {
 
     /// Writes six records for each of these groups, in one batch.
     fn write(store: &Arc<Store>, groups: Range<u64>) {
-        let mut batch = super::super::super::WriteBatch::new(Arc::clone(store));
+        let mut batch = crate::groups::WriteBatch::new(Arc::clone(store));
         for group in groups {
             batch.create_group(group, None, State::new()).unwrap();
             let mut appender = batch.append(group, 0).unwrap();
@@ -120,7 +120,7 @@ mod tests {
         let store = open(&SimDisk::new());
         write(&store, 1..2);
         for index in 3..9 {
-            let mut batch = super::super::super::WriteBatch::new(Arc::clone(&store));
+            let mut batch = crate::groups::WriteBatch::new(Arc::clone(&store));
             batch.append(1, index).unwrap().push(2, EntryKind::ZERO, &[b"entry"]).unwrap();
             let how = SubmitOptions::new().flush(Flush::WithNext);
             drop(batch.submit(how, Wait::Blocking, &mut |_, _| {}).unwrap());

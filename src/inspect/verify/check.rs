@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use super::meter::Meter;
+use super::progress::Meter;
 use super::report::{SegmentCheck, VerifyReport};
-use crate::cores::Cores;
 use crate::error::{CorruptionReason, Error, Result, Witness};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
+use crate::inspect::recheck::{Fault as _, Place, overtaken};
 use crate::io::{Access, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::options::TailPolicy;
-use crate::recovery::{
+use crate::wal::observe::recovery_report::Cut;
+use crate::wal::options::TailPolicy;
+use crate::wal::parallel::Cores;
+use crate::wal::recovery::{
     Catalog, ChainSegment, Look, Loose, LooseSegment, is_given, proven_by, scan_ended, survey, walk, witness,
 };
-use crate::report::Cut;
-use crate::retry::{Fault as _, Place, overtaken};
-use crate::segment::{Segment, SuperblockFile, last_block_end, load_footer};
+use crate::wal::segment::{Segment, SuperblockFile, last_block_end, load_footer};
 
 /// Reads everything and reports all that is wrong. A concurrent writer's changes may look wrong.
 pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<VerifyReport> {
@@ -25,7 +25,7 @@ pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<Verif
         Err(Error::Corruption(c)) => {
             let mut report = VerifyReport::empty();
             report.add(*c);
-            match crate::recovery::assumed(disk)? {
+            match crate::wal::recovery::assumed(disk)? {
                 Some(sb) => {
                     report.uuid = Some(sb.uuid);
                     one_by_one(disk, &sb, &mut report, meter)?;

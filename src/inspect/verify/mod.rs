@@ -5,10 +5,10 @@
 //! end. It may also find damage in a log that opens: damage that a read would have met.
 //!
 //! It does not stop at the first damage. `check` finds everything in one pass; further passes tell whether a writer
-//! caused it ([`crate::retry`]).
+//! caused it ([`crate::inspect::recheck`]).
 
 mod check;
-mod meter;
+mod progress;
 mod report;
 
 use std::path::Path;
@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use crate::error::{Corruption, Result};
 use crate::format::superblock::Superblock;
+use crate::inspect::recheck::{Outcome, Place, unsettled, until_certain};
 use crate::io::Disk;
-use crate::recovery::open_log;
-use crate::report::Cut;
-use crate::retry::{Outcome, Place, unsettled, until_certain};
+use crate::wal::observe::recovery_report::Cut;
+use crate::wal::recovery::open_log;
 
 use check::{check, check_under, cuts_now};
-use meter::Meter;
-pub use meter::VerifyProgress;
+use progress::Meter;
+pub use progress::VerifyProgress;
 pub use report::{SegmentCheck, Verdict, VerifyReport};
 
 /// Reads and verifies everything in the log in `dir`. Takes no lock and never changes anything.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::error::{Corruption, LogUuid};
 use crate::lsn::{Lsn, SegmentId};
-use crate::report::Cut;
+use crate::wal::observe::recovery_report::Cut;
 
 /// What [`verify`](super::verify) found.
 #[derive(Clone, Debug)]

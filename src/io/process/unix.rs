@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use memmap2::{MmapMut, MmapRaw};
 
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// Identifies a process.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +62,7 @@ impl Process {
             Some(place) => place.load(Ordering::Acquire),
             None => u64::from(std::process::id()),
         };
-        or_fault!(now == self.token, ForkedChild => true)
+        mutant!(now == self.token, ForkedChild => true)
     }
 }
 

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::errno::{EIO, error};
 use super::extents::sectors;
 use super::fault::{Call, Fault, SyncFailure};
 use super::inode::Inode;
-use super::number::{EIO, error};
 use super::trace::{Event, With};
 use super::{DirectoryId, NameChange, SECTOR, SimDisk, World};
 use crate::io::{Access, Allocated, Disk, File, Lock};
-use crate::size::in_memory;
+use crate::util::size::in_memory;
 
 impl World {
     /// Records a call, and fails it if the plan says so. Returns faults that the call itself must act on.

@@ -62,10 +62,10 @@
 mod crash;
 mod directory;
 mod disk;
+mod errno;
 mod extents;
 mod fault;
 mod inode;
-mod number;
 mod pages;
 mod rng;
 #[cfg(test)]

@@ -162,11 +162,11 @@ mod tests {
     /// Compares with a plain vector.
     #[test]
     fn reads_what_was_written_whatever_is_shared() {
-        let mut rng = super::super::Rng::new(1);
+        let mut rng = crate::io::sim::Rng::new(1);
         let (mut pages, mut plain) = (Pages::default(), Vec::<u8>::new());
         let mut copies = Vec::new();
         for _ in 0..400 {
-            let below = |rng: &mut super::super::Rng, n: u64| usize::try_from(rng.below(n)).unwrap();
+            let below = |rng: &mut crate::io::sim::Rng, n: u64| usize::try_from(rng.below(n)).unwrap();
             if rng.below(4) == 0 {
                 let len = below(&mut rng, 20_000);
                 pages.resize(len);

@@ -28,7 +28,7 @@ fn write(file: &Arc<dyn File>, sector: usize, fill: u8) {
 
 /// What the system calls a failure of input or output.
 fn failed() -> Option<i32> {
-    number::error(number::EIO).raw_os_error()
+    errno::error(errno::EIO).raw_os_error()
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn each_fault_does_what_it_says_at_the_call_it_is_planned_for() {
         disk.plan(FaultPlan::none().with(Trigger::At(1), Fault::Os(code)));
         file.write_at(&[3], 0).unwrap();
         let e = file.write_at(&[4], 0).unwrap_err();
-        assert_eq!(e.raw_os_error(), super::number::error(code).raw_os_error());
+        assert_eq!(e.raw_os_error(), super::errno::error(code).raw_os_error());
         assert!(kind.is_none_or(|k| e.kind() == k), "{e:?}");
         assert_eq!(firsts(&disk)[0], 3, "a failed call has no effect");
     }

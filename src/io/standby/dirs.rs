@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::limited::{Hurry, LimitedDisk};
-use super::watch::LONGEST_LIMIT;
-use super::{Access, Disk, File, Lock};
+use super::timeout::{Hurry, LimitedDisk};
+use super::watchdog::LONGEST_LIMIT;
 use crate::error::{Error, StandbyProblem};
+use crate::io::{Access, Disk, File, Lock};
 
 /// One of the two directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

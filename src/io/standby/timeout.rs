@@ -8,7 +8,7 @@
 //!                                          \─ not in time ───────> TimedOut; until it returns, other calls fail at once
 //! ```
 //!
-//! The committer makes its calls itself, and another thread takes its place if one of them hangs: see [`watch`](super::watch).
+//! The committer makes its calls itself, and another thread takes its place if one of them hangs: see [`watch`](super::watchdog).
 //!
 //! What a layer above keeps in a subdirectory is not the log's, and is waited for. Open files are read by the caller: what the system has in
 //! memory does not hang, and nobody else could read the rest sooner. (Only the
@@ -30,11 +30,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::watch::{LONGEST_LIMIT, Leave, Watch};
-use super::{Access, Allocated, Disk, File, Lock};
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::sync::mpsc::{Sender, channel};
-use crate::sync::{Condvar, Mutex, has_come, thread, thread_local};
+use super::watchdog::{LONGEST_LIMIT, Leave, Watch};
+use crate::io::{Access, Allocated, Disk, File, Lock};
+use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::util::sync::mpsc::{Sender, channel};
+use crate::util::sync::{Condvar, Mutex, has_come, thread, thread_local};
 
 /// What a slow disk may take for each byte, beyond the time that every call has: 50 MB a second.
 const NANOS_PER_BYTE: u64 = 20;
@@ -86,23 +86,23 @@ pub(crate) type Hurry = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// See the module's documentation.
 #[derive(Debug)]
-pub(super) struct LimitedDisk {
+pub(in crate::io) struct LimitedDisk {
     disk: Arc<dyn Disk>,
     calls: Arc<Calls>,
 }
 
 impl LimitedDisk {
     /// The disk. Between [`LimitedDisk::begin`] and [`LimitedDisk::end`], its calls return after `limit`, or a little later if they have much to write.
-    pub(super) fn new(disk: Arc<dyn Disk>, limit: Duration) -> Self {
+    pub(in crate::io) fn new(disk: Arc<dyn Disk>, limit: Duration) -> Self {
         LimitedDisk { disk, calls: Arc::new(Calls::new(limit)) }
     }
 
-    pub(super) fn begin(&self, hurry: &Hurry) {
+    pub(in crate::io) fn begin(&self, hurry: &Hurry) {
         self.calls.begin(hurry);
     }
 
     /// From now on calls are waited for, also those under way. Returns whether that is possible: none was given up.
-    pub(super) fn end(&self) -> bool {
+    pub(in crate::io) fn end(&self) -> bool {
         let mut state = self.calls.state.lock();
         let can_end = state.given_up == 0;
         if can_end {
@@ -113,7 +113,7 @@ impl LimitedDisk {
     }
 
     /// Whether a call was given up and has not returned.
-    pub(super) fn hangs(&self) -> bool {
+    pub(in crate::io) fn hangs(&self) -> bool {
         self.calls.hang()
     }
 

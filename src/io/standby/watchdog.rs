@@ -13,13 +13,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::sync::{Condvar, Mutex, has_come, thread_local};
+use crate::util::sync::{Condvar, Mutex, has_come, thread_local};
 
 /// Who names a longer limit wants none. It can be multiplied, and added to a moment.
-pub(super) const LONGEST_LIMIT: Duration = Duration::from_secs(24 * 3600);
+pub(in crate::io) const LONGEST_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
 /// What a call is made to: something that can be left behind with it.
-pub(super) trait Leave: Send + Sync {
+pub(in crate::io) trait Leave: Send + Sync {
     /// Gives up a call that lasts too long. If nothing could go on without it, it is worth asking again after the time that is returned.
     fn leave(&self) -> Result<(), Duration>;
 }
@@ -79,7 +79,7 @@ impl Watch {
         is_set.then_some(Watched(()))
     }
 
-    pub(super) fn of_this_thread() -> Option<Arc<Watch>> {
+    pub(in crate::io) fn of_this_thread() -> Option<Arc<Watch>> {
         MINE.try_with(|mine| mine.borrow().clone()).ok().flatten()
     }
 
@@ -93,7 +93,7 @@ impl Watch {
     }
 
     /// Notes that this thread makes a call; returns its number. `None` if nobody watches any more.
-    pub(super) fn begin(&self, disk: Arc<dyn Leave>, until: Instant) -> Option<u64> {
+    pub(in crate::io) fn begin(&self, disk: Arc<dyn Leave>, until: Instant) -> Option<u64> {
         let mut state = self.state.lock();
         if state.ends {
             return None;
@@ -109,7 +109,7 @@ impl Watch {
     }
 
     /// The call has returned. `false` if it was given up before.
-    pub(super) fn end_call(&self, number: u64) -> bool {
+    pub(in crate::io) fn end_call(&self, number: u64) -> bool {
         let mut state = self.state.lock();
         if state.ends {
             self.changed.notify_all();

@@ -6,7 +6,7 @@
 
 use crate::groups::protocol::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
-use crate::raft::codec::conf::{decode_conf, encode_conf};
+use crate::raft::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::state::ForcedConf;
 
 const VERSION: u8 = 1;

@@ -13,8 +13,8 @@
 //!
 //! The bytes are the same for both codecs of the raft crate. What an entry of kind 1 or 2 has as data is raft's, see `change`.
 
-pub(crate) mod change;
-pub(crate) mod conf;
+pub(crate) mod conf_change;
+pub(crate) mod conf_state;
 pub(crate) mod entry;
 pub(crate) mod fields;
-pub(crate) mod forced;
+pub(crate) mod forced_recovery;

@@ -6,7 +6,7 @@ use ::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState,
 use ::raft::storage::MemStorage;
 use ::raft::{Config, RawNode};
 
-use crate::raft::codec::change::change_in;
+use crate::raft::codec::conf_change::change_in;
 
 /// The members that a group is to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use super::members::{Members, NewMembers, all, sorted, steps};
 use super::replica::Replica;
 use crate::format::crc32;
 use crate::groups;
-use crate::raft::codec::change::encode_change;
+use crate::raft::codec::conf_change::encode_change;
 use crate::raft::error::Error;
 use crate::raft::state::ForcedConf;
 

@@ -14,7 +14,7 @@ use ::raft::eraftpb::{ConfState, Entry, EntryType};
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use super::incoming::IncomingSnapshot;
+use super::snapshot::incoming::IncomingSnapshot;
 
 /// Work for the state machine, in order. When it is done, report it with
 /// [`Node::report_applied`](super::Node::report_applied).

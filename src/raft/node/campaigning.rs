@@ -8,7 +8,7 @@ use ::raft::StateRole;
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use super::raw::Raw;
+use super::raw_node::Raw;
 
 impl Node {
     /// Starts an election now.

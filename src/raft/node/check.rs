@@ -3,7 +3,7 @@
 //! raft 0.7.0 trusts its peers: entries with a gap, an index at the end of the number
 //! range, or a snapshot without voters makes it panic (`fatal!`), which would take down every group of the process.
 //! Here such a message is an error that names its sender, and raft never sees it. (A heartbeat whose commit index is beyond
-//! the log would, too; what it proves is said in [`forgotten`](super::forgotten).) Where a rule follows from a place
+//! the log would, too; what it proves is said in [`forgotten`](super::data_loss).) Where a rule follows from a place
 //! in raft's source, the rule names it.
 
 use ::raft::StateRole;
@@ -144,7 +144,7 @@ impl Node {
 
     /// `Progress::maybe_update` accepts any index.
     fn check_append_response(&self, m: &Message) -> NodeResult<()> {
-        // A member that has forgotten entries rejects the one after the last ([`forgotten`](super::forgotten)).
+        // A member that has forgotten entries rejects the one after the last ([`forgotten`](super::data_loss)).
         let most = self.raft.raft_log.last_index() + u64::from(m.reject);
         if self.raft.state == StateRole::Leader && m.term == self.raft.term && m.index > most {
             return self.refuse(m, "it acknowledges an index that this leader never sent");

@@ -55,8 +55,8 @@ use ::raft::eraftpb::{Message, MessageType};
 
 use super::error::{NodeError, NodeResult};
 use super::{Node, trace};
-use crate::mutation::or_fault;
 use crate::raft::{Error, Forgotten, GroupStorage, WriteBatch};
+use crate::util::mutant::mutant;
 
 /// What this member has lost: as known here, and as last passed to the log.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl Lost {
 
     /// Whether the node may vote and campaign.
     pub(super) fn may_vote(&self) -> bool {
-        or_fault!(self.known.is_none(), ForgottenVote => true)
+        mutant!(self.known.is_none(), ForgottenVote => true)
     }
 
     /// Whether the log does not know yet what is known here.

@@ -7,16 +7,16 @@ use ::raft::{Ready, SnapshotStatus, Storage as _};
 
 use super::apply::Apply;
 use super::error::{NodeError, NodeResult};
-use super::incoming::IncomingSnapshot;
-use super::install::Taken;
 use super::output::Output;
 use super::persist::{InFlight, Installed, SharedTicket};
 use super::proposal::EntryContext;
-use super::raw::Raw;
+use super::raw_node::Raw;
 use super::reads::ReadId;
+use super::snapshot::incoming::IncomingSnapshot;
+use super::snapshot::install::Taken;
 use super::{Node, trace};
-use crate::mutation::or_fault;
 use crate::raft::{Error, SnapshotPolicy, WriteBatch};
+use crate::util::mutant::mutant;
 
 /// Bytes of entries beyond which the Readys of further groups go into another batch.
 const BATCH_TARGET: u64 = 16 << 20;
@@ -339,7 +339,7 @@ impl Node {
             }
         }
         let held = ready.take_persisted_messages();
-        or_fault!(
+        mutant!(
             item.messages.extend(held),
             MessagesEarly => held.into_iter().try_for_each(|message| self.send(message))?
         );
@@ -357,7 +357,7 @@ impl Node {
             self.configurations.restart(meta.index, meta.get_conf_state().clone());
             let content = self.incoming.take_content(&snapshot);
             let is_kept =
-                or_fault!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);
+                mutant!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);
             item.snapshot = Some(Installed {
                 index: meta.index,
                 for_program: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),

@@ -56,28 +56,23 @@
 //! The chapter [Raft in an afternoon](crate::guide::raft) has a whole program.
 
 mod apply;
-mod awaiting;
 mod campaigning;
 mod check;
 mod config;
+mod data_loss;
+mod disk_stall;
 mod drive;
+mod drive_async;
 mod error;
-mod forgotten;
-mod incoming;
-mod install;
-mod joining;
 mod membership;
-mod outgoing;
 mod output;
 mod persist;
 mod proposal;
-mod raw;
+mod raw_node;
 mod reads;
-mod removed;
 mod snapshot;
 mod start;
 mod status;
-mod stuck;
 mod trace;
 
 use std::sync::Arc;
@@ -86,30 +81,30 @@ use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{SnapshotStatus, StateRole};
 
 use self::apply::{Applying, Configurations};
-use self::forgotten::Lost;
-use self::incoming::Incoming;
-use self::install::Install;
-use self::outgoing::Outgoing;
+use self::data_loss::Lost;
+use self::disk_stall::Stuck;
 use self::persist::Persists;
 use self::proposal::Proposals;
-use self::raw::Raw;
+use self::raw_node::Raw;
 use self::reads::Reads;
-use self::stuck::Stuck;
-use super::store::Drive;
+use self::snapshot::incoming::Incoming;
+use self::snapshot::install::Install;
+use self::snapshot::outgoing::Outgoing;
+use super::inner::Drive;
 use super::{GroupStorage, SnapshotPolicy};
 use crate::Wal;
 
 pub use self::apply::Apply;
-pub use self::awaiting::{Driving, DrivingAll, drive_all_async};
 pub use self::config::NodeConfig;
 pub use self::drive::{Driven, drive_all};
+pub use self::drive_async::{Driving, DrivingAll, drive_all_async};
 pub use self::error::{NodeError, NodeResult};
-pub use self::incoming::{IncomingSnapshot, SnapshotReceiving};
-pub use self::outgoing::OutgoingSnapshot;
 pub use self::output::Output;
 pub use self::proposal::{Applied, Proposal, ProposalError, ProposalId};
 pub use self::reads::{ReadError, ReadId};
 pub use self::snapshot::SnapshotWriter;
+pub use self::snapshot::incoming::{IncomingSnapshot, SnapshotReceiving};
+pub use self::snapshot::outgoing::OutgoingSnapshot;
 pub use self::status::{Membership, NodeStatus, PeerState, PeerStatus, Role};
 
 /// Maximum size of a record in addition to an entry's data and context: header, length of the context, padding.
@@ -182,7 +177,7 @@ impl Node {
         let start = storage.start_from(index, term)?;
         if config.is_restored {
             start::check_others_can_vote(&config, &recovered.conf_state, group)?;
-            forgotten::declare(&storage)?;
+            data_loss::declare(&storage)?;
         }
         let mut node = Node {
             group,

@@ -5,8 +5,8 @@ use std::io;
 use ::raft::eraftpb::Message;
 
 use super::apply::Apply;
-use super::outgoing::OutgoingSnapshot;
 use super::reads::{ReadError, ReadId};
+use super::snapshot::outgoing::OutgoingSnapshot;
 
 /// Work for the caller of a node, in any order; to raft, a lost message is a lost packet.
 #[derive(Debug, Default)]

@@ -20,7 +20,7 @@ use std::time::Instant;
 use ::raft::eraftpb::{Message, MessageType};
 use parking_lot::Mutex;
 
-use super::incoming::IncomingSnapshot;
+use super::snapshot::incoming::IncomingSnapshot;
 use crate::{Error, Result, Submitter, Ticket, Wal};
 
 /// A ticket shared by all groups whose Readys went into one batch.

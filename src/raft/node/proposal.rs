@@ -34,7 +34,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use super::raw::Raw;
+use super::raw_node::Raw;
 use crate::io::Process;
 
 /// Identifies a proposal: no other of any node, or of any run of this node, has the same.

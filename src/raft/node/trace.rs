@@ -1,7 +1,7 @@
-//! The driver's events: those of [`crate::trace`] with a target of their own.
+//! The driver's events: those of [`crate::util::trace`] with a target of their own.
 
 macro_rules! event {
-    ($level:ident, $($body:tt)+) => { $crate::trace::event!($level, target: "seawall::node", $($body)+) };
+    ($level:ident, $($body:tt)+) => { $crate::util::trace::event!($level, target: "seawall::node", $($body)+) };
 }
 
 pub(super) use event;

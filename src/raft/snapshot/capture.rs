@@ -5,12 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::super::state::SnapshotRef;
 use super::files::{DIRECTORY, SnapshotDir};
 use super::header::Identity;
 use super::source::SnapshotSource;
 use crate::error::{Corruption, CorruptionReason};
 use crate::io::File;
+use crate::raft::state::SnapshotRef;
 use crate::{Error, FilesBeside, Lsn};
 
 /// No file is removed while this exists.

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use ::raft::eraftpb::ConfState;
 use parking_lot::Mutex;
 
-use super::super::state::SnapshotRef;
 use super::header::{Identity, serial_in};
 use super::source::SnapshotSource;
 use crate::error::{CorruptionReason, LogUuid};
 use crate::format::{TEMPORARY, UNDO};
 use crate::groups::Position;
 use crate::io::{Access, Disk, File, Opener, copy_first, leads_to, sync_names};
+use crate::raft::state::SnapshotRef;
 use crate::{Error, FoundLog, Lsn};
 
 /// The directory's name.

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
-use super::super::codec::conf::decode_conf;
-use super::super::state::SnapshotRef;
 use crate::error::{Corruption, CorruptionReason, LogUuid};
 use crate::format::TEMPORARY;
 use crate::groups::protocol::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
+use crate::raft::codec::conf_state::decode_conf;
+use crate::raft::state::SnapshotRef;
 use crate::{Error, StreamRange};
 
 pub(crate) const SUFFIX: &str = ".snap";

@@ -28,9 +28,13 @@
 //! The checksums of chunks and trailer begin with the log's UUID, the serial, and the chunk's number, so a chunk from
 //! another place, file or log does not verify.
 
-mod captured;
+mod capture;
 mod files;
 mod header;
+pub(super) mod provider;
+pub(super) mod receiver;
+pub(super) mod refs;
+pub(super) mod sink;
 mod source;
 #[cfg(test)]
 mod tests;

@@ -21,20 +21,20 @@ use std::sync::Arc;
 use ::raft::eraftpb::{ConfState, Snapshot, SnapshotMetadata};
 use parking_lot::{Mutex, RwLock};
 
-use super::check::compacted;
-use super::codec::fields;
-use super::error::{Error, Result};
-use super::snapshot::SnapshotSource;
-use super::state::{Durable, SnapshotPolicy, Snapshots};
-use super::storage::GroupStorage;
+use super::SnapshotSource;
 use crate::groups::Position;
 use crate::groups::protocol::Contents;
-use crate::trace;
+use crate::raft::check::compacted;
+use crate::raft::codec::fields;
+use crate::raft::error::{Error, Result};
+use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};
+use crate::raft::storage::GroupStorage;
+use crate::util::trace;
 
 /// Hands over snapshots of a state machine that is durable by itself.
 ///
-/// Set with [`RaftOptions::snapshots_on_demand`](super::RaftOptions::snapshots_on_demand) for all groups of a log, or
-/// with [`GroupStorage::set_snapshot_provider`](super::GroupStorage::set_snapshot_provider) for one.
+/// Set with [`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand) for all groups of a log, or
+/// with [`GroupStorage::set_snapshot_provider`](crate::raft::GroupStorage::set_snapshot_provider) for one.
 pub trait SnapshotProvider: Send + Sync {
     /// A snapshot for the member that needs one.
     ///
@@ -54,8 +54,8 @@ pub struct SnapshotRequest {
     /// The lowest index that is of use.
     pub at_least: u64,
     /// The index up to which the log knows that the state machine has durably applied everything
-    /// ([`WriteBatch::set_durably_applied`](super::WriteBatch::set_durably_applied)). A snapshot beyond it is not accepted;
-    /// while a member waits, a [`Node`](super::Node) tells the log more also if nothing else is written.
+    /// ([`WriteBatch::set_durably_applied`](crate::raft::WriteBatch::set_durably_applied)). A snapshot beyond it is not accepted;
+    /// while a member waits, a [`Node`](crate::raft::Node) tells the log more also if nothing else is written.
     pub at_most: u64,
     /// The members of the group at all these indexes.
     pub conf_state: ConfState,
@@ -235,7 +235,7 @@ impl Providers {
 
 impl GroupStorage {
     /// Sets who makes this group's snapshots if they are made on demand; the log's own provider
-    /// ([`RaftOptions::snapshots_on_demand`](super::RaftOptions::snapshots_on_demand)) is no longer asked for it.
+    /// ([`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand)) is no longer asked for it.
     pub fn set_snapshot_provider(&self, provider: Arc<dyn SnapshotProvider>) {
         if self.shared().is_here() {
             self.shared().providers().set_provider(self.id(), provider);
@@ -243,7 +243,7 @@ impl GroupStorage {
     }
 
     /// From now on, until the log is closed, raft's snapshot messages of this group have no data;
-    /// [`GroupStorage::take_snapshot`] returns the data to the sender of the message. A [`Node`](super::Node) does
+    /// [`GroupStorage::take_snapshot`] returns the data to the sender of the message. A [`Node`](crate::raft::Node) does
     /// this by itself.
     pub fn stream_snapshots(&self) {
         if self.shared().is_here() {
@@ -261,7 +261,7 @@ impl GroupStorage {
     }
 
     /// A snapshot for raft; `None` if there is none yet, or none that has this index: raft asks again.
-    pub(super) fn snapshot_for(&self, request_index: u64, to: u64) -> Result<Option<Snapshot>> {
+    pub(in crate::raft) fn snapshot_for(&self, request_index: u64, to: u64) -> Result<Option<Snapshot>> {
         let group = self.read()?;
         let snapshots = fields::fixed_of(group.state()).snapshots;
         match snapshots {

@@ -11,17 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
-use super::check::View;
-use super::codec::fields;
-use super::error::{Error, Result};
-use super::snapshot::{FileWriter, Meta, SnapshotSource};
-use super::state::{SnapshotRef, Snapshots};
-use super::store::RaftShared;
+use super::{FileWriter, Meta, SnapshotSource};
 use crate::groups::{Group, Position};
+use crate::raft::check::View;
+use crate::raft::codec::fields;
+use crate::raft::error::{Error, Result};
+use crate::raft::inner::RaftShared;
+use crate::raft::state::{SnapshotRef, Snapshots};
 
 /// Receives the data of a leader's snapshot, of any size, with memory for one chunk.
 ///
-/// Like [`SnapshotSink`](super::SnapshotSink), but a batch installs the result:
+/// Like [`SnapshotSink`](crate::raft::SnapshotSink), but a batch installs the result:
 /// [`WriteBatch::ready_received`](crate::raft::WriteBatch::ready_received).
 #[must_use = "a snapshot is only received by calling `finish`"]
 pub struct SnapshotReceiver {

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub(super) struct References {
+pub(in crate::raft) struct References {
     lock: RwLock<()>,
     /// Tasks that found the lock held by a backup.
     tasks: Mutex<Vec<Waker>>,
@@ -24,16 +24,16 @@ pub(crate) struct Unchanged<'a> {
 }
 
 impl References {
-    pub(super) fn change(&self) -> RwLockReadGuard<'_, ()> {
+    pub(in crate::raft) fn change(&self) -> RwLockReadGuard<'_, ()> {
         self.lock.read()
     }
 
-    pub(super) fn try_change(&self) -> Option<RwLockReadGuard<'_, ()>> {
+    pub(in crate::raft) fn try_change(&self) -> Option<RwLockReadGuard<'_, ()>> {
         self.lock.try_read()
     }
 
     /// For a task, which is woken if there is nothing.
-    pub(super) fn poll_change(&self, cx: &mut Context<'_>) -> Option<RwLockReadGuard<'_, ()>> {
+    pub(in crate::raft) fn poll_change(&self, cx: &mut Context<'_>) -> Option<RwLockReadGuard<'_, ()>> {
         self.lock.try_read().or_else(|| {
             self.tasks.lock().push(cx.waker().clone());
             // If it was released before the push, this task was missed.
@@ -41,7 +41,7 @@ impl References {
         })
     }
 
-    pub(super) fn hold(&self) -> Unchanged<'_> {
+    pub(in crate::raft) fn hold(&self) -> Unchanged<'_> {
         Unchanged { references: self, guard: Some(self.lock.write()) }
     }
 }

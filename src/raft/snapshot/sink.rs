@@ -5,11 +5,11 @@ use std::io::{self, Write};
 
 use ::raft::eraftpb::ConfState;
 
-use super::check;
-use super::error::{Error, Result};
-use super::snapshot::{FileWriter, Meta};
-use super::store::RaftShared;
+use super::{FileWriter, Meta};
 use crate::groups::Group;
+use crate::raft::check;
+use crate::raft::error::{Error, Result};
+use crate::raft::inner::RaftShared;
 
 /// Writes a snapshot of the application's state, of any size, with memory for one chunk
 /// (`RaftOptions::snapshot_chunk`).
@@ -22,7 +22,7 @@ use crate::groups::Group;
 /// `StorageFull` when the disk is full, which does not endanger the log because it keeps a reserve. After an error a
 /// sink accepts no more data.
 ///
-/// An example is at [`SnapshotSource`](super::SnapshotSource).
+/// An example is at [`SnapshotSource`](crate::raft::SnapshotSource).
 #[must_use = "a snapshot is only saved by calling `finish`"]
 pub struct SnapshotSink {
     /// Dropped before `shared`: while the log is open, no other process cleans its directory up.

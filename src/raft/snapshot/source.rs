@@ -8,14 +8,14 @@ use std::sync::Arc;
 use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
-use super::super::error::Error as RaftError;
-use super::super::state::SnapshotRef;
 use super::files::SnapshotDir;
 use super::header::{self, Announced, FIXED, Header, Identity, SUM, TRAILER, VERSION};
 use crate::Error;
 use crate::error::CorruptionReason;
 use crate::io::{Access, Disk, File, Opener, read_exact_at};
-use crate::mutation::or_fault;
+use crate::raft::error::Error as RaftError;
+use crate::raft::state::SnapshotRef;
+use crate::util::mutant::mutant;
 
 impl SnapshotDir {
     /// Opens a snapshot that a record refers to. This verifies its header and checks its length.
@@ -40,7 +40,7 @@ impl SnapshotDir {
 /// Reads a group's snapshot, of any size, with memory for one chunk.
 ///
 /// No byte is returned before the checksum of its chunk was verified, and none of the last chunk before the file is
-/// known to be complete. Errors from [`Read::read`] have the [`Error`](super::super::Error) inside
+/// known to be complete. Errors from [`Read::read`] have the [`Error`](crate::raft::Error) inside
 /// (`io::Error::get_ref`): for damage, `Corruption` with the file, the offset, group and index.
 ///
 /// The file is kept open: it can be read to its end even if a newer snapshot replaces it, the group is removed, or
@@ -256,7 +256,7 @@ impl SnapshotSource {
         self.read_at(&mut sum, progress.at)?;
         self.read_at(chunk, progress.at + SUM as u64)?;
         let sum_of_chunk = self.identity.sum(progress.chunks, chunk).to_le_bytes();
-        if or_fault!(sum_of_chunk != sum, SnapshotChunk => false) {
+        if mutant!(sum_of_chunk != sum, SnapshotChunk => false) {
             return Err(self.damaged(progress.at));
         }
         progress.sums.update(&sum);

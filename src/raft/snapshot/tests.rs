@@ -10,13 +10,13 @@ use proptest::prelude::*;
 
 use ::raft::eraftpb::ConfState;
 
-use super::super::state::SnapshotRef;
 use super::header::Identity;
 use super::*;
 use crate::error::LogUuid;
 use crate::groups::Position;
 use crate::io::RealDisk;
 use crate::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
+use crate::raft::state::SnapshotRef;
 use crate::{Error, Lsn};
 
 fn store(dir: &tempfile::TempDir, uuid: u8) -> Arc<SnapshotDir> {

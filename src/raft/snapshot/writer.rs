@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use crc32fast::Hasher;
 
-use super::super::codec::conf::encode_conf;
-use super::super::state::SnapshotRef;
 use super::files::{Meta, SnapshotDir};
 use super::header::{self, Header, Identity, SUM};
 use crate::Error;
 use crate::io::{File, sync_names, write_all_at};
+use crate::raft::codec::conf_state::encode_conf;
+use crate::raft::state::SnapshotRef;
 
 impl SnapshotDir {
     /// Writes a snapshot file. When this returns it is durable, but nothing refers to it yet.

@@ -2,10 +2,10 @@
 
 use std::num::NonZeroU16;
 
-use crate::codec::Encoder;
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unsealed, record_len};
 use crate::lsn::{Label, Lsn};
-use crate::segment::StoredRecord;
+use crate::wal::codec::Encoder;
+use crate::wal::segment::StoredRecord;
 
 /// Records that are committed together: after a crash either all of them are there or none.
 ///

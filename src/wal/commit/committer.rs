@@ -8,13 +8,13 @@ use super::flush::Flusher;
 use super::pipeline::Pipeline;
 use super::staging::{BlockSeq, Rest, State};
 use super::waiter::{ForeignCalls, Waiters};
-use crate::duty::Duty;
 use crate::error::Result;
 use crate::lsn::Lsn;
-use crate::segment::Supply;
-use crate::sync::atomic::Ordering;
-use crate::sync::thread::{Builder, JoinHandle, current};
-use crate::sync::{Mutex, MutexGuard};
+use crate::util::sync::atomic::Ordering;
+use crate::util::sync::thread::{Builder, JoinHandle, current};
+use crate::util::sync::{Mutex, MutexGuard};
+use crate::wal::reentrancy::Duty;
+use crate::wal::segment::Supply;
 
 const COMMITTER: &str = "seawall-commit";
 const DEPUTY: &str = "seawall-deputy";

@@ -17,14 +17,14 @@
 use std::sync::Arc;
 
 use super::flush::Departure;
-use super::pen::Writing;
 use super::pipeline::Pipeline;
 use super::staging::{Next, State};
+use super::write_lock::Writing;
 use crate::error::{Error, Result};
 use crate::format::block::BlockHeader;
 use crate::io::write_all_at;
 use crate::lsn::Lsn;
-use crate::segment::{Segment, SpacePool, Tip, move_block};
+use crate::wal::segment::{Segment, SpacePool, Tip, move_block};
 
 impl Pipeline {
     /// Moves the block in flight, and what is staged behind it, to a segment in the other directory. `why` is what happened here.

@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::buffer::Buffer;
-use super::pen::{Early, Writing, write_block, write_header_page};
 use super::pipeline::{Pipeline, marker_len};
 use super::staging::{Next, Rest, StagedBlock, State};
 use super::waiter::{Durable, Failed, ForeignCalls, Waiters};
-use crate::duty::Duty;
+use super::write_lock::{Early, Writing, write_block, write_header_page};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::io::{Urgent, Watched, allow_for_slowness};
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
-use crate::observe::{Flushed, News};
-use crate::segment::{Segment, SpacePool, Tip};
-use crate::sync::MutexGuard;
-use crate::trace::{event, span};
+use crate::util::mutant::mutant;
+use crate::util::sync::MutexGuard;
+use crate::util::trace::{event, span};
+use crate::wal::observe::observer::{Flushed, News};
+use crate::wal::reentrancy::Duty;
+use crate::wal::segment::{Segment, SpacePool, Tip};
 
 /// A block on its way to disk.
 pub(super) struct Departure {
@@ -155,7 +155,7 @@ impl Pipeline {
             false => state.heir(),
         };
         if heir.is_none() {
-            or_fault!(self.release_flush(&mut state), HandOver => ());
+            mutant!(self.release_flush(&mut state), HandOver => ());
         }
         drop(state);
         if let Some(heir) = heir {
@@ -309,7 +309,7 @@ impl Pipeline {
         *pen = None;
         let written = Instant::now();
         call.then("fdatasync", written);
-        or_fault!(PublishEarly => self.progress.publish(d.after.end));
+        mutant!(PublishEarly => self.progress.publish(d.after.end));
         let watched = self.watch_calls_of(d);
         segment.file.sync_data().map_err(Error::at("fdatasync", &segment.path))?;
         drop(watched);
@@ -334,7 +334,7 @@ impl Pipeline {
         let mut room = None;
         while why.is_full() {
             room.get_or_insert_with(|| self.segments.hold_room());
-            if !or_fault!(self.make_room(), MakeRoom => false) {
+            if !mutant!(self.make_room(), MakeRoom => false) {
                 break;
             }
             match put(d, block) {
@@ -430,10 +430,10 @@ impl Pipeline {
         // What was submitted stays readable: `flight`, `queue` and `open` are left as they are.
         let poison = e.poison(self.opener.dir());
         self.monitor.note_poison(&poison);
-        state.poison = or_fault!(Some(poison.clone()), Poison => None);
+        state.poison = mutant!(Some(poison.clone()), Poison => None);
         self.changed.notify_all();
         self.work.notify_all();
-        let waiters = or_fault!(
+        let waiters = mutant!(
             state.take_all_waiters(),
             PoisonWakesFew => state.flight.take().into_iter().map(|flight| flight.waiters).collect()
         );
@@ -487,7 +487,7 @@ impl Pipeline {
 
     /// Stages a marker block if the newest block needs one and there is room for it. Returns whether it did.
     pub(super) fn stage_marker(&self, state: &mut State) -> bool {
-        if or_fault!(!state.unwitnessed || state.has_work(), Marker => true) {
+        if mutant!(!state.unwitnessed || state.has_work(), Marker => true) {
             return false;
         }
         state.unwitnessed = false;
@@ -525,7 +525,7 @@ impl State {
         let block = self.take_off()?;
         block.time = block.segment.date(now);
         let early = Early::of(block, durable, before.digest);
-        let digest = block.close(or_fault!(durable, DurableInBlock => Lsn::ZERO), before.digest);
+        let digest = block.close(mutant!(durable, DurableInBlock => Lsn::ZERO), before.digest);
         let after = Tip { segment: Some(block.segment.id()), end: block.padded_end(), digest };
         Some(Departure { early, ..Departure::of(block, by, before, after) })
     }

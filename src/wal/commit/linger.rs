@@ -11,12 +11,12 @@
 use std::time::{Duration, Instant};
 
 use super::flush::{Departure, Flusher};
-use super::habit::Habit;
+use super::linger_backoff::Habit;
 use super::pipeline::Pipeline;
 use super::staging::{Rest, State};
 use super::waiter::Waiters;
-use crate::sync::atomic::Ordering;
-use crate::sync::{has_come, thread};
+use crate::util::sync::atomic::Ordering;
+use crate::util::sync::{has_come, thread};
 
 /// Who has not come back after so long has something else to do.
 const MOMENT: Duration = Duration::from_micros(40);

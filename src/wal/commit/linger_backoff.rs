@@ -1,4 +1,4 @@
-//! What the committer has learned about waiting for threads: see [`gather`](super::gather).
+//! What the committer has learned about waiting for threads: see [`gather`](super::linger).
 
 /// If they do not come back, the next so many blocks leave at once: each time twice as many, up to this.
 const LONGEST_PAUSE: u32 = 1024;

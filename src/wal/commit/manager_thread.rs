@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::pipeline::Pipeline;
 use super::staging::Next;
 use super::waiter::ForeignCalls;
-use crate::duty::Duty;
 use crate::error::Result;
-use crate::sync::thread::Builder;
+use crate::util::sync::thread::Builder;
+use crate::wal::reentrancy::Duty;
 
 const MANAGER: &str = "seawall-manager";
 

@@ -45,37 +45,36 @@
 //! **Who waits for room.** A blocking caller sleeps until there is room in staging, or a segment. A caller that must not
 //! block is refused ([`TrySubmitError`]), or is a task that stands in the line ([`Submitter`]); neither ever leads.
 
-mod assistant;
 mod batch;
 mod buffer;
 mod committer;
-mod early;
+mod compression;
 mod failover;
 mod flush;
-mod followers;
-mod gather;
-mod habit;
-mod line;
-mod manage;
+mod linger;
+mod linger_backoff;
+mod manager_thread;
 #[cfg(all(test, shuttle))]
 mod model;
-mod packing;
 mod panic_guard;
-mod pen;
 mod pipeline;
 mod staging;
-mod submission;
+mod submit;
+mod submit_async;
 mod submitter;
-mod submitting;
+mod subscribers;
 mod ticket;
 mod try_submit;
+mod unsynced;
+mod wait_queue;
 mod waiter;
+mod write_lock;
 
 pub use batch::{Batch, RecordOffset};
-pub use followers::{Follower, Followers};
 pub(crate) use pipeline::{Pipeline, PipelineParts};
-pub use submission::{Flush, Placement, SubmitOptions};
+pub use submit::{Flush, Placement, SubmitOptions};
+pub use submit_async::{Submitting, Wait};
 pub use submitter::Submitter;
-pub use submitting::{Submitting, Wait};
+pub use subscribers::{Follower, Followers};
 pub use ticket::Ticket;
 pub use try_submit::TrySubmitError;

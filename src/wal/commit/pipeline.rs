@@ -4,32 +4,32 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::clock::Clock;
-use crate::codec::Decoder;
-use crate::duty::Duty;
 use crate::error::{Error, Result};
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::io::{Opener, Watch};
 use crate::lsn::Lsn;
-use crate::monitor::{AtWork, Monitor};
-use crate::options::Checked;
-use crate::segment::{Progress, Record, Segment, SpacePool, Supply, Tip};
-use crate::stats::Counters;
+use crate::util::clock::Clock;
+use crate::wal::codec::Decoder;
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Checked;
+use crate::wal::reentrancy::Duty;
+use crate::wal::segment::{Progress, Record, Segment, SpacePool, Supply, Tip};
+use crate::wal::stall_detector::{AtWork, Monitor};
 
 use super::batch::Batch;
-use super::followers::Followers;
-use super::habit::Habit;
-use super::line::{Line, Turn};
-use super::packing::Packing;
+use super::compression::Packing;
+use super::linger_backoff::Habit;
 use super::panic_guard::PanicGuard;
-use super::pen::Pen;
 use super::staging::{BlockSeq, Next, Rest, StagedBlock, State};
-use super::submission::{Placement, Tried};
+use super::submit::{Placement, Tried};
+use super::subscribers::Followers;
+use super::wait_queue::{Line, Turn};
 use super::waiter::{Outcome, TaskSlot};
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::sync::thread::JoinHandle;
-use crate::sync::{Condvar, Mutex, MutexGuard};
+use super::write_lock::Pen;
+use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::util::sync::thread::JoinHandle;
+use crate::util::sync::{Condvar, Mutex, MutexGuard};
 
 /// The commit path of one log.
 #[derive(Debug)]

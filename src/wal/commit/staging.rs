@@ -15,19 +15,19 @@ use std::time::Instant;
 
 use super::batch::Batch;
 use super::buffer::{Buffer, MOST_KEPT};
-use super::followers::Followers;
-use super::habit::Habit;
-use super::line::{Call, Line};
-use super::submission::Tried;
+use super::linger_backoff::Habit;
+use super::submit::Tried;
+use super::subscribers::Followers;
+use super::wait_queue::{Call, Line};
 use super::waiter::{Gate, TaskSlot, Waiters};
 use crate::error::Error;
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::format::growing::Tally;
+use crate::format::partial_block::Tally;
 use crate::format::record::{RecordHeader, reseal};
 use crate::lsn::Lsn;
-use crate::segment::{Segment, StoredRecord, Tip};
-use crate::size::{in_header, in_memory};
+use crate::util::size::{in_header, in_memory};
+use crate::wal::segment::{Segment, StoredRecord, Tip};
 
 /// Numbers blocks in log order; exists only in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::SpacePool;
+use crate::wal::segment::SpacePool;
 
 use super::batch::RecordOffset;
 

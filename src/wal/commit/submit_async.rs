@@ -8,12 +8,12 @@ use std::task::{Context, Poll};
 use super::batch::Batch;
 use super::pipeline::{Lack, Pipeline, Staged};
 use super::staging::State;
-use super::submission::{Flush, Placement, SubmitOptions, Tried};
+use super::submit::{Flush, Placement, SubmitOptions, Tried};
 use super::submitter::Submitter;
 use super::ticket::Ticket;
 use crate::error::{Error, Result};
-use crate::segment::SpacePool;
-use crate::sync::MutexGuard;
+use crate::util::sync::MutexGuard;
+use crate::wal::segment::SpacePool;
 
 /// How a submit waits for room in the log.
 #[derive(Debug)]

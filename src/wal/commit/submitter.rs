@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use super::batch::Batch;
-use super::line::Turn;
 use super::pipeline::{Lack, Pipeline, Staged, usable};
 use super::staging::State;
-use super::submission::Tried;
+use super::submit::Tried;
+use super::wait_queue::Turn;
 use super::waiter::{ForeignCalls, TaskSlot};
 use crate::error::{Error, Result};
-use crate::segment::SpacePool;
-use crate::sync::MutexGuard;
+use crate::util::sync::MutexGuard;
+use crate::wal::segment::SpacePool;
 
 /// Submits batches for a task, one after the other, without blocking the thread that polls; made by
 /// [`Wal::submitter`](crate::Wal::submitter). For layers that write a future of their own; a program awaits

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use super::batch::RecordOffset;
 use super::pipeline::{Pipeline, Placed};
 use super::staging::BlockSeq;
-use super::submission::Placement;
+use super::submit::Placement;
 use super::waiter::{Callback, TaskSlot};
 use crate::error::Result;
 use crate::lsn::Lsn;

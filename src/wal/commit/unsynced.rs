@@ -3,13 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::pen::Writing;
 use super::pipeline::{Pipeline, Placed};
 use super::staging::State;
-use crate::duty::Duty;
+use super::write_lock::Writing;
 use crate::error::Result;
 use crate::io::Urgent;
-use crate::sync::{MutexGuard, thread};
+use crate::util::sync::{MutexGuard, thread};
+use crate::wal::reentrancy::Duty;
 
 /// How long a task waits for somebody else's write.
 const MOMENT: Duration = Duration::from_micros(200);

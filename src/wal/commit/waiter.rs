@@ -24,7 +24,7 @@ use std::task::Waker;
 
 use crate::error::{Error, Result};
 use crate::lsn::Lsn;
-use crate::sync::{Mutex, Word};
+use crate::util::sync::{Mutex, Word};
 
 /// Why a blocked thread was woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! What is written to the segment in use, and the right to do so.
 //!
 //! A block may be written before its flush, and again when more batches have joined it. In the file it is a
-//! [growing block](crate::format::growing) until its flush makes it a data block; a killed process leaves it as it was after the last batch.
+//! [growing block](crate::format::partial_block) until its flush makes it a data block; a killed process leaves it as it was after the last batch.
 //!
 //! **Invariants**
 //!
@@ -19,13 +19,13 @@ use super::staging::{BlockSeq, StagedBlock, State};
 use crate::error::{Error, Result};
 use crate::format::PAGE;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::format::growing::{TALLY, Tally};
+use crate::format::partial_block::{TALLY, Tally};
 use crate::format::segment::SegmentHeader;
 use crate::io::write_all_at;
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
-use crate::segment::{Progress, Segment, Tip};
-use crate::sync::{Mutex, MutexGuard};
+use crate::util::mutant::mutant;
+use crate::util::sync::{Mutex, MutexGuard};
+use crate::wal::segment::{Progress, Segment, Tip};
 
 /// The right to write to the segment in use, and memory for what is written.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl State {
         let begins = before.segment != Some(block.segment.id());
         // Else it goes to another segment when its turn comes.
         let is_possible = before.segment <= Some(block.segment.id())
-            && (!begins || or_fault!(self.flight.is_none(), GrowEarly => true))
+            && (!begins || mutant!(self.flight.is_none(), GrowEarly => true))
             && may_grow
             && in_flight + block.padded_len() <= most
             && within_a_page(block.segment.offset(block.lsn), BLOCK_HEADER);
@@ -98,7 +98,7 @@ impl State {
                     bytes.extend_from_slice(&now.encode(&block.segment.identity, block.lsn));
                 }
                 let whole = has_tally && within_a_page(at + known as u64, bytes.len());
-                let cover = (!or_fault!(whole, Uncovered => true)).then(|| header(had));
+                let cover = (!mutant!(whole, Uncovered => true)).then(|| header(had));
                 (known, cover, (!has_tally).then(|| header(now)))
             }
             _ => {
@@ -161,7 +161,7 @@ pub(super) fn write_block(segment: &Segment, lsn: Lsn, block: &[u8], early: Opti
     match early {
         Some(early) if !within_a_page(segment.offset(lsn), block.len()) => {
             let (header, rest) = (block.split_at(BLOCK_HEADER).0, block.split_at(early.len).1);
-            write(segment, lsn, or_fault!(&early.cover, HeaderFirst => header))?;
+            write(segment, lsn, mutant!(&early.cover, HeaderFirst => header))?;
             write(segment, lsn.plus(early.len as u64), rest)?;
             write(segment, lsn, header)
         }

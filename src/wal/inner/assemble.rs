@@ -7,19 +7,19 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 
 use super::{End, FoundLog, Log};
-use crate::commit::{Pipeline, PipelineParts};
 use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Disk, Lock, Pair};
 use crate::lsn::{Lsn, SegmentId};
-use crate::monitor::Monitor;
-use crate::options::Checked;
-use crate::recovery::{self, Opened};
-use crate::report::Recovery;
-use crate::segment::{Progress, SpacePool, Summarizer, Supply as _};
-use crate::stats::Counters;
-use crate::trace::{event, span};
-use crate::upkeep::{Holds, SegmentManager, SegmentManagerParts, random_salt};
+use crate::util::trace::{event, span};
+use crate::wal::commit::{Pipeline, PipelineParts};
+use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts, random_salt};
+use crate::wal::observe::recovery_report::Recovery;
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Checked;
+use crate::wal::recovery::{self, Opened};
+use crate::wal::segment::{Progress, SpacePool, Summarizer, Supply as _};
+use crate::wal::stall_detector::Monitor;
 
 impl Log {
     /// Opens the log on `disk`, whose lock is held, if `accept` has no objection to it. No record is changed before that: see

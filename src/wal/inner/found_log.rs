@@ -5,9 +5,9 @@ use std::sync::Arc;
 use crate::error::{Error, LogUuid, Result};
 use crate::io::Disk;
 use crate::lsn::Lsn;
-use crate::options::Checked;
-use crate::recovery::Opened;
-use crate::segment::{Record, SegmentReader};
+use crate::wal::options::Checked;
+use crate::wal::recovery::Opened;
+use crate::wal::segment::{Record, SegmentReader};
 
 /// A log that was read and is about to be opened. Whoever refuses it now leaves it as it is.
 #[derive(Debug)]

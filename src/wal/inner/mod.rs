@@ -1,8 +1,8 @@
 //! An open log: its parts, its lock, and how it closes. Every handle, reader and iterator holds it; dropping the last
 //! one closes it.
 
-mod found;
-mod opening;
+mod assemble;
+mod found_log;
 mod standby;
 
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::clock::Clock;
-use crate::codec::Decoder;
-use crate::commit::Pipeline;
 use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Disk, Lock};
 use crate::lsn::Lsn;
-use crate::monitor::Monitor;
-use crate::observe::Observed;
-use crate::recovery::LOCK;
-use crate::report::Recovery;
-use crate::segment::{Record, Segment};
-use crate::stats::Counters;
-use crate::trace::{event, span};
-use crate::upkeep::{Holds, SegmentManager, SegmentTable};
-pub use found::FoundLog;
+use crate::util::clock::Clock;
+use crate::util::trace::{event, span};
+use crate::wal::codec::Decoder;
+use crate::wal::commit::Pipeline;
+use crate::wal::manager::{Holds, SegmentManager, SegmentTable};
+use crate::wal::observe::observer::Observed;
+use crate::wal::observe::recovery_report::Recovery;
+use crate::wal::observe::stats::Counters;
+use crate::wal::recovery::LOCK;
+use crate::wal::segment::{Record, Segment};
+use crate::wal::stall_detector::Monitor;
+pub use found_log::FoundLog;
 
 /// See the module's documentation.
 pub(crate) struct Log {

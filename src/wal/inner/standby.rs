@@ -8,8 +8,8 @@ use crate::error::{Error, Result, StandbyProblem};
 use crate::format::VERSION;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk, Pair, make_directory};
-use crate::recovery::{clear_standby, take_lock};
-use crate::segment::{FoundSuperblock, SuperblockFile, segments_from};
+use crate::wal::recovery::{clear_standby, take_lock};
+use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
 impl Log {
     /// Gives the log a standby while it is open.

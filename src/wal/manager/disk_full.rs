@@ -16,14 +16,14 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::Surplus;
-use super::manager::SegmentManager;
+use super::recycler::Surplus;
+use super::segment_manager::SegmentManager;
 use crate::error::{Error, Result};
 use crate::format::superblock::Superblock;
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Pair};
-use crate::monitor::Caller;
-use crate::segment::{RESERVE_FILE, Segment, SuperblockFile, empty_reserve};
+use crate::wal::segment::{RESERVE_FILE, Segment, SuperblockFile, empty_reserve};
+use crate::wal::stall_detector::Caller;
 
 impl SegmentManager {
     /// Makes room for a block. Returns whether there was anything to give up.

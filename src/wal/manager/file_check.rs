@@ -10,11 +10,11 @@ use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use super::manager::SegmentManager;
+use super::segment_manager::SegmentManager;
 use crate::error::{Error, Result};
 use crate::format::superblock;
 use crate::io::{Access, Side, leads_to};
-use crate::segment::{RESERVE_FILE, Segment};
+use crate::wal::segment::{RESERVE_FILE, Segment};
 
 impl SegmentManager {
     /// Looks for the log's files. Files that it can do without are forgotten if they are gone.

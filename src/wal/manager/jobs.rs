@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{Segment, SpacePool};
+use crate::wal::segment::{Segment, SpacePool};
 
 /// Pending work. A commit may be waiting for a segment, so segments come first, unless the rest is far behind.
 #[derive(Debug)]

@@ -8,23 +8,21 @@
 //! touched: a crash in between leaves files that the next open removes, never a log whose oldest segment is missing
 //! unexplained. The newest segment with a durable block is never released: it records where the log ends.
 
-mod failover;
-mod files;
-mod growth;
+mod disk_full;
+mod file_check;
 mod hold;
-mod in_place;
 mod jobs;
-mod manager;
-mod other_directory;
-mod reading;
-mod ready;
-mod room;
+mod preallocate;
+mod recycler;
+mod segment_manager;
+mod segment_size;
+mod standby;
 mod table;
 mod work;
 
-pub(crate) use files::ReleasedSegment;
 pub use hold::Hold;
 pub(crate) use hold::Holds;
-pub(crate) use manager::{SegmentManager, SegmentManagerParts};
-pub(crate) use ready::random_salt;
+pub(crate) use preallocate::random_salt;
+pub(crate) use recycler::ReleasedSegment;
+pub(crate) use segment_manager::{SegmentManager, SegmentManagerParts};
 pub(crate) use table::SegmentTable;

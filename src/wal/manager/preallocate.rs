@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::failover::Patience;
-use super::files::Surplus;
-use super::growth::Need;
-use super::manager::SegmentManager;
+use super::recycler::Surplus;
+use super::segment_manager::SegmentManager;
+use super::segment_size::Need;
+use super::standby::Patience;
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::format::superblock::Superblock;
 use crate::io::{Disk, Pair, forget_slowness};
 use crate::lsn::{Lsn, SegmentId};
-use crate::mutation::or_fault;
-use crate::segment::{Plan, RESERVE_FILE, Segment, SpacePool, Unprepared, make_reserve, prepare, size_of};
-use crate::trace::span;
+use crate::util::mutant::mutant;
+use crate::util::trace::span;
+use crate::wal::segment::{
+    Plan, RESERVE_FILE, Segment, SpacePool, Unprepared, make_reserve, prepare, size_of,
+};
 
 impl SegmentManager {
     pub(super) fn prepare_segment(
@@ -97,7 +99,7 @@ impl SegmentManager {
                 }
             }
         };
-        or_fault!(self.write_superblock(&mut superblock, name)?, ReadyName => ());
+        mutant!(self.write_superblock(&mut superblock, name)?, ReadyName => ());
         let mut ready = self.ready.lock();
         ready.unnamed = None;
         ready.named.push(Arc::clone(segment));
@@ -235,7 +237,7 @@ impl SegmentManager {
             first_lsn: Lsn::ZERO,
             capacity,
             block_align: self.options.block_align,
-            salt: or_fault!(random_salt(), Salt => 1),
+            salt: mutant!(random_salt(), Salt => 1),
             mmap: self.options.mmap,
             pool,
             fill: true,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::io::mapping::Watch;
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::Segment;
+use crate::wal::segment::Segment;
 
 /// A released file that may start another generation.
 #[derive(Debug)]

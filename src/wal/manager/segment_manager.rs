@@ -10,18 +10,18 @@ use crate::format::superblock::Superblock;
 use crate::io::mapping::Watch;
 use crate::io::{Disk, File, Pair, Side};
 use crate::lsn::{Lsn, SegmentId};
-use crate::monitor::{Caller, Monitor};
-use crate::mutation::or_fault;
-use crate::options::Checked;
-use crate::segment::{Progress, Segment, Summarizer, SuperblockFile, size_of};
-use crate::stats::Counters;
-use crate::sync;
-use crate::trace::{event, span};
+use crate::util::mutant::mutant;
+use crate::util::sync;
+use crate::util::trace::{event, span};
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Checked;
+use crate::wal::segment::{Progress, Segment, Summarizer, SuperblockFile, size_of};
+use crate::wal::stall_detector::{Caller, Monitor};
 
-use super::files::{Ready, ReleasedSegment, Spare, SparePool, Surplus, Unfreed};
-use super::growth::Growth;
 use super::jobs::Jobs;
-use super::other_directory::IdleStandby;
+use super::recycler::{Ready, ReleasedSegment, Spare, SparePool, Surplus, Unfreed};
+use super::segment_size::Growth;
+use super::standby::probe::IdleStandby;
 use super::table::SegmentTable;
 
 /// Bytes of the files beside the segments of the log.
@@ -59,7 +59,7 @@ pub(crate) struct SegmentManager {
     /// Held while the reserve's file is made, used or given up.
     pub(super) reserve_at_work: Mutex<()>,
     pub(super) idle_standby: Mutex<IdleStandby>,
-    /// See [`Supply::take_return`](crate::segment::Supply::take_return).
+    /// See [`Supply::take_return`](crate::wal::segment::Supply::take_return).
     pub(super) has_returned: AtomicBool,
     /// Held during a release, and to prevent one.
     pub(super) releasing: Mutex<()>,
@@ -233,7 +233,7 @@ impl SegmentManager {
             // What stays may be the only evidence that there was a log.
             sb.newest = sb.newest.max(newest);
         };
-        or_fault!(self.write_superblock(&mut superblock, name_what_is_kept)?, ReleaseOrder => ());
+        mutant!(self.write_superblock(&mut superblock, name_what_is_kept)?, ReleaseOrder => ());
         let released = self.table.remove_oldest(count);
         drop(superblock);
         event!(debug, segments = count, oldest = oldest.get(), "segments released");
@@ -244,7 +244,7 @@ impl SegmentManager {
         // All of them, even if one fails: none is in the table any more.
         released.into_iter().for_each(|segment| self.reuse_or_discard(&segment));
         let removed = self.remove_surplus(&self.monitor.release);
-        or_fault!(ReleaseOrder => self.superblock.lock().update(name_what_is_kept)?);
+        mutant!(ReleaseOrder => self.superblock.lock().update(name_what_is_kept)?);
         drop(one_at_a_time);
         Ok((ids, removed))
     }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
-use crate::options::Checked;
-use crate::segment::Segment;
+use crate::wal::options::Checked;
+use crate::wal::segment::Segment;
 
 /// Segments that last less than this are too small,
 const QUICK: Duration = Duration::from_secs(4);

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use crate::lsn::{Lsn, SegmentId};
-use crate::mutation::or_fault;
-use crate::segment::Segment;
+use crate::util::mutant::mutant;
+use crate::wal::segment::Segment;
 
 /// The segments of a log, oldest first. All but the last have ended.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl SegmentTable {
             && last.end().is_none()
         {
             // What a disk does with a call that was given up lies behind it.
-            last.set_end(or_fault!(end, CountedTwice => last.limit()));
+            last.set_end(mutant!(end, CountedTwice => last.limit()));
         }
         self.without_mapping.fetch_add(lacking(std::slice::from_ref(&segment), self.mmap), Ordering::Relaxed);
         segments.push(segment);

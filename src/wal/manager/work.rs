@@ -7,15 +7,15 @@ use std::time::Instant;
 
 use parking_lot::MutexGuard;
 
-use super::files::Surplus;
 use super::jobs::{Job, Jobs, Work};
-use super::manager::SegmentManager;
+use super::recycler::Surplus;
+use super::segment_manager::SegmentManager;
 use crate::error::Result;
 use crate::io::Side;
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{SealInput, Segment, SegmentReader, SpacePool, Summary, Supply, Tip, seal};
-use crate::sync;
-use crate::trace::{event, span};
+use crate::util::sync;
+use crate::util::trace::{event, span};
+use crate::wal::segment::{SealInput, Segment, SegmentReader, SpacePool, Summary, Supply, Tip, seal};
 
 impl Supply for SegmentManager {
     fn want(&self, first_lsn: Lsn, pool: SpacePool) {

@@ -26,13 +26,13 @@ pub struct DiskCall {
     /// The call: "write", "fdatasync", "fsync", "allocate", ..., in the terms of [`Error::Io`].
     pub op: &'static str,
     /// The file or directory it was made on.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::path"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: Arc<Path>,
     /// When it began.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub since: Instant,
     /// How long it has lasted; once it has returned, how long it took.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::nanos"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub lasts: Duration,
 }
 
@@ -50,29 +50,29 @@ impl fmt::Display for DiskCall {
 #[non_exhaustive]
 pub struct Health {
     /// Why nothing is acknowledged any more: a write or a sync of the commit path failed. Permanent for this handle.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_text"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub poisoned: Option<Error>,
     /// Of the calls that have not returned, the one that has lasted longest, however briefly. Commits do not
     /// necessarily wait for it: it may prepare a segment, write a footer or the superblock, or remove a file.
     pub longest_call: Option<DiskCall>,
     /// How long the oldest write that is not yet durable has waited; `None` when everything is durable. Measured from
     /// when it was staged, or from when it found no segment to be staged in. This tells whether commits get through.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_nanos"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_nanos"))]
     pub oldest_write: Option<Duration>,
     /// The last preparation of a segment failed with this error because the disk or a quota is full, and none has
     /// succeeded since. Space that is already prepared can still be written to. Segments made from the reserve do not
     /// count.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_text"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub full: Option<Error>,
     /// Number of segments read without a memory mapping although the options ask for one and the disk supports it.
     /// Reading them takes a system call; nothing else differs.
     pub without_mapping: u64,
     /// The standby directory, while the log goes on there because its own disk failed, hung or was full.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_path"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_path"))]
     pub on_standby: Option<PathBuf>,
     /// Why the standby would not take over. While the log is written to and does not need it, it tries that every
     /// [`Options::return_after`](crate::Options::return_after), and on after a failure; this is the error of the last attempt.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_text"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub standby_failed: Option<Error>,
     /// Duration from which a call makes the log busy.
     #[cfg_attr(feature = "serde", serde(skip))]

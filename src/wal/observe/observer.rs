@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Error;
-use crate::health::DiskCall;
 use crate::lsn::{Lsn, SegmentId};
-use crate::report::Recovery;
+use crate::wal::observe::health::DiskCall;
+use crate::wal::observe::recovery_report::Recovery;
 
 /// Receives the events of a log; see [`Options::observer`](crate::Options::observer). All methods do nothing by
 /// default.

@@ -37,13 +37,13 @@ pub struct Recovery {
     pub cut: Vec<Cut>,
     /// The standby that the log was opened without ([`Options::give_up_standby`](crate::Options::give_up_standby)) although it may have held
     /// acknowledged records, because it is lost. They are lost with it: they followed the newest record that is left.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::optional_path"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_path"))]
     pub lost_standby: Option<PathBuf>,
     /// Segment files that were not part of the log: unused spares, and files that were released or replaced. They are
     /// reused or removed in the background.
     pub leftovers: Vec<String>,
     /// How long it took.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::nanos"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub time: Duration,
 }
 
@@ -53,7 +53,7 @@ pub struct Recovery {
 #[non_exhaustive]
 pub struct Cut {
     /// The file.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::path"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: PathBuf,
     /// Where it begins in the file: at a block, or at the header of the segment if that does not verify.
     pub offset: u64,

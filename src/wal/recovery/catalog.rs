@@ -14,7 +14,7 @@ use crate::format::superblock::{self, Superblock};
 use crate::format::{DATA_START, PAGE, is_zero};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{Segment, Sighting, Window, look_around};
+use crate::wal::segment::{Segment, Sighting, Window, look_around};
 
 use super::listing::{Candidate, Listing, overlap};
 use super::verdict::{Facts, Found, Proof, decide};

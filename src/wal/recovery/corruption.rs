@@ -3,18 +3,18 @@
 //! Checksums are independent of each other: after a damaged block the next valid one can be found, and in a block
 //! with one damaged record the others can be read.
 
-use crate::cores::Cores;
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness};
 use crate::format::block::BlockHeader;
-use crate::format::packed::Piece;
+use crate::format::compressed::Piece;
 use crate::format::record::{RecordHeader, count_records};
 use crate::lsn::{Lsn, StreamRange};
-use crate::segment::{
+use crate::wal::parallel::Cores;
+use crate::wal::segment::{
     BlockDamage, GoodBlocks, Segment, Window, examine_block, packed_in, stored_in, unpack_block,
 };
 
 use super::scan::scan;
-use super::survey::streams;
+use super::tail::streams;
 
 /// The contents of a segment.
 #[derive(Debug, Default)]

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use super::catalog::{ChainSegment, check_neighbours};
 use super::listing::{Candidate, Listing};
 use super::scan::scan;
-use crate::cores::Cores;
 use crate::error::{Error, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{Segment, load_footer, look_around};
+use crate::wal::parallel::Cores;
+use crate::wal::segment::{Segment, load_footer, look_around};
 
 /// The state of a kept segment's footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use super::ownership::{First, is_foreign, is_given, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::Superblock;
-use crate::format::{Invalid, VERSION, earlier};
+use crate::format::{Invalid, VERSION, legacy};
 use crate::io::{Access, Disk, File, names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::segments_from;
+use crate::wal::segment::segments_from;
 
 /// A file with the name of a kept segment.
 pub(super) struct Candidate {
@@ -193,7 +193,7 @@ fn generation(
         Err(Invalid::Version(found)) => {
             Err(Error::UnsupportedVersion { path: path(), found, supported: VERSION })
         }
-        Err(_) if earlier::generation(&first.generation).is_some() => {
+        Err(_) if legacy::generation(&first.generation).is_some() => {
             Err(Error::NeedsUpgrade { dir: disk.path().to_owned() })
         }
         Ok(found) if found.uuid != sb.uuid => {

@@ -25,48 +25,48 @@
 //! blocks go to another file.
 
 mod catalog;
-mod damage;
-mod directories;
+mod corruption;
+mod intact_prefix;
 mod listing;
-mod loose;
 mod ownership;
-mod prefix;
-mod rebuild;
-mod rewrite;
+mod rebuild_superblock;
+mod rewrite_tail;
 mod scan;
-mod survey;
+mod standby;
+mod tail;
+mod unchained;
 mod verdict;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::cores::Cores;
 use crate::error::{Error, LogUuid, Result};
 use crate::format::VERSION;
 use crate::format::segment::{Predecessor, has_room};
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::io::{Access, Disk, Pair, SecondDirectory, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::mutation::or_fault;
-use crate::options::Checked;
-use crate::report::Recovery;
-use crate::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
-use crate::trace::span;
+use crate::util::mutant::mutant;
+use crate::util::trace::span;
+use crate::wal::observe::recovery_report::Recovery;
+use crate::wal::options::Checked;
+use crate::wal::parallel::Cores;
+use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
 pub(crate) use catalog::{Catalog, ChainSegment};
-pub(crate) use damage::{proven_by, walk};
-use directories::Home;
-pub(crate) use directories::{clear_standby, take_lock, with_standby};
-pub use directories::{forget_standby, open_log, standby_of};
+pub(crate) use corruption::{proven_by, walk};
+pub(crate) use intact_prefix::{Beyond, Footing, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
-pub(crate) use loose::{Loose, LooseSegment, witness};
 pub(crate) use ownership::{LOCK, is_foreign, is_given, is_temporary};
-pub(crate) use prefix::{Beyond, Footing, KeptSegment, Prefix};
-pub(crate) use rebuild::{Rebuilt, assumed, rebuild};
-use rewrite::Copied;
-pub(crate) use rewrite::Rewrite;
-use survey::Tail;
-pub(crate) use survey::{Look, scan_ended, survey};
+pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
+use rewrite_tail::Copied;
+pub(crate) use rewrite_tail::Rewrite;
+use standby::Home;
+pub(crate) use standby::{clear_standby, take_lock, with_standby};
+pub use standby::{forget_standby, open_log, standby_of};
+use tail::Tail;
+pub(crate) use tail::{Look, scan_ended, survey};
+pub(crate) use unchained::{Loose, LooseSegment, witness};
 
 /// A recovered log. Its directory is as it was found until [`Opened::settle`].
 #[derive(Debug)]
@@ -181,7 +181,7 @@ pub(crate) fn open(disk: &Arc<dyn Disk>, options: &Checked, random: Random<'_>) 
     let _span = span!(INFO, "recovery");
     let since = Instant::now();
     ownership::check_reserve(disk)?;
-    let home = if options.gives_up_standby { directories::bring_home(disk)? } else { Home::default() };
+    let home = if options.gives_up_standby { standby::bring_home(disk)? } else { Home::default() };
     let (superblock, created) = find_superblock(disk, options, random)?;
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;
@@ -220,7 +220,7 @@ pub(crate) fn open(disk: &Arc<dyn Disk>, options: &Checked, random: Random<'_>) 
         // A killed process may have left its names in the cache only; the following steps depend on them.
         sync_names(&**disk)?;
     }
-    if or_fault!(!survey.dropped.is_empty(), ExcludedLast => false) {
+    if mutant!(!survey.dropped.is_empty(), ExcludedLast => false) {
         opened.excluded = std::mem::take(&mut opened.leftovers.replaced);
     }
     for name in survey.dropped {
@@ -278,7 +278,7 @@ fn find_superblock(
 
 /// Whoever opens a log without its codec would write plain text into it.
 fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Result<()> {
-    match or_fault!(sb.codec.filter(|id| !options.decoder.knows(*id)), CodecUnchecked => None) {
+    match mutant!(sb.codec.filter(|id| !options.decoder.knows(*id)), CodecUnchecked => None) {
         Some(id) => Err(Error::UnknownCodec { file: disk.path_of(FILE_NAME), lsn: sb.durable, id }),
         None => Ok(()),
     }
@@ -311,9 +311,9 @@ impl Tail {
         random: Random<'_>,
         opened: &mut Opened,
     ) -> Result<()> {
-        let unproven = or_fault!(self.unproven, TailRewrite => None, AppendBehindCut => None);
+        let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
         let Some((start, previous)) = unproven else {
-            or_fault!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
+            mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
             return Ok(());
         };
         self.segment.set_end(start);

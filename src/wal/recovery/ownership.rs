@@ -15,7 +15,7 @@ use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name};
 use crate::format::superblock::FILE_NAME;
 use crate::format::{PAGE, TEMPORARY, UNDO};
 use crate::io::{Access, Disk, File, read_full_at};
-use crate::segment::RESERVE_FILE;
+use crate::wal::segment::RESERVE_FILE;
 
 /// The name of the log's lock file.
 pub(crate) const LOCK: &str = "lock";

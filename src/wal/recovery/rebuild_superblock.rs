@@ -21,15 +21,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::catalog::Catalog;
-use super::damage::proven_by;
+use super::corruption::proven_by;
+use super::intact_prefix::holds_something;
 use super::listing::{Candidate, Listing, identity};
-use super::prefix::holds_something;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::Segment;
+use crate::wal::segment::Segment;
 
 /// What the segments reveal.
 #[derive(Clone, Debug)]

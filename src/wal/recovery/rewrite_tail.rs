@@ -19,8 +19,8 @@ use crate::io::{
     Access, Disk, File, create_in_place, read_exact_at, reuse_in_place, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{RESERVE_FILE, Segment, SpacePool, check_block, move_block, unpack_block};
-use crate::size::in_memory;
+use crate::util::size::in_memory;
+use crate::wal::segment::{RESERVE_FILE, Segment, SpacePool, check_block, move_block, unpack_block};
 
 /// What to copy, and into what.
 pub(crate) struct Rewrite<'a> {

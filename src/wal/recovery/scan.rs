@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::cores::Cores;
 use crate::error::{CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::Invalid;
 use crate::format::block::{BlockHeader, BlockKind};
 use crate::lsn::Lsn;
-use crate::segment::{
+use crate::wal::parallel::Cores;
+use crate::wal::segment::{
     BlockDamage, Segment, Sighting, Window, check_block, look_within, records_end, room_behind,
 };
 
@@ -210,8 +210,8 @@ fn records_behind(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
 mod tests {
     use super::*;
     use crate::io::{Access, Disk, RealDisk, write_all_at};
-    use crate::recovery::Catalog;
-    use crate::segment::SuperblockFile;
+    use crate::wal::recovery::Catalog;
+    use crate::wal::segment::SuperblockFile;
     use crate::{Options, Wal};
     use std::sync::Arc;
 

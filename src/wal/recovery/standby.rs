@@ -12,8 +12,8 @@ use crate::io::{
     Access, Disk, Failover, Lock, Pair, SecondDirectory, Side, copy_first, create_in_place, leads_to,
     make_directory, names, open_directory, sync_names,
 };
-use crate::options::WantedStandby;
-use crate::segment::{FoundSuperblock, SuperblockFile, segments_from};
+use crate::wal::options::WantedStandby;
+use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
 use super::ownership::{LOCK, is_given, not_locked};
 

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use super::catalog::{Catalog, ChainSegment};
 use super::scan::{Scan, Stop, scan};
 use super::verdict::{Facts, Found, Proof, Verdict, Within, decide};
-use crate::cores::Cores;
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::PAGE;
 use crate::format::segment::{Predecessor, SegmentHeader};
 use crate::format::superblock::{self, Superblock};
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
-use crate::options::TailPolicy;
-use crate::report::{Cut, Recovery};
-use crate::segment::{Segment, Tip, find_streams, load_footer};
-use crate::size::at_most;
+use crate::util::mutant::mutant;
+use crate::util::size::at_most;
+use crate::wal::observe::recovery_report::{Cut, Recovery};
+use crate::wal::options::TailPolicy;
+use crate::wal::parallel::Cores;
+use crate::wal::segment::{Segment, Tip, find_streams, load_footer};
 
 /// What reading the log revealed. Nothing has been changed yet.
 pub(crate) struct Survey {
@@ -216,7 +216,7 @@ fn goes_on_behind(segment: &Segment, end: Lsn) -> Result<bool> {
         return Ok(false);
     }
     match segment.read_block_header(end, segment.limit()) {
-        Ok(_) => Ok(or_fault!(true, LateBlock => false)),
+        Ok(_) => Ok(mutant!(true, LateBlock => false)),
         Err(Error::Corruption(_)) => Ok(false),
         Err(e) => Err(e),
     }
@@ -247,7 +247,7 @@ fn best_witness(
     let own = Witness { source: WitnessSource::Successor, durable: newest.header.durable };
     let others = [Some(of_superblock(sb)), scan.witness, first_block(newest, before, sb)];
     let best = others.into_iter().fold(own, Witness::better);
-    or_fault!(best, Witness => Witness { durable: Lsn::ZERO, ..best })
+    mutant!(best, Witness => Witness { durable: Lsn::ZERO, ..best })
 }
 
 /// A footer is written only when a successor is durable, so there was one.

@@ -14,7 +14,7 @@ use crate::format::segment::{Predecessor, SegmentHeader};
 use crate::format::superblock::{self, Superblock};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{Segment, last_block_end};
+use crate::wal::segment::{Segment, last_block_end};
 
 /// A file that identifies itself.
 #[derive(Debug)]

@@ -9,7 +9,7 @@
 
 use crate::error::{Corruption, Result};
 use crate::lsn::Lsn;
-use crate::options::TailPolicy;
+use crate::wal::options::TailPolicy;
 
 /// The segment that X lies in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 
 use std::ops::Range;
 
-use super::around::{Around, MOST_UNREADABLE};
+use super::locate::{Around, MOST_UNREADABLE};
 use super::{Segment, SegmentReader, StoredRecord};
 use crate::error::Result;
 use crate::format::WITH_TIMES;
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// Blocks are read one after the other in a stretch of this many bytes.
 const NEAR: u64 = 64 << 10;
@@ -68,7 +68,7 @@ impl Segment {
         if self.generation.version < WITH_TIMES {
             return 0;
         }
-        or_fault!(self.newest_time.fetch_max(now, Ordering::Relaxed).max(now), TimeFalls => now)
+        mutant!(self.newest_time.fetch_max(now, Ordering::Relaxed).max(now), TimeFalls => now)
     }
 
     /// The time of the newest block that was written since the segment was opened, or copied into it.

@@ -6,15 +6,15 @@ use std::ops::Range;
 
 use crate::error::CorruptionReason;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
+use crate::format::compressed::{self, Piece};
 use crate::format::footer::{FOOTER_HEADER, Footer};
-use crate::format::growing::{TALLY, Tally};
-use crate::format::packed::{self, Piece};
+use crate::format::partial_block::{TALLY, Tally};
 use crate::format::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, RecordHeader, reseal};
 use crate::format::segment::Generation;
 use crate::format::{DATA_START, Identity, Invalid, align_up, crc32, is_zero, trim_zeros};
 use crate::io::{File, read_full_at};
 use crate::lsn::{Label, Lsn, StreamRange};
-use crate::size::{at_most, in_memory};
+use crate::util::size::{at_most, in_memory};
 
 /// A sliding view of a file, filled by large reads.
 pub(crate) struct Window<'a> {
@@ -161,7 +161,7 @@ pub(crate) fn packed_in(
     if header.kind != BlockKind::Data {
         return None;
     }
-    let pieces = packed::pieces(bytes, identity, header.lsn, header.body_len)?;
+    let pieces = compressed::pieces(bytes, identity, header.lsn, header.body_len)?;
     Some(pieces.ok_or(BlockDamage { at: BLOCK_HEADER as u64, reason: CorruptionReason::RecordHeader }))
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn unpack_block(
         let records = piece.unpack(stored_in(&bytes, &piece)?, identity);
         let at = block.len();
         block.extend_from_slice(&records.ok_or(damage_of(&piece))?);
-        packed::add_checksums(block.split_at_mut(at).1);
+        compressed::add_checksums(block.split_at_mut(at).1);
     }
     block.resize(bytes.len(), 0);
     Ok(block)
@@ -386,7 +386,7 @@ fn records_in<'a>(
 /// even if no block header says so. Of packed records it is the end of what was written.
 pub(crate) fn records_end(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let last = records_in(bytes, identity, lsn).last().map(|(lsn, record)| lsn.plus(record.padded_len()));
-    last.max(packed::last_table(bytes, identity, lsn))
+    last.max(compressed::last_table(bytes, identity, lsn))
 }
 
 /// The streams of the labelled records in `bytes`, packed ones included.
@@ -401,6 +401,6 @@ pub(crate) fn find_streams(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Vec<S
         }
     };
     add(bytes, lsn);
-    packed::unpacked_in(bytes, identity, lsn).for_each(|(lsn, records)| add(&records, lsn));
+    compressed::unpacked_in(bytes, identity, lsn).for_each(|(lsn, records)| add(&records, lsn));
     found.into_values().collect()
 }

@@ -1,7 +1,7 @@
 //! Progress of the commit path, for the thread that prepares its next segment.
 
 use crate::lsn::Lsn;
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// So many blocks count for their average length.
 const NEWEST: u64 = 16;

@@ -14,18 +14,18 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::around::Around;
+use super::locate::Around;
 use super::record::is_intact;
 use super::{RecordHead, Segment, StoredRecord, blocks};
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::format::packed::{Piece, TABLE, TableHead, add_checksum};
+use crate::format::compressed::{Piece, TABLE, TableHead, add_checksum};
 use crate::format::record::{LABELLED_HEADER, RecordHeader};
 use crate::format::{WITH_PACKED, align_up};
 use crate::lsn::Lsn;
-use crate::mutation::or_fault;
-use crate::size::in_memory;
-use crate::sync::thread_local;
+use crate::util::mutant::mutant;
+use crate::util::size::in_memory;
+use crate::util::sync::thread_local;
 
 /// The piece that was read last, or a block whose records are not packed.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl Segment {
         let piece = next.checked_sub(1).and_then(|n| pieces.get(n)).filter(|piece| lsn < piece.end());
         let piece = piece.ok_or_else(not_found)?;
         let stored = self.fetch(block.plus(piece.at as u64), piece.stored)?;
-        let is_intact = or_fault!(piece.verifies(&stored), Piece => true);
+        let is_intact = mutant!(piece.verifies(&stored), Piece => true);
         let Some(records) = is_intact.then(|| piece.unpack(&stored, &self.identity)).flatten() else {
             let mut damage = self.damage(piece.lsn, piece.end(), CorruptionReason::Payload);
             damage.offset = self.offset(block) + piece.at as u64;

@@ -16,7 +16,7 @@ use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::{DATA_START, PAGE};
 use crate::io::read_full_at;
 use crate::lsn::Lsn;
-use crate::size::in_memory;
+use crate::util::size::in_memory;
 
 /// What an address lies in.
 #[derive(Clone, Copy, Debug)]

@@ -22,20 +22,20 @@
 //! `read_mapped`, which finds nearly all records, is inlined whole, from the header's checksum to the record. Passing results between functions in
 //! memory would take a quarter of the time of reading entries.
 
-mod around;
+mod block_times;
 mod blocks;
-mod fill;
-mod packed;
+mod commit_progress;
+mod compressed;
+mod locate;
 mod prepare;
-mod progress;
 mod record;
 mod reserve;
 mod salvage;
 mod seal;
+mod source;
 mod superblock;
-mod supply;
-mod times;
 mod walk;
+mod zero_fill;
 
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,6 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Refused};
 use crate::error::{Corruption, CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::footer::Footer;
@@ -54,25 +53,26 @@ use crate::format::{DATA_START, Identity, Invalid, crc32};
 use crate::io::mapping::{Mapping, UseCount, Watch};
 use crate::io::{File, read_full_at};
 use crate::lsn::{Lsn, SegmentId};
-use crate::size::{at_most, in_header, in_memory};
-use crate::trace::event;
-use around::Stretches;
+use crate::util::size::{at_most, in_header, in_memory};
+use crate::util::trace::event;
+use crate::wal::codec::{Decoder, Refused};
+use locate::Stretches;
 
+pub use block_times::LastBlock;
 pub(crate) use blocks::{
     BlockDamage, Sighting, Window, check_block, examine_block, find_streams, look_around, look_within,
     move_block, packed_in, records_end, room_behind, stored_in, unpack_block,
 };
+pub(crate) use commit_progress::Progress;
 pub(crate) use prepare::{Plan, Unprepared, prepare, size_of};
-pub(crate) use progress::Progress;
 use record::is_intact;
 pub use record::{Record, RecordHead, StoredRecord};
 pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
 pub(crate) use seal::{SealInput, clear_footer, load_footer, seal};
+pub(crate) use source::Supply;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
-pub(crate) use supply::Supply;
-pub use times::LastBlock;
 pub(crate) use walk::Blocks;
 pub use walk::{SegmentReader, Summarizer};
 

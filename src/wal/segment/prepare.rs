@@ -9,15 +9,15 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::fill::{Blank, fill};
-use super::progress::Progress;
+use super::commit_progress::Progress;
+use super::zero_fill::{Blank, fill};
 use super::{Segment, SpacePool};
 use crate::error::{Error, LogUuid, Result, SYNC_NAMES};
 use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, create_in_place, reuse_in_place, write_all_at};
 use crate::lsn::{Lsn, SegmentId};
-use crate::monitor::Caller;
+use crate::wal::stall_detector::Caller;
 
 /// The segment to prepare.
 #[derive(Clone, Copy, Debug)]

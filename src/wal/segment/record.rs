@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::format::crc32;
 use crate::format::record::{DATE, RecordHeader};
 use crate::lsn::{Label, Lsn};
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// One record of the log, verified.
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ impl StoredRecord {
 
 #[inline(always)]
 pub(super) fn is_intact(payload: &[u8], header: &RecordHeader) -> bool {
-    or_fault!(crc32(payload) == header.payload_crc, Payload => true)
+    mutant!(crc32(payload) == header.payload_crc, Payload => true)
 }
 
 /// Cuts the date off a payload that ends with one.

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use crate::error::{Result, SYNC_NAMES};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
-use crate::monitor::Caller;
-use crate::mutation::or_fault;
-use crate::size::at_most;
+use crate::util::mutant::mutant;
+use crate::util::size::at_most;
+use crate::wal::stall_detector::Caller;
 
 /// The space that a segment is made from, or that a batch may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,11 +64,9 @@ pub(crate) fn make_reserve(
     let was_whole = caller.call("stat", &path, || file.len())? == bytes;
     // Its size proves nothing: a copy of the directory may have a hole where the space was.
     let mut want = bytes;
-    while let Err(e) = caller.call(
-        "allocate",
-        &path,
-        || or_fault!(allocate(&*file, want), ReserveHole => file.set_len(want)),
-    ) {
+    while let Err(e) =
+        caller.call("allocate", &path, || mutant!(allocate(&*file, want), ReserveHole => file.set_len(want)))
+    {
         if !e.is_full() || want / 2 < LEAST {
             // The reserve would be useless. A failure to free its space adds nothing to the reason.
             drop(caller.call("truncate", &path, || file.set_len(0)));

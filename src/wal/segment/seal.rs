@@ -11,8 +11,8 @@ use crate::format::{align_up, crc32};
 use crate::io::mapping::Mapping;
 use crate::io::{File, read_full_at, write_all_at};
 use crate::lsn::Lsn;
-use crate::monitor::Caller;
-use crate::size::in_memory;
+use crate::util::size::in_memory;
+use crate::wal::stall_detector::Caller;
 
 /// The content of a footer besides the summary.
 #[derive(Clone, Copy, Debug)]

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::{Segment, SpacePool, Tip};
 use crate::error::Result;
 use crate::lsn::Lsn;
-use crate::sync::MutexGuard;
+use crate::util::sync::MutexGuard;
 
 /// The segment manager, as the commit path sees it.
 pub(crate) trait Supply: fmt::Debug + Send + Sync {

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::around::Around;
+use super::locate::Around;
 use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
-use crate::codec::Decoder;
-use crate::courtesy::giving_way;
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::yielding::giving_way;
+use crate::wal::codec::Decoder;
 
 /// A segment that is no longer appended to.
 #[derive(Clone, Debug)]

@@ -17,13 +17,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::progress::Progress;
-use crate::courtesy::giving_way;
+use super::commit_progress::Progress;
 use crate::error::Result;
 use crate::format::segment::Generation;
 use crate::io::{File, write_all_at};
-use crate::monitor::Caller;
-use crate::size::at_most;
+use crate::util::size::at_most;
+use crate::util::yielding::giving_way;
+use crate::wal::stall_detector::Caller;
 
 /// Bytes written and synced at a time. The device needs tens of milliseconds for a whole segment, and a commit
 /// arriving then would have to wait for all of it.

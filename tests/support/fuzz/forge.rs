@@ -6,7 +6,7 @@
 use seawall::error::LogUuid;
 use seawall::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use seawall::format::footer::Footer;
-use seawall::format::growing::{TALLY, Tally};
+use seawall::format::partial_block::{TALLY, Tally};
 use seawall::format::record::{encode_dated, encode_unsealed, reseal};
 use seawall::format::segment::{Generation, Predecessor, SegmentHeader, file_name};
 use seawall::format::superblock::{FILE_NAME, Superblock};

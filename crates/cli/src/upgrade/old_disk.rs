@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use seawall::format::PAGE;
-use seawall::format::earlier;
+use seawall::format::legacy;
 use seawall::format::segment::parse_file_name;
 use seawall::io::{Access, Allocated, Disk, File, Lock, open_directory, read_full_at};
 use seawall::repair::OfflineLog;
@@ -68,7 +68,7 @@ impl Disk for OldDisk {
         }
         let mut page = [0; PAGE];
         read_full_at(&*file, &mut page, 0)?;
-        match earlier::generation(&page) {
+        match legacy::generation(&page) {
             Some(generation) => {
                 self.old.store(true, Ordering::Relaxed);
                 Ok(Arc::new(OldSegment { file, page: generation.encode() }))

@@ -20,7 +20,7 @@ use rustix::io::Errno;
 
 use crate::io::Lock;
 use crate::io::process::NotInherited;
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl DirectoryLock {
         // An offset must be positive, also where it has 32 bits.
         let byte = (crc32fast::hash(name.as_bytes()) >> 1).cast_signed();
         let lock = DirectoryLock { file, directory, byte };
-        if lock.lock_file()? && or_fault!(lock.lock_directory()?, LockedFile => true) {
+        if lock.lock_file()? && mutant!(lock.lock_directory()?, LockedFile => true) {
             Ok(Box::new(lock))
         } else {
             Err(io::ErrorKind::WouldBlock.into())

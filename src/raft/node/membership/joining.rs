@@ -16,11 +16,11 @@
 
 use ::raft::eraftpb::{Message, MessageType};
 
-use super::Node;
+use crate::raft::node::Node;
 
 impl Node {
     /// Answers a checked message in raft's place, if raft must not see it; returns whether it did.
-    pub(super) fn answer_without_members(&mut self, message: &Message) -> bool {
+    pub(in crate::raft::node) fn answer_without_members(&mut self, message: &Message) -> bool {
         let (id, knows_members) = (self.raft.id, self.raft.prs().iter().next().is_some());
         // Raft itself answers a leader of an earlier term.
         if knows_members || message.term < self.raft.term {

@@ -1,5 +1,8 @@
 //! Configuration changes: checked when proposed, applied in order, and stored for the next start.
 
+pub(super) mod joining;
+pub(super) mod removed;
+
 use std::time::Duration;
 
 use ::raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry};
@@ -9,7 +12,7 @@ use super::error::{NodeError, NodeResult};
 use super::proposal::Proposal;
 use super::status::Membership;
 use super::{Node, trace};
-use crate::raft::codec::change::{change_in, encode_change};
+use crate::raft::codec::conf_change::{change_in, encode_change};
 
 impl Node {
     /// Proposes a change of the group's members. It takes effect on each node when that node reports the entry as

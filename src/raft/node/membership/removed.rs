@@ -15,12 +15,12 @@
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{GetEntriesContext, StateRole};
 
-use super::Node;
+use crate::raft::node::Node;
 
 impl Node {
     /// Tells somebody who asks for this leader's vote, and is no member, what was committed since it was one. What is not in the
     /// log any more cannot be told.
-    pub(super) fn tell_removed(&mut self, asks: &Message) {
+    pub(in crate::raft::node) fn tell_removed(&mut self, asks: &Message) {
         let (raft, log) = (&self.raft, &self.raft.raft_log);
         let (after, end) = (asks.commit, log.committed + 1);
         // A pre-vote is asked for one term above the own one. Nobody listens to a leader of an earlier term.

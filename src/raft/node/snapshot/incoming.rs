@@ -18,8 +18,8 @@ use std::task::Waker;
 use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
-use super::error::{NodeError, NodeResult};
-use super::{Node, trace};
+use crate::raft::node::error::{NodeError, NodeResult};
+use crate::raft::node::{Node, trace};
 use crate::raft::{ReceivedSnapshot, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource};
 
 /// A snapshot that replaces the whole state machine.
@@ -31,7 +31,7 @@ pub struct IncomingSnapshot {
 
 /// Where a snapshot's data are.
 #[derive(Clone, Debug)]
-pub(super) enum Content {
+pub(in crate::raft::node) enum Content {
     /// They came with the message.
     Message(Vec<u8>),
     /// They were received as a file beside the log.
@@ -41,7 +41,7 @@ pub(super) enum Content {
 }
 
 impl IncomingSnapshot {
-    pub(super) fn new(snapshot: &Snapshot, content: Option<Content>) -> IncomingSnapshot {
+    pub(in crate::raft::node) fn new(snapshot: &Snapshot, content: Option<Content>) -> IncomingSnapshot {
         let content = content.unwrap_or_else(|| Content::Message(snapshot.get_data().to_vec()));
         IncomingSnapshot { metadata: snapshot.get_metadata().clone(), content }
     }
@@ -73,7 +73,7 @@ impl IncomingSnapshot {
     /// Its data, to be read piece by piece, as often as wanted.
     ///
     /// # Errors
-    /// `NotFound` if the program received them with a writer of its own ([`Node::receive_snapshot_into`](super::Node::receive_snapshot_into)).
+    /// `NotFound` if the program received them with a writer of its own ([`Node::receive_snapshot_into`](crate::raft::node::Node::receive_snapshot_into)).
     pub fn reader(&self) -> io::Result<SnapshotData> {
         match &self.content {
             Content::Message(data) => Ok(SnapshotData::from_bytes(data.clone())),
@@ -97,7 +97,7 @@ impl IncomingSnapshot {
     }
 
     /// Bytes of memory that it takes.
-    pub(super) fn in_memory(&self) -> u64 {
+    pub(in crate::raft::node) fn in_memory(&self) -> u64 {
         match &self.content {
             Content::Message(data) => data.len() as u64,
             Content::File(_) | Content::Program => 0,
@@ -121,12 +121,12 @@ struct Inbox {
 
 /// The snapshots that a node receives.
 #[derive(Default)]
-pub(super) struct Incoming {
+pub(in crate::raft::node) struct Incoming {
     inbox: Arc<Mutex<Inbox>>,
     /// The data of the snapshot that raft is restoring; `None` if the message has them.
     restoring: Option<Restoring>,
     /// The newest snapshot that did not include this node while it had no members; 0 if there was none.
-    pub(super) discarded: u64,
+    pub(in crate::raft::node) discarded: u64,
 }
 
 /// The data of a snapshot whose message raft has accepted.
@@ -141,24 +141,24 @@ impl Incoming {
         SnapshotReceiving { message, to, written: 0, inbox: Arc::clone(&self.inbox) }
     }
 
-    pub(super) fn set_waker(&self, waker: &Waker) {
+    pub(in crate::raft::node) fn set_waker(&self, waker: &Waker) {
         self.inbox.lock().waker = Some(waker.clone());
     }
 
     /// The file received for this snapshot.
-    pub(super) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
+    pub(in crate::raft::node) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
         let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
         restoring.received.as_ref()
     }
 
     /// The content received for this snapshot.
-    pub(super) fn take_content(&mut self, snapshot: &Snapshot) -> Option<Content> {
+    pub(in crate::raft::node) fn take_content(&mut self, snapshot: &Snapshot) -> Option<Content> {
         let restoring = self.restoring.take_if(|restoring| restoring.is_of(snapshot))?;
         Some(restoring.content)
     }
 
     /// The content received for this snapshot; its file is still needed.
-    pub(super) fn content(&self, snapshot: &Snapshot) -> Option<Content> {
+    pub(in crate::raft::node) fn content(&self, snapshot: &Snapshot) -> Option<Content> {
         let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
         Some(restoring.content.clone())
     }
@@ -256,7 +256,7 @@ impl Write for SnapshotReceiving {
 
 impl Node {
     /// Starts receiving a snapshot whose data come piece by piece, separately from this message of type `MsgSnapshot`
-    /// (the one in the sender's [`OutgoingSnapshot`](super::OutgoingSnapshot)), into a file beside the log.
+    /// (the one in the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot)), into a file beside the log.
     ///
     /// # Errors
     /// As [`Node::step`]; errors of the store.
@@ -269,7 +269,7 @@ impl Node {
     }
 
     /// Like [`Node::receive_snapshot`], for a group whose state machine is durable by itself: the data go to a writer of
-    /// the program's own, which keeps them aside until [`Apply::Snapshot`](super::Apply) says that the state machine is to
+    /// the program's own, which keeps them aside until [`Apply::Snapshot`](crate::raft::node::Apply) says that the state machine is to
     /// be replaced by them.
     ///
     /// # Errors
@@ -300,7 +300,7 @@ impl Node {
     }
 
     /// Passes complete snapshots to raft. One that is refused by now is dropped, like any message.
-    pub(super) fn step_received(&mut self) -> NodeResult<()> {
+    pub(in crate::raft::node) fn step_received(&mut self) -> NodeResult<()> {
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
         for Complete { message, received, content } in complete {
             let (from, at) = (message.from, position(message.get_snapshot()));

@@ -19,17 +19,17 @@
 use ::raft::eraftpb::SnapshotMetadata;
 use ::raft::{Ready, Storage as _};
 
-use super::Node;
-use super::apply::Apply;
-use super::error::NodeResult;
 use super::incoming::IncomingSnapshot;
-use super::raw::Raw;
-use crate::mutation::or_fault;
+use crate::raft::node::Node;
+use crate::raft::node::apply::Apply;
+use crate::raft::node::error::NodeResult;
+use crate::raft::node::raw_node::Raw;
 use crate::raft::{Error, SnapshotPolicy};
+use crate::util::mutant::mutant;
 
 /// How far the installation of raft's snapshot is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Install {
+pub(in crate::raft::node) enum Install {
     /// The notice is being written.
     Announcing,
     /// The state machine is installing it.
@@ -40,7 +40,7 @@ pub(super) enum Install {
 
 /// What a node may take from raft.
 #[allow(clippy::large_enum_variant)] // It exists for a moment, once per drive.
-pub(super) enum Taken {
+pub(in crate::raft::node) enum Taken {
     Nothing,
     Ready(Ready),
     /// A notice of this snapshot must be written first.
@@ -59,10 +59,10 @@ impl Node {
     }
 
     /// The next Ready, unless a snapshot must be installed before.
-    pub(super) fn take_ready(&mut self) -> NodeResult<Taken> {
+    pub(in crate::raft::node) fn take_ready(&mut self) -> NodeResult<Taken> {
         let program_is_first = self.storage.snapshot_policy() == SnapshotPolicy::OnDemand;
         if let Some(snapshot) = self.raft.raft_log.unstable_snapshot()
-            && or_fault!(program_is_first, SnapshotOrder => false)
+            && mutant!(program_is_first, SnapshotOrder => false)
         {
             match self.install {
                 None => {
@@ -82,12 +82,12 @@ impl Node {
     }
 
     /// Whether a snapshot is being installed, so that nothing else may be written for the group.
-    pub(super) fn is_installing(&self) -> bool {
+    pub(in crate::raft::node) fn is_installing(&self) -> bool {
         self.install.is_some()
     }
 
     /// The notice is durable: the state machine's turn.
-    pub(super) fn announced(&mut self) {
+    pub(in crate::raft::node) fn announced(&mut self) {
         let Some(snapshot) = self.raft.raft_log.unstable_snapshot() else { return };
         self.install = Some(Install::WithProgram);
         self.proposals.passed(self.applying.handed_out, snapshot.get_metadata().index);
@@ -97,7 +97,7 @@ impl Node {
 
     /// Answers heartbeats while a snapshot is being installed: they say nothing about this node's log, and without them
     /// a leader may believe that it has lost its quorum.
-    pub(super) fn answer_heartbeats(&mut self) -> NodeResult<()> {
+    pub(in crate::raft::node) fn answer_heartbeats(&mut self) -> NodeResult<()> {
         if !self.is_installing() {
             return Ok(());
         }
@@ -131,7 +131,7 @@ impl Node {
     }
 
     /// What the log does not know to be durably applied yet.
-    pub(super) fn unstored_durable(&self) -> Option<(u64, u64)> {
+    pub(in crate::raft::node) fn unstored_durable(&self) -> Option<(u64, u64)> {
         let index = self.applying.durable?.min(self.applying.applied);
         let (stored, _) = self.storage.durably_applied()?;
         // Configuration changes below a snapshot that is coming in are skipped: see `Node::stage_bookkeeping`.

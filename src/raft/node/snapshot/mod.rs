@@ -1,10 +1,14 @@
 //! Snapshots of the state machine, and the compaction that they permit.
 
+pub(super) mod incoming;
+pub(super) mod install;
+pub(super) mod outgoing;
+
 use ::raft::eraftpb::ConfState;
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use super::raw::Raw;
+use super::raw_node::Raw;
 use crate::raft::{GroupStorage, SnapshotPolicy, SnapshotSink};
 
 /// Saves one snapshot of the state machine, on any thread, because writing it must not delay ticks.

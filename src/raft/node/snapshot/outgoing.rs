@@ -8,7 +8,7 @@
 //!
 //! Raft pauses a member until somebody reports what became of its snapshot, for ever if nobody does: so a snapshot
 //! without progress is reported as failed. And a snapshot is of use only if the entries behind it are still there when
-//! it has arrived: so compaction waits for it, up to limits in bytes and ticks ([`NodeConfig`](super::NodeConfig)).
+//! it has arrived: so compaction waits for it, up to limits in bytes and ticks ([`NodeConfig`](crate::raft::node::NodeConfig)).
 
 use std::collections::HashMap;
 use std::fmt;
@@ -19,16 +19,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{INVALID_INDEX, ProgressState, ProgressTracker, SnapshotStatus, StateRole};
 
-use super::config::SnapshotLimits;
-use super::error::NodeResult;
-use super::{Node, trace};
+use crate::raft::node::config::SnapshotLimits;
+use crate::raft::node::error::NodeResult;
+use crate::raft::node::{Node, trace};
 use crate::raft::{SnapshotData, SnapshotPolicy};
 
 /// A snapshot to be streamed to a member: raft's message, without the data, and the data.
 ///
 /// Send the message first, then the data as they are read, and report the outcome with
-/// [`Node::report_snapshot`](super::Node::report_snapshot). The receiving side is
-/// [`Node::receive_snapshot`](super::Node::receive_snapshot). Dropped before it was read to its end, it is reported as
+/// [`Node::report_snapshot`](crate::raft::node::Node::report_snapshot). The receiving side is
+/// [`Node::receive_snapshot`](crate::raft::node::Node::receive_snapshot). Dropped before it was read to its end, it is reported as
 /// failed at the next tick.
 ///
 /// For small snapshots, [`OutgoingSnapshot::into_message`] puts everything into one message.
@@ -90,7 +90,7 @@ impl OutgoingSnapshot {
     }
 
     /// The message with all data in it, for a small snapshot; the receiver gives it to
-    /// [`Node::step`](super::Node::step).
+    /// [`Node::step`](crate::raft::node::Node::step).
     ///
     /// # Errors
     /// Those of reading the data. The snapshot is then reported as failed.
@@ -126,11 +126,11 @@ impl Drop for OutgoingSnapshot {
 
 /// The snapshots that this leader has sent and that have not done their work yet.
 #[derive(Debug, Default)]
-pub(super) struct Outgoing {
+pub(in crate::raft::node) struct Outgoing {
     /// By member.
     under_way: HashMap<u64, UnderWay>,
     /// A member waits for a snapshot at this index or above, as of the last tick.
-    pub(super) awaited: Option<u64>,
+    pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
     unreadable: Option<u64>,
     /// Ticks of this node so far.
@@ -151,7 +151,7 @@ struct UnderWay {
 
 impl Outgoing {
     /// A snapshot's message is on its way out.
-    pub(super) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
+    pub(in crate::raft::node) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
         let progress = Arc::new(Progress::default());
         self.under_way.insert(
             message.to,
@@ -166,12 +166,12 @@ impl Outgoing {
     }
 
     /// Entries of this size are being written.
-    pub(super) fn note_written(&mut self, bytes: u64) {
+    pub(in crate::raft::node) fn note_written(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
     /// The lowest index up to which a snapshot under way permits compaction.
-    pub(super) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
+    pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.under_way.values().filter(|sent| {
             let (ticks, bytes) = (self.ticks - sent.since.0, self.bytes - sent.since.1);
             ticks <= limits.hold_ticks && bytes <= limits.hold_bytes
@@ -180,12 +180,12 @@ impl Outgoing {
     }
 
     /// Bytes read of the snapshot on its way to this member.
-    pub(super) fn read_for(&self, member: u64) -> Option<u64> {
+    pub(in crate::raft::node) fn read_for(&self, member: u64) -> Option<u64> {
         self.under_way.get(&member).map(|sent| sent.progress.bytes.load(Ordering::Relaxed))
     }
 
     /// One tick of a node that does not lead: it owes nothing.
-    pub(super) fn tick_idle(&mut self) {
+    pub(in crate::raft::node) fn tick_idle(&mut self) {
         self.ticks += 1;
         self.awaited = None;
         if !self.under_way.is_empty() {
@@ -194,7 +194,7 @@ impl Outgoing {
     }
 
     /// One tick of a leader; returns the members whose snapshots are lost.
-    pub(super) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
+    pub(in crate::raft::node) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
         self.under_way.retain(|to, sent| {
@@ -230,12 +230,12 @@ impl UnderWay {
 
 impl Node {
     /// Up to where the log may be compacted now: snapshots on their way to members need the entries behind them.
-    pub(super) fn compactable(&self, index: u64) -> u64 {
+    pub(in crate::raft::node) fn compactable(&self, index: u64) -> u64 {
         self.outgoing.keeps_from(&self.config.snapshots).map_or(index, |keep| keep.min(index))
     }
 
     /// One tick for the snapshots under way.
-    pub(super) fn watch_snapshots(&mut self) -> NodeResult<()> {
+    pub(in crate::raft::node) fn watch_snapshots(&mut self) -> NodeResult<()> {
         self.out.wanted_snapshot = None;
         if self.raft.state != StateRole::Leader {
             self.outgoing.tick_idle();
@@ -257,7 +257,7 @@ impl Node {
 
     /// A member that acknowledges what a snapshot has says that it was delivered. Raft takes that for an acknowledgement only: it
     /// would send another one to a member that had asked for it, and then wait for a report of that.
-    pub(super) fn note_delivery(&mut self, m: &Message) -> NodeResult<()> {
+    pub(in crate::raft::node) fn note_delivery(&mut self, m: &Message) -> NodeResult<()> {
         let raft = &self.raft;
         let acknowledges =
             m.get_msg_type() == MessageType::MsgAppendResponse && !m.reject && m.term == raft.term;
@@ -280,7 +280,7 @@ impl Node {
 
     /// Whether a member waits for the log to know how far the state machine is durable: a snapshot made on demand goes no
     /// further than that. The log learns it with what is written anyway, which in an idle group is nothing.
-    pub(super) fn owes_durable(&self) -> bool {
+    pub(in crate::raft::node) fn owes_durable(&self) -> bool {
         self.outgoing.awaited.is_some() && self.unstored_durable().is_some()
     }
 }

@@ -12,19 +12,21 @@
 //! A trial is long: a device with a limit lets some blocks pass at full speed, and then holds one up for all of them. A device that
 //! is always fast is never kept waiting: where two thirds of the time of a plain block is less than compressing takes, nothing is tried.
 
+pub(super) mod worker;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::assistant::{Assistant, Work};
 use super::buffer::{Buffer, MOST_KEPT};
-use crate::cores::Cores;
 use crate::format::WITH_PACKED;
 use crate::format::block::BLOCK_HEADER;
-use crate::format::packed::{Packer, Press, halves};
+use crate::format::compressed::{Packer, Press, halves};
 use crate::lsn::Lsn;
-use crate::options::Compression;
-use crate::segment::Segment;
-use crate::sync::Mutex;
+use crate::util::sync::Mutex;
+use crate::wal::options::Compression;
+use crate::wal::parallel::Cores;
+use crate::wal::segment::Segment;
+use worker::{Assistant, Work};
 
 /// Blocks with fewer bytes take the device as long as one page. They are not compressed, and say nothing.
 const LARGE: usize = 32 << 10;

@@ -10,29 +10,29 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::buffer::{Buffer, MOST_KEPT};
-use crate::cores::Cores;
 use crate::format::Identity;
-use crate::format::packed::Press;
+use crate::format::compressed::Press;
 use crate::lsn::Lsn;
-use crate::sync::thread::{Builder, JoinHandle};
-use crate::sync::{Condvar, Mutex, MutexGuard};
+use crate::util::sync::thread::{Builder, JoinHandle};
+use crate::util::sync::{Condvar, Mutex, MutexGuard};
+use crate::wal::commit::buffer::{Buffer, MOST_KEPT};
+use crate::wal::parallel::Cores;
 
 const ASSISTANT: &str = "seawall-pack";
 
 /// The records of a block from `begin` on.
-pub(super) struct Work {
-    pub(super) block: Arc<Buffer>,
-    pub(super) begin: usize,
-    pub(super) place: Place,
+pub(in crate::wal::commit) struct Work {
+    pub(in crate::wal::commit) block: Arc<Buffer>,
+    pub(in crate::wal::commit) begin: usize,
+    pub(in crate::wal::commit) place: Place,
 }
 
 /// Where records begin, in which generation of which file.
-pub(super) type Place = (Lsn, Identity);
+pub(in crate::wal::commit) type Place = (Lsn, Identity);
 
 /// What the thread shares with who flushes. It is locked while the work is done.
 #[derive(Default)]
-pub(super) struct Half {
+pub(in crate::wal::commit) struct Half {
     work: Option<Work>,
     /// Whose records `press` has.
     done: Option<Place>,
@@ -51,21 +51,21 @@ impl Half {
     }
 
     /// Gives back memory that only a very large block needed.
-    pub(super) fn shrink(&mut self) {
+    pub(in crate::wal::commit) fn shrink(&mut self) {
         if self.press.capacity() > MOST_KEPT {
             (self.press, self.done) = (Press::default(), None);
         }
     }
 
     /// The compressed records from this place on, unless one of them is damaged.
-    pub(super) fn of(&self, place: Place) -> Option<&Press> {
+    pub(in crate::wal::commit) fn of(&self, place: Place) -> Option<&Press> {
         (self.done == Some(place)).then_some(&self.press)
     }
 }
 
 /// See the module's documentation.
 #[derive(Default)]
-pub(super) struct Assistant {
+pub(in crate::wal::commit) struct Assistant {
     half: Mutex<Half>,
     called: Condvar,
     /// Whether there is a thread; it begins when it is needed first.
@@ -75,7 +75,7 @@ pub(super) struct Assistant {
 
 impl Assistant {
     /// Whether there is somebody to ask.
-    pub(super) fn is_there(self: &Arc<Self>, cores: impl FnOnce() -> Cores) -> bool {
+    pub(in crate::wal::commit) fn is_there(self: &Arc<Self>, cores: impl FnOnce() -> Cores) -> bool {
         *self.is_there.get_or_init(|| {
             let this = Arc::clone(self);
             let start = || Builder::new().name(ASSISTANT.into()).spawn(move || this.run()).ok();
@@ -87,7 +87,7 @@ impl Assistant {
     }
 
     /// Has the thread begin as soon as it can.
-    pub(super) fn ask(&self, work: Work) {
+    pub(in crate::wal::commit) fn ask(&self, work: Work) {
         let mut half = self.half.lock();
         (half.work, half.done) = (Some(work), None);
         drop(half);
@@ -95,7 +95,7 @@ impl Assistant {
     }
 
     /// What was asked for. If the thread has not begun, this one does it.
-    pub(super) fn result(&self) -> MutexGuard<'_, Half> {
+    pub(in crate::wal::commit) fn result(&self) -> MutexGuard<'_, Half> {
         let mut half = self.half.lock();
         half.work();
         half
@@ -110,7 +110,7 @@ impl Assistant {
     }
 
     /// Ends the thread.
-    pub(super) fn end(&self) {
+    pub(in crate::wal::commit) fn end(&self) {
         self.half.lock().ends = true;
         self.called.notify_one();
         let thread = self.thread.lock().take();

@@ -7,7 +7,7 @@ use shuttle::thread;
 use super::{Device, Manager, explore, options, part, together_on};
 use crate::error::Result;
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::Segment;
+use crate::wal::segment::Segment;
 
 impl Manager {
     pub(super) fn fail_over_from(&self, left: &Segment, first_lsn: Lsn) -> Result<Arc<Segment>> {

@@ -30,11 +30,11 @@ use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::Generation;
 use crate::io::{Calls as DiskCalls, File, Hurry, Opener};
 use crate::lsn::{Lsn, SegmentId};
-use crate::monitor::Monitor;
-use crate::options::Options;
-use crate::segment::{Progress, Segment, SpacePool, Supply, Tip};
-use crate::stats::Counters;
-use crate::sync::{Condvar, Mutex, MutexGuard};
+use crate::util::sync::{Condvar, Mutex, MutexGuard};
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Options;
+use crate::wal::segment::{Progress, Segment, SpacePool, Supply, Tip};
+use crate::wal::stall_detector::Monitor;
 
 const SEGMENT: u64 = 16 << 10;
 
@@ -325,8 +325,8 @@ fn explore(scenario: impl Fn() + Send + Sync + 'static) {
 
 mod awaiting;
 mod device;
-mod early;
 mod failover;
+mod unsynced;
 
 type Part = Box<dyn FnOnce(&Log) + Send>;
 

@@ -12,17 +12,20 @@
 //! **Invariant.** The segments of the log have rising numbers. So what was prepared before a segment that was made in a failover is given up, and
 //! nothing is written to it any more.
 
+pub(super) mod probe;
+pub(super) mod timed_read;
+
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use super::manager::SegmentManager;
+use super::segment_manager::SegmentManager;
 use crate::error::{Error, Result, StandbyProblem};
 use crate::io::{Disk, Pair, SecondDirectory, Side, allow_for_slowness};
 use crate::lsn::{Lsn, SegmentId};
-use crate::segment::{Plan, Segment};
-use crate::trace::event;
+use crate::util::trace::event;
+use crate::wal::segment::{Plan, Segment};
 
 impl SegmentManager {
     /// The two directories of the log, if it has a standby.

@@ -12,19 +12,19 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::manager::SegmentManager;
 use crate::error::{Error, Result};
 use crate::format::segment::file_name;
 use crate::format::{PAGE, TEMPORARY};
 use crate::io::{Disk, Pair, Side, Urgent, write_all_at};
 use crate::lsn::{Lsn, SegmentId};
+use crate::wal::manager::segment_manager::SegmentManager;
 
 /// A first directory that the log has left is tried this often.
 const SECOND: Duration = Duration::from_secs(1);
 
 /// What is known of a standby that the log does not need now.
 #[derive(Debug, Default)]
-pub(super) struct IdleStandby {
+pub(in crate::wal::manager) struct IdleStandby {
     /// When one of the directories was last tried.
     tried: Option<Instant>,
     failed: Option<Error>,
@@ -33,7 +33,7 @@ pub(super) struct IdleStandby {
 impl SegmentManager {
     /// Whether the directory that the log is not in is tried now and then. In a log without threads nobody would do so, and where calls that hang
     /// are not given up, the segment manager would wait for a disk that the log does not need.
-    pub(super) fn tries_directories(&self) -> bool {
+    pub(in crate::wal::manager) fn tries_directories(&self) -> bool {
         self.options.threads && self.pair().is_some_and(Pair::gives_up)
     }
 
@@ -43,7 +43,7 @@ impl SegmentManager {
         if is_idle { self.idle_standby.lock().failed.clone() } else { None }
     }
 
-    pub(super) fn try_other_directory(&self) {
+    pub(in crate::wal::manager) fn try_other_directory(&self) {
         let Some(pair) = self.pair().filter(|_| self.tries_directories()) else { return };
         let here = pair.here();
         {
@@ -68,7 +68,7 @@ impl SegmentManager {
     }
 
     /// The log has another standby, or none.
-    pub(super) fn forget_idle_standby(&self) {
+    pub(in crate::wal::manager) fn forget_idle_standby(&self) {
         *self.idle_standby.lock() = IdleStandby::default();
     }
 

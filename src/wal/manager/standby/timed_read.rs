@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 
-use super::manager::SegmentManager;
 use crate::io::{PIECE, Side};
-use crate::segment::Segment;
+use crate::wal::manager::segment_manager::SegmentManager;
+use crate::wal::segment::Segment;
 
 /// While no commit waits, a piece may take so many times as long as the call of a commit.
 const WITHOUT_HASTE: u32 = 10;
 
 impl SegmentManager {
     /// Whether the segment can be read now: then it is in the system's memory.
-    pub(super) fn answers_reads(&self, segment: &Segment) -> bool {
+    pub(in crate::wal::manager) fn answers_reads(&self, segment: &Segment) -> bool {
         let Some(pair) = self.pair().filter(|pair| self.options.threads && pair.gives_up()) else {
             return true;
         };

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 pub use histogram::{Bucket, Histogram};
 
-use crate::counter::Counter;
-use crate::observe::Flushed;
-use crate::report::Recovery;
+use crate::util::counter::Counter;
+use crate::wal::observe::observer::Flushed;
+use crate::wal::observe::recovery_report::Recovery;
 use histogram::Recorder;
 
 /// A histogram; with the feature `metrics` also one of that facade.
@@ -136,7 +136,7 @@ pub struct Stats {
     /// `fdatasync` calls on the commit path.
     pub syncs: u64,
     /// Time spent in them.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::nanos"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub sync_time: Duration,
     /// Those that took longer than [`Options::slow_sync`](crate::Options::slow_sync).
     pub slow_syncs: u64,
@@ -186,7 +186,7 @@ pub struct Stats {
     /// counted. It is the longest that anyone waited for the block.
     pub commit_times: Histogram,
     /// Age of the oldest disk call under way; zero without one.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize::nanos"))]
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub longest_call: Duration,
     /// Bytes submitted and not yet written.
     pub staged_bytes: u64,

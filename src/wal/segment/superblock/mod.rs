@@ -25,8 +25,8 @@ use crate::io::{
     Access, Disk, File, Pair, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
-use crate::monitor::Caller;
-use crate::mutation::or_fault;
+use crate::util::mutant::mutant;
+use crate::wal::stall_detector::Caller;
 
 /// The open superblock and its current content.
 #[derive(Debug)]
@@ -217,7 +217,7 @@ impl SuperblockFile {
         let newest = slots.iter().flatten().max_by_key(|s| s.sequence).copied();
         // The other slot may have been written by a process that was killed before it synced.
         let durable = slots.iter().flatten().map(|s| s.sequence).min().unwrap_or(0);
-        let pending = or_fault!(doubtful(&slots), SuperblockSlot => &[]);
+        let pending = mutant!(doubtful(&slots), SuperblockSlot => &[]);
         let newer = slots.iter().find_map(|s| match s {
             Err(Invalid::Version(found)) => Some(*found),
             _ => None,
@@ -294,7 +294,7 @@ impl SuperblockFile {
             (false, _) => {
                 Err(Error::Standby { dir: there, standby: here, problem: StandbyProblem::OpenedAlone })
             }
-            (true, false) if or_fault!(!self.is_alone, StandbyMissing => false) => {
+            (true, false) if mutant!(!self.is_alone, StandbyMissing => false) => {
                 Err(Error::Standby { dir: here, standby: there, problem: StandbyProblem::Missing })
             }
             (true, _) => Ok(()),
@@ -337,7 +337,7 @@ impl SuperblockFile {
         let this = Self::of(here, content);
         sync_names(&**disk)?;
         // Whoever made the directory may not have made its name durable.
-        or_fault!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))?, DirectoryPath => ());
+        mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))?, DirectoryPath => ());
         Ok(this)
     }
 

@@ -13,7 +13,7 @@ pub(crate) struct Suite {
 pub(crate) enum Place {
     /// Outside: by a disk that does not do what it is asked (`tests/support/common/forgetful.rs`).
     Disk,
-    /// In the code: by the macro `or_fault!`, or by a checksum that omits a field (`src/mutation.rs`).
+    /// In the code: by the macro `mutant!`, or by a checksum that omits a field (`src/util/mutant.rs`).
     Code,
 }
 

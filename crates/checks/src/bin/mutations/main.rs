@@ -1,6 +1,6 @@
 //! Breaks one guarantee after the other, and shows that the tests detect it.
 //!
-//! `cargo run -p seawall-checks --bin mutations` builds the tests with the switch of `src/mutation.rs`, checks that they pass
+//! `cargo run -p seawall-checks --bin mutations` builds the tests with the switch of `src/util/mutant.rs`, checks that they pass
 //! without a fault, then runs for each fault the test that should detect it, and prints the table. If a fault is not
 //! detected, the exit status is 1. With a word after `--`, only faults whose name contains it are tried.
 

@@ -1,0 +1,11 @@
+//! Small helpers that know nothing about logs. Every layer may use them.
+
+pub(crate) mod clock;
+pub(crate) mod counter;
+pub(crate) mod mutant;
+#[cfg(feature = "serde")]
+pub(crate) mod serialize;
+pub(crate) mod size;
+pub(crate) mod sync;
+pub(crate) mod trace;
+pub(crate) mod yielding;
