@@ -1,18 +1,11 @@
-//! The guide: chapters for those who build on the log and those who operate it.
+//! The guide, for developers and operators. Begin with [`start`]; the [`glossary`] defines the
+//! terms.
 //!
-//! | for | read |
-//! |---|---|
-//! | one log | [`start`], [`durability`], [`asynchronous`] |
-//! | many logs in one | [`streams`] |
-//! | Raft | [`raft`](mod@raft), [`state_machine`], [`membership`], [`snapshots`], [`many_groups`], [`raw_node`] |
-//! | operation | [`operating`], [`second_disk`], [`slow_disk`], [`observing`], [`archive`], [`lost_quorum`], [`errors`], [`systems`] |
-//! | more | [`glossary`], [`codec`], [`testing`], [`compatibility`], [`from_another_store`], [`from_raft_engine`] |
-//!
-//! The chapters are the files in `docs/guide`, and the code in them is compiled and run with the tests. The packages `seawall-replica` and
-//! `seawall-openraft` have guides of their own.
+//! Each module below is a chapter, included from `docs/guide`, and its code is compiled with the
+//! tests. The packages `seawall-replica` and `seawall-openraft` have their own guides.
 
-/// Where the links of the chapters lead here. The files say it too, at their ends, for those who read them as files. Of
-/// two definitions Markdown takes the first.
+/// Link targets for rustdoc, where chapters are modules. Each chapter ends with definitions that
+/// point to files instead; these come first, and Markdown uses the first definition of a label.
 #[cfg(doc)]
 #[rustfmt::skip]
 macro_rules! links { () => { "
@@ -22,20 +15,29 @@ macro_rules! links { () => { "
 [archives]: archive
 [asynchronous programs]: asynchronous
 [by time and by size]: streams#by-time-and-by-size
+[CLI]: cli
 [codecs]: codec
 [compatibility]: compatibility
+[disk usage]: operating#disk-usage
 [durability]: durability
 [errors]: errors
-[from raft-engine]: from_raft_engine
+[freeing space]: operating#freeing-space
+[glossary]: glossary
+[health]: observing#health
+[legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
 [many groups]: many_groups
 [members]: membership
+[migration]: from_another_store
 [observing]: observing
 [operation]: operating
+[repair]: repair
+[replace the member]: membership#replacing-a-member
 [second disk]: second_disk
 [slow or dying disk]: slow_disk
 [snapshots]: snapshots
 [state machines]: state_machine
+[streams]: streams
 [systems]: systems
 [the bytes]: compatibility#the-bytes
 [the first start]: mod@raft#the-first-start
@@ -43,57 +45,66 @@ macro_rules! links { () => { "
 [written now, synced soon]: durability#written-now-synced-soon
 " } }
 
-// The modules are in every build, so that other packages can link to them. The text is only in that of the documentation.
+// The modules exist in every build, so that other packages can link to them. Their text is included
+// only when the documentation is built.
 
-/// First steps.
+/// Opening a log, appending, reading and releasing.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/start.md"))]
 pub mod start {}
 
-/// What is guaranteed, under which assumptions, and what happens after a crash.
+/// The promises, their assumptions, and crash recovery.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/durability.md"))]
 pub mod durability {}
 
-/// Many logs in one without any Raft: partitions, outboxes, journals.
+/// Many logical logs in one, without Raft: partitions, outboxes, journals.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/streams.md"))]
 pub mod streams {}
 
-/// Awaiting room and durability; callbacks; what may wait for the disk and what does not.
+/// Futures, backpressure, callbacks, and the calls that block.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/async.md"))]
 pub mod asynchronous {}
 
-/// Sizes, copies, full disks, and what to watch.
+/// Disk usage, full and stalled disks, and backups.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/operating.md"))]
 pub mod operating {}
 
-/// A log that keeps going in a second directory when its disk hangs, fails or is full.
+/// The `seawall` command: verifying and inspecting a log, exit statuses and JSON output.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/cli.md"))]
+pub mod cli {}
+
+/// Salvaging a corrupt log when there is no replica or backup.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/repair.md"))]
+pub mod repair {}
+
+/// Failover to a standby directory when a disk stalls, fails or fills up.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/second_disk.md"))]
 pub mod second_disk {}
 
-/// Statistics, metrics, traces, and an observer of your own.
+/// Statistics, health, metrics, traces and observers.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/observing.md"))]
 pub mod observing {}
 
-/// Point-in-time recovery: of a log, a member, or a whole cluster.
+/// Point-in-time recovery of a log, a member or a cluster.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
 pub mod archive {}
 
-/// Every error: what happened, what it means for acknowledged data, what to do.
+/// Causes and remedies that the error messages leave out.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/errors.md"))]
 pub mod errors {}
 
-/// What each promise rests on, by system, and what was tried where.
+/// Platform behaviour, limits and test coverage.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/systems.md"))]
 pub mod systems {}
 
-/// A codec of your own for stored payloads.
+/// Compression and encryption.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/codec.md"))]
 pub mod codec {}
 
-/// Simulated crashes at every call, for your own program.
+/// Crash-testing your application on the simulated disk.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/testing.md"))]
 pub mod testing {}
 
-/// Compatibility of bytes, names and versions.
+/// Format versions and API stability.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/compatibility.md"))]
 pub mod compatibility {}
 
@@ -101,42 +112,41 @@ pub mod compatibility {}
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/glossary.md"))]
 pub mod glossary {}
 
-/// A working node, and what remains for your program to do.
+/// `RaftLog` and `Node` in your own server.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raft.md"))]
 pub mod raft {}
 
-/// A state machine in memory, and one in a database of its own.
+/// State machines in memory, or in their own database.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/state_machine.md"))]
 pub mod state_machine {}
 
-/// How a group gets and loses members, and who leads it.
+/// Adding, removing and replacing members, and transferring leadership.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/membership.md"))]
 pub mod membership {}
 
-/// When to save a snapshot, what compaction gives up, and what happens to lagging members.
+/// Saving snapshots, compacting the log, and catching up lagging members.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/snapshots.md"))]
 pub mod snapshots {}
 
-/// Ten thousand groups in one log: batching their writes and reclaiming space.
+/// Ten thousand groups in one log: batching their writes and freeing space.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/many_groups.md"))]
 pub mod many_groups {}
 
-/// The whole loop for programs that drive `RawNode` themselves, and what differs from `MemStorage`.
+/// Writing your own Ready loop around `RawNode`, and the differences from `MemStorage`.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raw_node.md"))]
 pub mod raw_node {}
 
-/// What a Raft node does on a disk that hangs, is slow, or has lost something.
+/// How a Raft node reacts to a disk that stalls, is slow, or has lost data.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
 pub mod slow_disk {}
 
-/// A group that has lost a majority of its members for good: what can be kept, and how it continues.
+/// Forcing a new membership after a majority of a group is permanently lost.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_quorum.md"))]
 pub mod lost_quorum {}
 
-/// A Raft group moves here with its log.
+/// Importing a log from `raft::Storage`, raft-engine or the legacy format.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/from_another_store.md"))]
 pub mod from_another_store {}
 
-/// Which call corresponds to which, and how to migrate a log.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/from_raft_engine.md"))]
+/// See [`from_another_store`], which covers raft-engine.
 pub mod from_raft_engine {}

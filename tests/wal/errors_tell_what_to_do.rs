@@ -15,7 +15,7 @@ use seawall::{Batch, Error, Lsn, Options, SegmentId, Wal, verify};
 #[test]
 fn every_error_is_in_the_guide() {
     let page = include_str!("../../docs/guide/errors.md");
-    let (log, raft) = page.split_once("## Of the Raft layer").unwrap();
+    let (log, raft) = page.split_once("## Raft errors").unwrap();
     for (source, name, page) in [
         (include_str!("../../src/error.rs"), "Error", log),
         (include_str!("../../src/error/corruption.rs"), "CorruptionReason", log),

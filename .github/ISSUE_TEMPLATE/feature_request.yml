@@ -1,16 +1,16 @@
-name: Wish
+name: Feature request
 description: Something is missing, or harder than it should be
-labels: [wish]
+labels: [enhancement]
 body:
   - type: textarea
     id: need
     attributes:
       label: What do you want to do?
-      description: The task, not the solution. What does your program do today instead?
+      description: Describe the task rather than the solution, and your current workaround.
     validations:
       required: true
   - type: textarea
     id: idea
     attributes:
       label: What would help?
-      description: If you have an idea. A few lines of code as you would like to write them say most.
+      description: Optional. A few lines of the code that you would like to write help most.
