@@ -14,7 +14,7 @@ pub struct Member {
     pub in_flight: VecDeque<Written>,
 }
 
-/// What waits for a Ready to be durable.
+/// A submitted Ready, with the messages that must wait until it is durable.
 pub struct Written {
     number: u64,
     ticket: Ticket,
@@ -23,21 +23,21 @@ pub struct Written {
 }
 
 impl Member {
-    /// Passes everything that raft has ready to the log, and waits for nothing.
+    /// Submits every pending Ready to the log without waiting for a sync.
     pub fn run(&mut self) -> Result<()> {
         while self.raw.has_ready() {
             let mut ready = self.raw.ready();
             if let Some(e) = self.raw.store().error() {
-                return Err(e.clone()); // only this group is at its end
+                return Err(e.clone()); // only this group fails
             }
-            // A term and a vote are promises: nothing is said in a new term before it is durable.
+            // Send no message in a new term until the term and vote are durable.
             let stored = self.raw.store().group().hard_state();
             let speaks_anew = ready.hs().is_some_and(|hs| (hs.term, hs.vote) != (stored.term, stored.vote));
             let must_wait = speaks_anew || self.in_flight.iter().any(|written| written.speaks_anew);
 
             let mut batch = self.log.batch();
             batch.ready(self.group, &ready)?;
-            let ticket = self.log.submit(batch)?; // in order and readable, but not durable
+            let ticket = self.log.submit(batch)?; // ordered and readable, but not yet durable
             let mut messages = ready.take_persisted_messages();
             let a_leaders = if must_wait { &mut messages } else { &mut self.to_send };
             a_leaders.extend(ready.take_messages());
@@ -49,7 +49,7 @@ impl Member {
         Ok(())
     }
 
-    /// Goes on with what has become durable. A program is woken for it by the ticket, which is a future.
+    /// Completes the Readys that are now durable. Await the oldest ticket to know when to call it.
     pub fn durable(&mut self) -> Result<()> {
         while self.in_flight.front().is_some_and(|written| written.ticket.is_durable())
             && let Some(written) = self.in_flight.pop_front()
