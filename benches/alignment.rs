@@ -3,15 +3,11 @@
 //!
 //! `cargo bench -p seawall-benches --bench alignment -- --rounds 5 --millis 700`
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use seawall::Options;
-
-use rounds::{argument, median};
+use seawall_test_support::rounds::{argument, median};
 
 const ALIGNS: [u32; 3] = [4096, 512, 8];
 

@@ -5,16 +5,12 @@
 //! Each round has a new log with and one without an archiver, in turn. The archive is on the same disk, unless `--archive DIR` names another: what is
 //! saved is then read from memory, and only written elsewhere.
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seawall::Wal;
 use seawall_archive::{Archiver, Directory};
-
-use rounds::{argument, median};
+use seawall_test_support::rounds::{argument, median};
 
 /// Each waits for the disk before it appends again.
 const WRITERS: usize = 8;

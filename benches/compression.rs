@@ -3,16 +3,12 @@
 //!
 //! `cargo bench -p seawall-benches --bench compression -- --rounds 5 --millis 1500`, on the device that matters to you.
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use seawall::groups::{EntryKind, GroupLog, GroupOptions, Position, State};
 use seawall::{Compression, Options, Ticket};
-
-use rounds::{argument, median};
+use seawall_test_support::rounds::{argument, median};
 
 const WAYS: [Compression; 3] = [Compression::Never, Compression::WhenFaster, Compression::Always];
 const GROUPS: u64 = 100;

@@ -4,16 +4,13 @@
 //!
 //! `cargo bench -p seawall-benches --bench filling -- --rounds 5 --millis 1000`
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
-use rounds::{argument, median};
 use seawall::io::{Disk as _, File, RealDisk, write_all_at};
+use seawall_test_support::rounds::{argument, median};
 
 /// The default length of a segment.
 const FILE: u64 = 64 << 20;

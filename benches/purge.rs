@@ -6,16 +6,12 @@
 //!
 //! `cargo bench -p seawall-benches --bench purge -- --rounds 5 --commits 6000`
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::time::{Duration, Instant};
 
 use raft::eraftpb::{ConfState, Entry};
 use seawall::Options;
 use seawall::raft::{RaftLog, RaftOptions};
-
-use rounds::{argument, median};
+use seawall_test_support::rounds::{argument, median};
 
 const SEGMENT: u64 = 8 << 20;
 const GROUPS: u64 = 100;

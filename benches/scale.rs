@@ -3,15 +3,6 @@
 //! `cargo bench -p seawall-benches --bench scale -- --groups 100000 --bytes 1000000000`: both are the largest size tried, and
 //! each smaller size is a tenth. `--csv FILE` writes the curves to a file.
 
-#[path = "support/rounds.rs"]
-mod rounds;
-
-#[path = "../tests/support/counting/mod.rs"]
-mod counting;
-
-#[path = "../tests/support/copy/mod.rs"]
-mod copy;
-
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Instant;
@@ -19,8 +10,12 @@ use std::time::Instant;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use raft::{GetEntriesContext, Storage as _};
 use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::copy;
+use seawall_test_support::counting;
+use seawall_test_support::rounds::argument;
 
-use rounds::argument;
+#[global_allocator]
+static ALLOCATOR: counting::Counting = counting::Counting;
 
 /// Bytes of data per entry.
 const DATA: usize = 256;

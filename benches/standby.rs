@@ -4,21 +4,16 @@
 //! `cargo bench -p seawall-benches --bench standby -- --seconds 60 --hang 10 --times 2`: each load runs for so many times so many seconds, and in
 //! the middle of each the disk hangs for so long. Both directories are on the disk of the temporary files, so a standby gains no throughput here.
 
-#[path = "../tests/support/gate/mod.rs"]
-mod gate;
-#[path = "support/rounds.rs"]
-mod rounds;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use gate::{Gate, HangingDisk};
-use rounds::{argument, median};
 use seawall::groups::{EntryKind, GroupLog, GroupOptions};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::{Options, Wal};
+use seawall_test_support::gate::{Gate, HangingDisk};
+use seawall_test_support::rounds::{argument, median};
 
 /// The default of `Options::failover_after`.
 const AFTER: Duration = Duration::from_millis(100);

@@ -1,16 +1,12 @@
 //! With the features `metrics` and `tracing`, a log reports its work through those facades, under the documented
 //! names.
 
-#[path = "support/gate/mod.rs"]
-mod gate_support;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use gate_support::{DEADLINE, HangingDisk};
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, SharedString, Unit,
 };
@@ -18,6 +14,7 @@ use parking_lot::Mutex;
 use seawall::groups::{GroupOptions, LargestGroups};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Options, Wal};
+use seawall_test_support::gate::{DEADLINE, HangingDisk};
 
 /// Interest in a span is determined where it is first reached, so a concurrent test without a subscriber can make it
 /// be missed.

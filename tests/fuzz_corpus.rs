@@ -4,13 +4,10 @@
 // `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
 #![allow(clippy::useless_conversion)]
 
-#[path = "support/fuzz/mod.rs"]
-mod bodies;
-
 use std::path::PathBuf;
 
-use bodies::TARGETS;
-use bodies::seeds::pseudo_random;
+use seawall_test_support::fuzz::TARGETS;
+use seawall_test_support::fuzz::seeds::pseudo_random;
 
 fn seeds(target: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz_seeds").join(target)
@@ -36,16 +33,23 @@ fn every_seed_holds() {
 /// The negative control: a log that lost its last batches, and one that returns other data, are detected.
 #[test]
 fn a_wrong_log_is_noticed() {
-    let log = &bodies::real_log::logs()[0];
+    let log = &seawall_test_support::fuzz::real_log::logs()[0];
     let (older, now) = (&log.versions[1], log.versions.last().unwrap());
-    let noticed = |files: &bodies::directory::Files, change: fn(&mut Vec<u8>)| {
-        let disk = bodies::directory::disk_of(files);
-        let wal = bodies::directory::options().open_on(bodies::directory::shared(&disk)).unwrap();
-        let mut found = bodies::evidence::show(&wal, &disk);
+    let noticed = |files: &seawall_test_support::fuzz::directory::Files, change: fn(&mut Vec<u8>)| {
+        let disk = seawall_test_support::fuzz::directory::disk_of(files);
+        let wal = seawall_test_support::fuzz::directory::options()
+            .open_on(seawall_test_support::fuzz::directory::shared(&disk))
+            .unwrap();
+        let mut found = seawall_test_support::fuzz::evidence::show(&wal, &disk);
         change(&mut found.records[3].1);
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            bodies::open_mutated::is_a_prefix(log, &found, &[]);
-            bodies::open_mutated::holds_what_is_proven(log, &wal, bodies::evidence::proven(now), &[]);
+            seawall_test_support::fuzz::open_mutated::is_a_prefix(log, &found, &[]);
+            seawall_test_support::fuzz::open_mutated::holds_what_is_proven(
+                log,
+                &wal,
+                seawall_test_support::fuzz::evidence::proven(now),
+                &[],
+            );
         }))
         .is_err()
     };
@@ -103,8 +107,11 @@ fn make_seeds() {
     for (target, _) in TARGETS {
         let dir = seeds(target);
         std::fs::create_dir_all(&dir).unwrap();
-        for (n, input) in
-            bodies::seeds::choose(32, 3000, |input| bodies::seeds::outcome(target, input)).iter().enumerate()
+        for (n, input) in seawall_test_support::fuzz::seeds::choose(32, 3000, |input| {
+            seawall_test_support::fuzz::seeds::outcome(target, input)
+        })
+        .iter()
+        .enumerate()
         {
             std::fs::write(dir.join(format!("{n:02}")), input).unwrap();
         }

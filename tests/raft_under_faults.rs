@@ -1,17 +1,14 @@
 //! Raft's own guarantees, and that nothing is sent before it is durable, under crashes, kills, failing disks and a
-//! bad network. The long form is `crates/checks/src/bin/raft_faults.rs`; negative controls are here, too.
+//! bad network. The long form is `tests/checks/src/bin/raft_faults.rs`; negative controls are here, too.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-
-#[path = "support/cluster/mod.rs"]
-mod cluster_support;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use cluster_support::machine::Machine;
-use cluster_support::oracle::Facts;
-use cluster_support::{Checks, Kind, Sabotage, Tally, episode};
 use raft::eraftpb::Entry;
+use seawall_test_support::cluster::machine::Machine;
+use seawall_test_support::cluster::oracle::Facts;
+use seawall_test_support::cluster::{Checks, Kind, Sabotage, Tally, episode};
 
 fn run(seeds: Range<u64>, steps: u64, checks: Checks) -> Tally {
     let mut total = Tally::default();

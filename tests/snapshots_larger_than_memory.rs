@@ -3,17 +3,15 @@
 //! The allocator counts, so this program has only one test.
 #![cfg(feature = "raft")]
 
-#[path = "support/counting/mod.rs"]
-mod counting;
-#[path = "support/raft/mod.rs"]
-mod raft_support;
-
 use std::io::{Read as _, Write as _};
 
-use counting::peak_of;
-use raft_support::{conf, entry, hard};
 use seawall::Options;
 use seawall::raft::RaftOptions;
+use seawall_test_support::counting::peak_of;
+use seawall_test_support::raft::{conf, entry, hard};
+
+#[global_allocator]
+static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_support::counting::Counting;
 
 const CHUNK: usize = 256 << 10;
 const PIECES: u32 = 1024;

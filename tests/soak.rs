@@ -6,14 +6,11 @@
 //! time.
 #![cfg(feature = "raft")]
 
-#[path = "support/soak/mod.rs"]
-mod soak_support;
-
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use soak_support::load::Shared;
-use soak_support::{live, open, start};
+use seawall_test_support::soak::load::Shared;
+use seawall_test_support::soak::{live, open, start};
 
 const SEGMENT: u64 = 512 << 10;
 

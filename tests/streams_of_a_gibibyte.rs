@@ -4,22 +4,22 @@
 //! measures the nodes and not a disk.
 #![cfg(feature = "raft")]
 
-#[path = "support/counting/mod.rs"]
-mod counting;
-
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use counting::peak_of;
 use raft::eraftpb::{ConfState, Message};
 use seawall::Options;
 use seawall::raft::{
     Apply, Node, NodeConfig, OutgoingSnapshot, Provided, RaftLog, RaftOptions, SnapshotData,
     SnapshotProvider, SnapshotRequest,
 };
+use seawall_test_support::counting::peak_of;
 use tempfile::TempDir;
+
+#[global_allocator]
+static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_support::counting::Counting;
 
 const LEN: u64 = 1 << 30;
 const CHUNK: usize = 1 << 20;

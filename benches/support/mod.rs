@@ -1,14 +1,12 @@
 //! Shared by the benchmarks: logs in temporary directories that do not fill the disk.
 #![allow(dead_code)] // each benchmark uses its part
 
-#[path = "../../tests/support/copy/mod.rs"]
-mod copy;
-
 use std::path::Path;
 use std::time::Duration;
 
 use criterion::Criterion;
 use seawall::{Options, Wal};
+use seawall_test_support::copy::copy_log;
 use tempfile::TempDir;
 
 /// Size of most records in bytes.
@@ -80,6 +78,6 @@ impl Pick {
 /// Copies the files of a directory as a killed process leaves them.
 pub fn copy(from: &Path) -> TempDir {
     let to = tempfile::tempdir().unwrap();
-    copy::copy_log(from, to.path());
+    copy_log(from, to.path());
     to
 }

@@ -1,4 +1,4 @@
-//! See `seawall_fuzz::decode`.
+//! See `seawall_test_support::fuzz::decode`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_fuzz::decode::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::decode::run(input));

@@ -1,4 +1,4 @@
-//! See `seawall_fuzz::open_arbitrary`.
+//! See `seawall_test_support::fuzz::open_arbitrary`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_fuzz::open_arbitrary::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::open_arbitrary::run(input));

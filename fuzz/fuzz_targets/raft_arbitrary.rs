@@ -1,4 +1,4 @@
-//! See `seawall_fuzz::raft_arbitrary`.
+//! See `seawall_test_support::fuzz::raft_arbitrary`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_fuzz::raft_arbitrary::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::raft_arbitrary::run(input));

@@ -1,4 +1,4 @@
-//! See `seawall_fuzz::raft_ops`.
+//! See `seawall_test_support::fuzz::raft_ops`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_fuzz::raft_ops::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::raft_ops::run(input));

@@ -1,4 +1,4 @@
-//! See `seawall_fuzz::verify_tool`.
+//! See `seawall_test_support::fuzz::verify_tool`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_fuzz::verify_tool::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::verify_tool::run(input));

@@ -1,6 +1,6 @@
 //! Deliberate faults, to check that the tests detect them.
 //!
-//! Most syncs can be suppressed from outside, by a disk that does not pass them on (`tests/support/common/forgetful.rs`). A
+//! Most syncs can be suppressed from outside, by a disk that does not pass them on (`tests/support/src/common/forgetful.rs`). A
 //! fault that only the code itself can make is written beside the correct code:
 //!
 //! ```text
@@ -12,7 +12,7 @@
 //! consists of an additional action, there is no correct code: `mutant!(Name => more)`.
 //!
 //! `cargo run -p seawall-checks --bin mutations` makes such a build of the tests, runs for each fault the tests that should detect
-//! it, and prints a table of them. The faults are listed in `crates/checks/src/bin/mutations/faults.rs`.
+//! it, and prints a table of them. The faults are listed in `tests/checks/src/mutants.rs`.
 
 /// The correct code, or that of a deliberate fault if the fault is chosen.
 #[cfg(not(mutation))]

@@ -9,11 +9,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use crate::gate_support::{DEADLINE, HangingDisk, quick_dir};
 use parking_lot::Mutex;
 use seawall::groups::{GroupLog, GroupOptions, Position};
 use seawall::io::RealDisk;
 use seawall::{Batch, DiskCall, Error, Flushed, Observer, Options, SegmentId, Wal};
+use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
 
 /// The program's code. It waits until it is given the last handle of the log, makes some calls, and drops the handle.
 struct Inside<T> {

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use crate::gate_support::{DEADLINE, Gate, HangingDisk, quick_dir};
 use seawall::groups::{EntryKind, GroupLog, GroupOptions, WriteBatch};
 use seawall::io::RealDisk;
 use seawall::{Batch, Error, Flush, Options, SubmitOptions, Ticket, TrySubmitError, Wait, Wal};
+use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 /// What may be staged.
 const STAGED: u64 = 16 << 10;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::copy_support::copy_log;
-use crate::gate_support::{DEADLINE, Gate, HangingDisk, quick_dir};
 use seawall::error::StandbyProblem;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Batch, Error, LogView, Lsn, Options, Wal, verify};
+use seawall_test_support::copy::copy_log;
+use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 /// A call that lasts longer counts as hanging. Only the gate makes one last so long, on busy machines too.
 const AFTER: Duration = Duration::from_secs(1);

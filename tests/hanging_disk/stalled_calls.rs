@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::gate_support::{DEADLINE, Gate, HangingDisk};
 use parking_lot::Mutex;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Condition, DiskCall, Error, Health, Observer, Options, Wal};
+use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk};
 
 /// Time after which a call counts as hanging. Long enough for a busy machine.
 const SLOW: Duration = Duration::from_millis(150);

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use crate::gate_support::{DEADLINE, HangingDisk, quick_dir};
-use crate::rest::until_at_rest;
 use seawall::io::RealDisk;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Error, Flush, Lsn, Options, Result, SubmitOptions, Ticket, Wal};
+use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600))

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::processes::{Cluster, TICK};
 use parking_lot::Mutex;
 use seawall::Options;
 use seawall::io::{Access, Allocated, Disk, File, Lock, RealDisk};
 use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::processes::{Cluster, TICK};
 use tempfile::TempDir;
 
 /// What a read of an old segment takes.

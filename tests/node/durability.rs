@@ -1,12 +1,12 @@
 //! A `Node` releases what depends on durability only afterwards, and loses nothing that must be released.
 
-use crate::node_support::{GROUP, Group, Member, SOON};
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType,
     Snapshot,
 };
 use seawall::raft::{Apply, Node, NodeConfig, NodeError, Output, ProposalError, RaftOptions, drive_all};
+use seawall_test_support::node::{GROUP, Group, Member, SOON};
 
 fn kinds(messages: &[Message]) -> Vec<MessageType> {
     messages.iter().map(Message::get_msg_type).collect()
@@ -373,7 +373,7 @@ fn a_snapshot_is_installed_acknowledged_and_handed_out_once_it_is_durable() {
     two.node().step(append(1, (0, 0), &[(1, 1), (2, 1)], 1)).unwrap();
     two.settle();
     two.gate.shut();
-    let data = crate::node_support::encode(&[(19, b"s".to_vec())].into());
+    let data = seawall_test_support::node::encode(&[(19, b"s".to_vec())].into());
     two.node().step(snapshot_message(20, 3, &data)).unwrap();
     let out = two.node().drive().unwrap();
     assert!(out.is_empty(), "{out:?}");

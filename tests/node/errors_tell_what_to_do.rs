@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::errors_support::{Met, check, met, met_in, words};
-use crate::node_support::{GROUP, Group, Member, SOON, change};
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType};
 use seawall::format::DATA_START;
 use seawall::raft::{Node, NodeConfig, NodeError, Proposal, RaftOptions};
+use seawall_test_support::errors::{Met, check, met, met_in, words};
+use seawall_test_support::node::{GROUP, Group, Member, SOON, change};
 
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
     configurations_that_cannot_work,

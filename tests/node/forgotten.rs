@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::node_support::{Group, Member, SMALL, SOON};
 use raft::eraftpb::{Entry, Message, MessageType};
 use seawall::raft::{Forgotten, NodeConfig, NodeError};
+use seawall_test_support::node::{Group, Member, SMALL, SOON};
 
 const MEMBERS: &[u64] = &[1, 2, 3];
 

@@ -1,9 +1,9 @@
 //! A `Node` refuses wrong input with an error that says what was wrong, and does not change.
 
-use crate::node_support::{GROUP, Group, LARGE, Member, SMALL, SOON, change, open_log};
 use proptest::prelude::*;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType, Snapshot};
 use seawall::raft::{Node, NodeConfig, NodeError, RaftOptions};
+use seawall_test_support::node::{GROUP, Group, LARGE, Member, SMALL, SOON, change, open_log};
 
 fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     let mut m = Message::default();

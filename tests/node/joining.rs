@@ -1,10 +1,10 @@
 //! A node that joins a group is created without members, waits for its first snapshot, and is then a member like any other.
 
-use crate::node_support::{GROUP, Group, Member, SOON, change, encode};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Message, MessageType,
 };
 use seawall::raft::{NodeConfig, NodeError, PeerState, Role};
+use seawall_test_support::node::{GROUP, Group, Member, SOON, change, encode};
 
 /// Three members with some entries, and node 4, which joins as a learner.
 fn three_and_a_newcomer() -> Group {

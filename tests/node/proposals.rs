@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use crate::node_support::{GROUP, Group, Member, SOON, change};
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, MessageType};
 use seawall::raft::{
     Applied, Apply, Error, Membership, NodeConfig, NodeError, ProposalError, ProposalId, ReadError,
 };
+use seawall_test_support::node::{GROUP, Group, Member, SOON, change};
 
 #[test]
 fn a_proposal_completes_when_the_state_machine_has_applied_it() {

@@ -6,8 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::errors_support::{check, met};
-use crate::node_support::{GROUP, Group, SOON, change};
 use protobuf::Message as _;
 use raft::Storage as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
@@ -17,6 +15,8 @@ use seawall::io::{Disk, RealDisk};
 use seawall::raft::lost_quorum::{NewMembers, RecoverError, Survey};
 use seawall::raft::{Error, Proposal, RaftLog, RaftOptions};
 use seawall::repair::undo;
+use seawall_test_support::errors::{check, met};
+use seawall_test_support::node::{GROUP, Group, SOON, change};
 use tempfile::TempDir;
 
 fn disk(dir: &Path) -> Arc<dyn Disk> {

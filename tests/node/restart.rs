@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 
-use crate::node_support::{GROUP, Group, Member, SOON, decode};
 use raft::Storage as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use seawall::raft::{Error, NodeConfig, NodeError};
+use seawall_test_support::node::{GROUP, Group, Member, SOON, decode};
 
 fn add_learner(id: u64) -> ConfChangeV2 {
     let mut single = ConfChangeSingle::default();
@@ -112,7 +112,7 @@ fn a_state_machine_in_memory_is_handed_everything_since_its_snapshot() {
         .save_snapshot(6, {
             let mut upto = decode(&data);
             upto.retain(|index, _| *index <= 6);
-            crate::node_support::encode(&upto)
+            seawall_test_support::node::encode(&upto)
         })
         .unwrap();
     one.node().compact(4).unwrap();

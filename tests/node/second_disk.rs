@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::gate::{HangingDisk, quick_dir};
-use crate::processes::{Cluster, TICK};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::raft::RaftOptions;
+use seawall_test_support::gate::{HangingDisk, quick_dir};
+use seawall_test_support::processes::{Cluster, TICK};
 
 /// Lets the disk of process 1, which leads all groups, hang. Returns whether it still leads them, and the terms before and after.
 fn while_a_disk_hangs(groups: u64, tick: Duration, has_standby: bool) -> (bool, [u64; 2]) {

@@ -6,7 +6,6 @@ use std::io::{self, Read as _, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::node_support::{GROUP, Group, SMALL, SOON};
 use parking_lot::Mutex;
 use raft::Storage as _;
 use raft::eraftpb::{ConfState, Message, MessageType};
@@ -15,6 +14,7 @@ use seawall::raft::{
     Apply, Error, Node, NodeConfig, NodeError, OutgoingSnapshot, Output, PeerState, ProposalError, Provided,
     RaftLog, RaftOptions, SnapshotData, SnapshotProvider, SnapshotRequest,
 };
+use seawall_test_support::node::{GROUP, Group, SMALL, SOON};
 use tempfile::TempDir;
 
 /// Three members; number 3 was away while the leader compacted its log to a snapshot at the returned index.

@@ -1,8 +1,8 @@
 //! W15: a leader whose log is stuck gives up its leadership, and loses nothing that was acknowledged.
 
-use crate::node_support::{GROUP, Group, Member, SOON, two_learners};
 use raft::eraftpb::{ConfState, HardState, Message, MessageType};
 use seawall::raft::{Node, NodeConfig, NodeError, Role};
+use seawall_test_support::node::{GROUP, Group, Member, SOON, two_learners};
 
 /// Two election timeouts.
 const TWICE: usize = 20;

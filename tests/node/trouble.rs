@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::node_support::{Group, SOON, two_learners};
 use parking_lot::Mutex;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use seawall::Options;
@@ -13,6 +12,7 @@ use seawall::raft::{
     Apply, Driven, Error, Node, NodeConfig, NodeError, NodeResult, Provided, RaftLog, RaftOptions,
     SnapshotPolicy, SnapshotProvider, SnapshotRequest, drive_all,
 };
+use seawall_test_support::node::{Group, SOON, two_learners};
 
 const GROUP: u64 = 7;
 

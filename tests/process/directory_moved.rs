@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::process_support::alone;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::{Error, Lsn, Options, Wal, verify};
+use seawall_test_support::process::alone;
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10)
@@ -124,9 +124,9 @@ fn w14_the_same_on_the_simulated_disk() {
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
 fn w14_snapshots_and_backups_follow_the_directory() {
-    use crate::raft_support::write_applied;
     use raft::eraftpb::ConfState;
     use seawall::raft::RaftOptions;
+    use seawall_test_support::raft::write_applied;
 
     let above = tempfile::tempdir().unwrap();
     let (dir, old) = (above.path().join("log"), above.path().join("log.old"));

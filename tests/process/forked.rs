@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::process_support::{alone, fork_and, in_forked_child, is_alive, kill, process_for};
 use seawall::{Batch, Error, Lsn, Options, TrySubmitError, Wal, verify};
+use seawall_test_support::process::{alone, fork_and, in_forked_child, is_alive, kill, process_for};
 
 const DIR: &str = "SEAWALL_TEST_FORKED_DIR";
 

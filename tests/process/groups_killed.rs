@@ -10,9 +10,9 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::killed_support::known::Known;
-use crate::killed_support::{child as killed, options};
-use crate::process_support::{process_for, was_killed};
+use seawall_test_support::killed::known::Known;
+use seawall_test_support::killed::{child as killed, options};
+use seawall_test_support::process::{process_for, was_killed};
 
 const DIR: &str = "SEAWALL_TEST_RAFT_KILLED_DIR";
 const SEED: &str = "SEAWALL_TEST_RAFT_KILLED_SEED";

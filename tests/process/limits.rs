@@ -1,8 +1,8 @@
 //! System calls whose results depend on the process around the log: signals, and limits on descriptors, address space
 //! and file sizes. Other failures of system calls are covered in `real_system/injected.rs`.
 
-use crate::process_support::{Limit, address_space, alone, ignore_file_size_signal, interrupt_every};
 use seawall::{Error, Options, Wal, verify};
+use seawall_test_support::process::{Limit, address_space, alone, ignore_file_size_signal, interrupt_every};
 
 fn options() -> Options {
     Options::new().segment_size(1 << 20).spare_segments(1)

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::process_support::process_for;
 use seawall::{Batch, Lsn, Options};
+use seawall_test_support::process::process_for;
 
 const DIR: &str = "SEAWALL_TEST_KILLED_DIR";
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::process_support::{alone, flock, in_forked_child, unlock};
 use seawall::io::sim::SimDisk;
 use seawall::io::{Disk, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Error, Options, Wal, verify};
+use seawall_test_support::process::{alone, flock, in_forked_child, unlock};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).threads(false)

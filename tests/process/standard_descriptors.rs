@@ -3,8 +3,10 @@
 use std::fs::File;
 use std::path::Path;
 
-use crate::process_support::{alone, close_standard_descriptors, descriptor_of, in_forked_child, print_to};
 use seawall::{Options, Wal, verify};
+use seawall_test_support::process::{
+    alone, close_standard_descriptors, descriptor_of, in_forked_child, print_to,
+};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).threads(false)

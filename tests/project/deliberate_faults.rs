@@ -1,17 +1,11 @@
 //! The table of deliberate faults and the places in the code match: no fault without a row, no row without a fault.
 
-// The same table as that of `mutations`; only its names are used here.
-#![allow(dead_code)]
-
-#[path = "../../crates/checks/src/bin/mutations/faults.rs"]
-mod faults;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::common::forgetful::Forgotten;
 use crate::root;
-use faults::{FIELDS, IN_THE_CODE, ON_THE_DISK, Suite};
+use seawall_checks::mutants::{FIELDS, IN_THE_CODE, ON_THE_DISK, Suite};
+use seawall_test_support::common::forgetful::Forgotten;
 
 fn names(table: &[(&str, &str, Suite)]) -> BTreeSet<String> {
     let names: BTreeSet<String> = table.iter().map(|(name, ..)| (*name).to_owned()).collect();

@@ -4,12 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
+use seawall_checks::plots;
 
 use crate::root;
-
-#[allow(dead_code)] // its `main`
-#[path = "../../crates/checks/src/bin/plots/main.rs"]
-mod plots;
 
 /// Every document, without those of builds.
 fn documents() -> Vec<PathBuf> {

@@ -1,8 +1,5 @@
 //! The project itself: sources, documents, and what others are compiled against. Each file says what it shows.
 
-#[path = "../support/common/mod.rs"]
-mod common;
-
 mod circles;
 mod deliberate_faults;
 mod documents;

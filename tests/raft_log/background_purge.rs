@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::raft_support::*;
 use seawall::raft::{Error, RaftLog, RaftOptions};
+use seawall_test_support::raft::*;
 
 fn purging() -> RaftOptions {
     options().purge_in_background(SEGMENT)

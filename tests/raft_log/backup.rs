@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::raft_support::*;
 use raft::Storage;
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
+use seawall_test_support::raft::*;
 
 const GROUPS: u64 = 12;
 

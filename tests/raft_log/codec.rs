@@ -6,11 +6,11 @@ use std::num::NonZeroU16;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::codec_support::{Xor, all, xor};
-use crate::raft_support::{Node, check_recount, conf, entries, entry, hard};
 use raft::eraftpb::Entry;
 use seawall::raft::{Error, RaftLog, RaftOptions, RaftView};
 use seawall::{Codec, DecodeError, LogView, Options};
+use seawall_test_support::codec::{Xor, all, xor};
+use seawall_test_support::raft::{Node, check_recount, conf, entries, entry, hard};
 
 const SECRET: &[u8] = b"this is nobody's business";
 

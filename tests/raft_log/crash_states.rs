@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::forgetful::{self, Forgotten};
-use crate::crash::controls::Forgetful;
-use crate::crash::minimise::{assert_made_small, report};
-use crate::crash::run::run;
-use crate::crash::standby::OnTwoDisks;
-use crate::crash::sweep::{Finding, Form, sweep_seed};
-use crate::crash::{Step, Subject};
-use crate::crash_raft::{Groups, Known};
 use seawall::io::sim::{Rng, SimDisk};
+use seawall_test_support::common::forgetful::{self, Forgotten};
+use seawall_test_support::crash::controls::Forgetful;
+use seawall_test_support::crash::minimise::{assert_made_small, report};
+use seawall_test_support::crash::raft::{Groups, Known};
+use seawall_test_support::crash::run::run;
+use seawall_test_support::crash::standby::OnTwoDisks;
+use seawall_test_support::crash::sweep::{Finding, Form, sweep_seed};
+use seawall_test_support::crash::{Step, Subject};
 
 /// More steps than for the log below, so that groups make progress.
 const FORM: Form = Form { steps: 30, faults: 4, ..Form::QUICK };

@@ -5,14 +5,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::forgetful::{self, ForgetfulDisk, Forgotten};
-use crate::common::rest::until_at_rest;
-use crate::raft_support::{conf, entries, entry, hard, snapshot, state_at};
 use raft::eraftpb::{Entry, Snapshot};
 use seawall::Options;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
 use seawall::raft::{Error, RaftLog, RaftOptions, Recovered, Result};
+use seawall_test_support::common::forgetful::{self, ForgetfulDisk, Forgotten};
+use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::raft::{conf, entries, entry, hard, snapshot, state_at};
 
 fn open(disk: &SimDisk) -> Result<RaftLog> {
     options().open_on(forgetful::disk(disk))

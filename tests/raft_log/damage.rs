@@ -6,18 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::damage_support::ways::blocks;
-use crate::damage_support::{
-    Damage, Files, Outcome, files_of, one_in, print_head, print_row, segments, tally,
-};
-use crate::raft_support::model::{Models, see};
-use crate::raft_support::{conf, entry, hard};
 use seawall::Options;
 use seawall::Verdict;
 use seawall::error::Corruption;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftLog, RaftOptions, verify_on};
+use seawall_test_support::damage::ways::blocks;
+use seawall_test_support::damage::{
+    Damage, Files, Outcome, files_of, one_in, print_head, print_row, segments, tally,
+};
+use seawall_test_support::raft::model::{Models, see};
+use seawall_test_support::raft::{conf, entry, hard};
 
 fn open(disk: &SimDisk) -> Result<RaftLog, Error> {
     let wal = Options::new()
@@ -144,7 +144,7 @@ fn bare(name: &str) -> String {
 #[test]
 fn w4_a_damaged_snapshot_is_found_and_named() {
     let (files, models) = sample();
-    let base = crate::damage_support::disk_of(&files);
+    let base = seawall_test_support::damage::disk_of(&files);
     let names: Vec<String> = files.keys().filter(|n| n.ends_with(".snap")).cloned().collect();
     assert_eq!(names.len(), 2, "{names:?}");
     print_head();
@@ -186,7 +186,7 @@ fn w4_a_damaged_snapshot_is_found_and_named() {
 #[test]
 fn w7_w9_a_damaged_footer_gives_no_wrong_answer() {
     let (files, models) = sample();
-    let base = crate::damage_support::disk_of(&files);
+    let base = seawall_test_support::damage::disk_of(&files);
     print_head();
     let mut sealed = 0;
     for name in segments(&files) {
@@ -228,7 +228,7 @@ fn w7_w9_a_damaged_footer_gives_no_wrong_answer() {
 #[test]
 fn w4_what_a_damaged_log_leaves_of_groups_is_verified_as_it_opens() {
     let (files, models) = sample();
-    let base = crate::damage_support::disk_of(&files);
+    let base = seawall_test_support::damage::disk_of(&files);
     let names = segments(&files);
     let mut damages = Vec::new();
     for name in &names {
@@ -255,7 +255,7 @@ fn w4_a_snapshot_that_a_cut_lost_is_missed() {
     let at = blocks(&name, &files[&name])[1].start + 45;
     files.get_mut(&name).unwrap()[at] ^= 1;
     files.retain(|name, _| !name.ends_with(".snap"));
-    let disk = crate::damage_support::disk_of(&files);
+    let disk = seawall_test_support::damage::disk_of(&files);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     Plan::of(&shared, Choice::Cut).unwrap().apply(None).unwrap();
     assert_eq!(seawall::verify_on(&shared).unwrap().verdict(), Verdict::Whole);
@@ -281,7 +281,7 @@ fn verify_names_what_is_not_the_logs() {
     for ours in ["reserve", "lock", "00000000000000000009-0000000000100000.seg.tmp"] {
         files.insert(ours.into(), Vec::new());
     }
-    let disk: Arc<dyn Disk> = Arc::new(crate::damage_support::disk_of(&files));
+    let disk: Arc<dyn Disk> = Arc::new(seawall_test_support::damage::disk_of(&files));
     let report = verify_on(&disk, &RaftOptions::new(), |_| {}).unwrap();
     assert_eq!(report.log.foreign, ["notes.txt", "superblock.bak", "snapshots/notes.tmp"]);
     assert_eq!(report.verdict(), Verdict::Whole, "{report}");

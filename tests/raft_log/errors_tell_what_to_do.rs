@@ -6,12 +6,12 @@ use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::codec_support::xor;
-use crate::errors_support::{Met, check, met, met_in, variants, words};
-use crate::raft_support::*;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::{Error, RaftOptions, Result, WriteBatch};
 use seawall::{Batch, Label, Lsn, Options};
+use seawall_test_support::codec::xor;
+use seawall_test_support::errors::{Met, check, met, met_in, variants, words};
+use seawall_test_support::raft::*;
 
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
     entries_that_do_not_fit,

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::full_disk_support::*;
-use crate::raft_support::conf;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::io::{Disk, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::verify_on;
+use seawall_test_support::full_disk::*;
+use seawall_test_support::raft::conf;
 
 /// A log that filled the disk, its groups' snapshots taken when it was half full.
 fn full_log(disk: &SimDisk, space: u64) -> (RaftLog, u64) {

@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec_support;
-use crate::golden_support::{self as golden, Files, files_in, quote};
-use crate::raft_support::{Node, conf, entries, entry, hard, options, snapshot, state_at};
 use raft::Storage as _;
 use raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 use seawall::io::{Disk, RealDisk};
 use seawall::raft::lost_quorum::{NewMembers, Survey};
 use seawall::raft::{NodeConfig, RaftLog, RaftOptions, SnapshotPolicy, verify_on};
 use seawall::{Options, Verdict};
+use seawall_test_support::codec;
+use seawall_test_support::golden::{self as golden, Files, files_in, quote};
+use seawall_test_support::raft::{Node, conf, entries, entry, hard, options, snapshot, state_at};
 
 /// What the log contains, in text.
 fn see(log: &RaftLog) -> String {
@@ -60,7 +60,7 @@ fn disk(dir: &Path) -> Arc<dyn Disk> {
 /// Not the options that a log was written with; only its codecs must be known.
 fn other_options() -> RaftOptions {
     let wal = Options::new().segment_size(32 << 10);
-    RaftOptions::new().node_id(1).wal(codec_support::all().into_iter().fold(wal, Options::decode_with))
+    RaftOptions::new().node_id(1).wal(codec::all().into_iter().fold(wal, Options::decode_with))
 }
 
 /// What an open of this directory finds, with what `verify` says before it.
@@ -164,7 +164,7 @@ fn compacted() -> Node {
 /// Members in all roles, entries of all types, with contexts; a snapshot that is announced; a member that has forgotten entries;
 /// and a group that was recovered from a lost quorum.
 fn closed() -> Files {
-    let wal = Options::new().segment_size(32 << 10).block_align(512).codec(codec_support::xor(0x5a));
+    let wal = Options::new().segment_size(32 << 10).block_align(512).codec(codec::xor(0x5a));
     let mut node = Node::with(options().wal(wal));
     let mut joint = conf(&[1, 2, 3]);
     (joint.learners, joint.learners_next) = (vec![4], vec![5]);

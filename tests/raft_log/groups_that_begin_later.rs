@@ -1,9 +1,9 @@
 //! A group can begin after an entry whose state is kept elsewhere: to raft it is a log that was compacted there,
 //! without a snapshot until one is saved, and all of this survives a restart.
 
-use crate::raft_support::*;
 use raft::{Storage, StorageError};
 use seawall::raft::{Error, NodeConfig};
+use seawall_test_support::raft::*;
 
 fn begin(node: &Node, id: u64, index: u64, term: u64) -> seawall::raft::Result<()> {
     let metadata = snapshot(index, term, &[1, 2, 3]).take_metadata();

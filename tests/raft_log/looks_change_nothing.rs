@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::watched_support::WatchedDisk;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
@@ -13,6 +12,7 @@ use seawall::raft::RaftOptions;
 use seawall::raft::repair::DropPlan;
 use seawall::repair::{Choice, Plan};
 use seawall::{LogView, Options, verify_on};
+use seawall_test_support::watched::WatchedDisk;
 
 fn options() -> RaftOptions {
     RaftOptions::new().node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))

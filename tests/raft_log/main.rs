@@ -1,33 +1,6 @@
 //! `RaftLog`, the groups of raft in one log. Each file says what it shows.
 #![cfg(feature = "raft")]
 
-#[path = "../support/codec/mod.rs"]
-mod codec_support;
-#[path = "../support/common/mod.rs"]
-mod common;
-#[path = "../support/copy/mod.rs"]
-mod copy_support;
-#[path = "../support/crash/mod.rs"]
-mod crash;
-#[path = "../support/crash/raft.rs"]
-mod crash_raft;
-#[path = "../support/damage/mod.rs"]
-mod damage_support;
-#[path = "../support/errors/mod.rs"]
-mod errors_support;
-#[path = "../support/full_disk/mod.rs"]
-mod full_disk_support;
-#[path = "../support/gate/mod.rs"]
-mod gate_support;
-#[path = "../support/golden/mod.rs"]
-mod golden_support;
-#[path = "../support/raft/mod.rs"]
-mod raft_support;
-#[path = "../support/raw_loop/mod.rs"]
-mod raw_loop;
-#[path = "../support/watched/mod.rs"]
-mod watched_support;
-
 mod background_purge;
 mod backup;
 mod codec;

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::raft_support::model::*;
-use crate::raft_support::*;
 use proptest::prelude::*;
 use seawall::Codec;
 use seawall::raft::RaftLog;
+use seawall_test_support::raft::model::*;
+use seawall_test_support::raft::*;
 
 fn step() -> impl Strategy<Value = (u64, Step)> {
     let kind = prop_oneof![
@@ -128,7 +128,7 @@ fn a_process_killed_between_commits_leaves_what_was_committed() {
             node.log().purge().unwrap();
         }
         let copy = tempfile::tempdir().unwrap();
-        crate::copy_support::copy_log(node.dir.path(), copy.path());
+        seawall_test_support::copy::copy_log(node.dir.path(), copy.path());
         compare(&options().open(copy.path()).unwrap(), &models);
     }
     node.reopen();
@@ -154,7 +154,7 @@ proptest! {
         relocate in prop_oneof![500u64..5000, Just(1 << 20)],
         codec in 0usize..10,
     ) {
-        let codecs = crate::codec_support::all();
+        let codecs = seawall_test_support::codec::all();
         run(steps, together, relocate, codecs.get(codec % codecs.len()).cloned());
     }
 }

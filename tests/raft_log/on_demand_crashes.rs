@@ -6,14 +6,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::forgetful;
-use crate::raft_support::{conf, entries, entry, hard};
 use raft::Storage as _;
 use raft::eraftpb::{ConfState, Entry, Snapshot, SnapshotMetadata};
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, FaultPlan, Rng, SimDisk};
 use seawall::io::{Access, Disk as _};
 use seawall::raft::{Provided, RaftLog, RaftOptions, Recovered, SnapshotProvider, SnapshotRequest};
+use seawall_test_support::common::forgetful;
+use seawall_test_support::raft::{conf, entries, entry, hard};
 
 type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 

@@ -7,9 +7,8 @@ use raft::{Config, RawNode};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftOptions, SafeStorage};
-
-use crate::gate_support::HangingDisk;
-use crate::raw_loop::Member;
+use seawall_test_support::gate::HangingDisk;
+use seawall_test_support::raw_loop::Member;
 
 const GROUP: u64 = 7;
 
@@ -95,5 +94,5 @@ fn a_leader_does_not_wait_for_its_own_disk() {
 #[test]
 fn the_guide_shows_this_loop() {
     let shown = include_str!("../../docs/guide/raw_node.md");
-    assert!(shown.contains(include_str!("../support/raw_loop/mod.rs").trim()));
+    assert!(shown.contains(include_str!("../support/src/raw_loop.rs").trim()));
 }

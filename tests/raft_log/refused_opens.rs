@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::codec_support::xor;
-use crate::raft_support::{conf, options, write_applied};
 use seawall::groups::{self, GroupOptions};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::{Error as LogError, Options};
+use seawall_test_support::codec::xor;
+use seawall_test_support::raft::{conf, options, write_applied};
 
 fn shared(disk: &SimDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())

@@ -1,8 +1,8 @@
 //! An operation that would break a group's invariants is refused before anything is staged, with an error that names
 //! the group and the index; batch, group and log do not change.
 
-use crate::raft_support::*;
 use seawall::raft::{Error, RaftOptions, Result, WriteBatch};
+use seawall_test_support::raft::*;
 
 /// The call is refused and has no effect on the batch or the group.
 fn refuses(node: &mut Node, call: impl Fn(&mut WriteBatch) -> Result<()>) -> Error {

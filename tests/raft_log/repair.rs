@@ -5,10 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::damage_support::{Files, disk_of, files_of, segments};
-use crate::raft_support::model::{Models, see, see_one};
-use crate::raft_support::{conf, entry, hard, recount};
-use crate::watched_support::{Call, WatchedDisk};
 use seawall::error::RepairProblem;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -16,6 +12,10 @@ use seawall::raft::repair::DropPlan;
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::repair::undo;
 use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
+use seawall_test_support::damage::{Files, disk_of, files_of, segments};
+use seawall_test_support::raft::model::{Models, see, see_one};
+use seawall_test_support::raft::{conf, entry, hard, recount};
+use seawall_test_support::watched::{Call, WatchedDisk};
 
 fn wal() -> Options {
     Options::new()
@@ -267,7 +267,7 @@ fn purging_frees_what_is_damaged_and_the_log_verifies_again() {
     assert!(!verify_on(&on(&disk)).unwrap().is_ok());
     assert!(freed(&disk, &[1, 3]));
     let log = open(&disk).unwrap();
-    let old = crate::raft_support::entries(&log.group(3).unwrap(), 1, 9, None).unwrap();
+    let old = seawall_test_support::raft::entries(&log.group(3).unwrap(), 1, 9, None).unwrap();
     assert_eq!(old, models[&3].entries[..8]);
 }
 
@@ -305,7 +305,7 @@ fn it_can_be_undone_after_purging_has_freed_what_is_damaged() {
 /// Damage is detected by checksums; but what groups have in segments without a footer must be interpreted.
 #[test]
 fn a_log_with_a_codec_of_its_own_needs_it() {
-    let with = || options().wal(wal().codec(crate::codec_support::xor(7)));
+    let with = || options().wal(wal().codec(seawall_test_support::codec::xor(7)));
     let disk = SimDisk::new();
     for run in 0..4u64 {
         let log = with().open_on(on(&disk)).unwrap();
@@ -321,7 +321,7 @@ fn a_log_with_a_codec_of_its_own_needs_it() {
     let e = plan(&disk).unwrap_err();
     assert!(matches!(e, Error::Log(seawall::Error::UnknownCodec { .. })), "{e}");
     let mut expected = Models::new();
-    for given in [with(), options().wal(wal().decode_with(crate::codec_support::xor(7)))] {
+    for given in [with(), options().wal(wal().decode_with(seawall_test_support::codec::xor(7)))] {
         let disk = disk_of(&files);
         let log = with().open_on(on(&disk)).unwrap();
         expected.insert(3, Arc::new(see_one(&log, 3).unwrap()));

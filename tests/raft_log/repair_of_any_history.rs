@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::raft_support::model::*;
-use crate::raft_support::*;
 use proptest::prelude::*;
 use seawall::format::DATA_START;
 use seawall::format::record::LABELLED_HEADER;
@@ -16,6 +14,8 @@ use seawall::raft::repair::DropPlan;
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::repair::undo;
 use seawall::{LogView, Options, verify_on};
+use seawall_test_support::raft::model::*;
+use seawall_test_support::raft::*;
 
 fn settings() -> RaftOptions {
     let wal = Options::new()

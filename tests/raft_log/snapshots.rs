@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::raft_support::*;
 use raft::{Storage, StorageError};
 use seawall::Options;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::{Error, RaftOptions};
+use seawall_test_support::raft::*;
 
 fn files(node: &Node) -> Vec<PathBuf> {
     let dir = node.dir.path().join("snapshots");

@@ -5,10 +5,10 @@
 
 use std::io::Write as _;
 
-use crate::raft_support::{Node, conf, snapshot, state_at};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::{Config, GetEntriesContext, RaftState, RawNode, Storage, StorageError};
 use seawall::raft::{Error, GroupStorage, ReceivedSnapshot};
+use seawall_test_support::raft::{Node, conf, snapshot, state_at};
 
 /// A storage whose snapshots have only metadata.
 #[derive(Clone)]

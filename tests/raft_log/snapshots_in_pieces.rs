@@ -6,11 +6,11 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::raft_support::{Node, conf, entry, hard, snapshot, state_at};
 use raft::Storage as _;
 use seawall::Options;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::raft::{Error, GroupStorage, RaftLog, RaftOptions, Result, SnapshotSink};
+use seawall_test_support::raft::{Node, conf, entry, hard, snapshot, state_at};
 
 fn open(disk: &SimDisk) -> Result<RaftLog> {
     let wal = Options::new().segment_size(24 << 10).mmap(false).threads(false);

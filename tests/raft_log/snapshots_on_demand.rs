@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::raft_support::{conf, entry, hard};
 use parking_lot::Mutex;
 use raft::eraftpb::{Snapshot, SnapshotMetadata};
 use raft::{Storage as _, StorageError};
@@ -14,6 +13,7 @@ use seawall::raft::{
     Error, GroupStorage, Provided, RaftLog, RaftOptions, SnapshotData, SnapshotPolicy, SnapshotProvider,
     SnapshotRequest,
 };
+use seawall_test_support::raft::{conf, entry, hard};
 
 /// Hands over snapshots at `index`, or at nothing while it is 0.
 #[derive(Default)]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::raft_support::{conf, entry, hard, recount};
 use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Options, Ticket};
+use seawall_test_support::raft::{conf, entry, hard, recount};
 
 fn big(index: u64) -> raft::eraftpb::Entry {
     let mut big = entry(index, 1);

@@ -1,8 +1,8 @@
 //! If purge is called regularly, the segments take at most twice the live bytes plus three segments, whatever the
 //! groups do; and the cost in writes is bounded too.
 
-use crate::raft_support::watched::Watched;
-use crate::raft_support::*;
+use seawall_test_support::raft::watched::Watched;
+use seawall_test_support::raft::*;
 
 #[test]
 fn all_groups_even() {

@@ -4,8 +4,8 @@
 //! `SEAWALL_GROUPS=10000` sets that number. Without it there are a tenth as many groups, and segments of a tenth
 //! of the size, so that a segment holds as many entries of each.
 
-use crate::raft_support::watched::Watched;
-use crate::raft_support::*;
+use seawall_test_support::raft::watched::Watched;
+use seawall_test_support::raft::*;
 
 /// Number of groups.
 fn groups() -> u64 {

@@ -1,11 +1,11 @@
 //! A program that drives `RawNode` itself starts raft with values that it accepts, and stores what a LightReady says.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
-use crate::raft_support::*;
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, EntryType};
 use raft::{Config, RawNode, Storage as _};
 use seawall::raft::{Error, GroupStorage, Start};
+use seawall_test_support::raft::*;
 use slog::{Discard, Logger, o};
 
 fn raw(storage: &GroupStorage, applied: u64) -> RawNode<GroupStorage> {

@@ -1,9 +1,9 @@
 //! The contract of `raft::Storage` as raft 0.7.0 uses it; each point also after a reopen.
 
-use crate::raft_support::*;
 use proptest::prelude::*;
 use raft::eraftpb::{Entry, EntryType, MessageType};
 use raft::{Storage, StorageError};
+use seawall_test_support::raft::*;
 
 fn refused<T: std::fmt::Debug>(result: raft::Result<T>, want: &StorageError) {
     match result {

@@ -6,19 +6,11 @@
 
 mod child;
 mod frozen;
-#[cfg(feature = "raft")]
-#[path = "../support/full_disk/mod.rs"]
-mod full_disk_support;
 mod injected;
 #[cfg(feature = "raft")]
 mod mounted;
 #[cfg(unix)]
 mod owners;
-#[path = "../support/process/mod.rs"]
-mod process_support;
-#[cfg(feature = "raft")]
-#[path = "../support/raft/mod.rs"]
-mod raft_support;
 
 use libtest_mimic::{Arguments, Trial};
 

@@ -5,9 +5,10 @@ use std::process::Command;
 
 use libtest_mimic::{Failed, Trial};
 use seawall::{Options, Wal, verify};
-
-use crate::full_disk_support::{GROUPS, all_entries, compact_and_purge, create, fill, grow, options, save};
-use crate::process_support::{alone, drop_privileges, give_to_nobody, in_forked_child};
+use seawall_test_support::full_disk::{
+    GROUPS, all_entries, compact_and_purge, create, fill, grow, options, save,
+};
+use seawall_test_support::process::{alone, drop_privileges, give_to_nobody, in_forked_child};
 
 pub fn trials() -> Vec<Trial> {
     let mounts = |kind| Mounted::new(kind).is_some();

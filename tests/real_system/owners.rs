@@ -10,8 +10,7 @@ use libtest_mimic::{Failed, Trial};
 use seawall::io::{Disk, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Options, Wal};
-
-use crate::process_support::{alone, drop_privileges, in_forked_child};
+use seawall_test_support::process::{alone, drop_privileges, in_forked_child};
 
 /// The user that [`drop_privileges`] leaves, and that group.
 const SERVICE: u32 = 65_534;

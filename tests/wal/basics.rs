@@ -318,7 +318,7 @@ fn an_idle_log_proves_its_last_commit() {
     let segment = wal.segments()[0];
     // A copy of the directory is what a kill would leave: the later close is not in it.
     let copy = tempfile::tempdir().unwrap();
-    crate::copy_support::copy_log(dir.path(), copy.path());
+    seawall_test_support::copy::copy_log(dir.path(), copy.path());
     let name = format!("{:020}-{:016x}.seg", segment.id.get(), segment.first_lsn.get());
     let path = copy.path().join(name);
     let mut bytes = std::fs::read(&path).unwrap();

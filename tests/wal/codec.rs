@@ -5,10 +5,10 @@ use std::num::NonZeroU16;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::codec_support::{XOR, Xor, all, xor};
 use proptest::prelude::*;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::{Batch, Codec, DecodeError, Error, Label, LogView, Lsn, Options, Wal, verify};
+use seawall_test_support::codec::{XOR, Xor, all, xor};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(Duration::from_millis(1))

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use crate::common::forgetful::Forgotten;
-use crate::common::{Oracle, open, options};
-use crate::crash::controls::{Breach, Broken, Forgetful};
-use crate::crash::core::Core;
-use crate::crash::minimise::{assert_made_small, judge, minimise, report};
-use crate::crash::run::run;
-use crate::crash::standby::OnTwoDisks;
-use crate::crash::sweep::{Finding, Form, Tally, sweep_seed};
-use crate::crash::{Kind, Subject};
 use seawall::Compression;
 use seawall::io::sim::{Call, CrashStyle, Fate, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
+use seawall_test_support::common::forgetful::Forgotten;
+use seawall_test_support::common::{Oracle, open, options};
+use seawall_test_support::crash::controls::{Breach, Broken, Forgetful};
+use seawall_test_support::crash::core::Core;
+use seawall_test_support::crash::minimise::{assert_made_small, judge, minimise, report};
+use seawall_test_support::crash::run::run;
+use seawall_test_support::crash::standby::OnTwoDisks;
+use seawall_test_support::crash::sweep::{Finding, Form, Tally, sweep_seed};
+use seawall_test_support::crash::{Kind, Subject};
 
 fn sweep<S: Subject>(core: &S, form: &Form, first: u64, states: u64) -> Tally {
     let (tally, finding) = run(core, form, first, |seen| seen >= states);

@@ -1,17 +1,17 @@
 //! W4, W7, W9: damage below what is proven durable is refused and named, and not one byte is changed; damage to the
 //! unproven tail is cut and reported; no bytes make the log panic or return wrong data.
 
-use crate::common::open;
-use crate::damage_support::{Files, Outcome, Records, disk_of, examine, files_of, segments};
 use seawall::error::{CorruptionReason, WitnessSource};
 use seawall::format::superblock::Superblock;
 use seawall::format::{PAGE, segment};
 use seawall::io::Disk;
 use seawall::io::sim::{Rng, SimDisk};
 use seawall::{Batch, Error, Label, Lsn, Options, SegmentId, verify_on};
+use seawall_test_support::common::open;
+use seawall_test_support::damage::{Files, Outcome, Records, disk_of, examine, files_of, segments};
 
 fn options() -> Options {
-    crate::common::options().segment_size(16 << 10).block_align(512)
+    seawall_test_support::common::options().segment_size(16 << 10).block_align(512)
 }
 
 /// A log of a few segments, and what is in it. Closed, all of it is proven; not closed, the newest block is not.

@@ -6,8 +6,8 @@
 //! undecidable case: the newest block, with nothing to prove that it was durable, damaged after it was acknowledged.
 //! *Unseen* is the same where the damage also looks like a place that was never written.
 
-use crate::damage_support::ways;
-use crate::damage_support::{
+use seawall_test_support::damage::ways;
+use seawall_test_support::damage::{
     Counts, Damage, Left, Sample, disk_of, examine, print_head, print_row, tally, tight,
 };
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::errors_support::{placed, variants, words};
-use crate::process_support::{alone, drop_privileges, in_forked_child, set_mode};
 use seawall::format::segment::file_name;
 use seawall::format::superblock::FILE_NAME;
 use seawall::format::{PAGE, VERSION, crc32};
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::{Batch, Error, Lsn, Options, SegmentId, Wal, verify};
+use seawall_test_support::errors::{placed, variants, words};
+use seawall_test_support::process::{alone, drop_privileges, in_forked_child, set_mode};
 
 /// Every error is explained in the guide.
 #[test]
@@ -382,7 +382,7 @@ fn a_poisoned_log_is_not_full_whatever_poisoned_it() {
 #[test]
 fn a_codec_that_is_not_there_or_is_another() {
     let dir = tempfile::tempdir().unwrap();
-    let wal = options().codec(crate::codec_support::xor(1)).open(dir.path()).unwrap();
+    let wal = options().codec(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
     let mut batch = Batch::new();
     batch.push(b"plain");
     assert_eq!(
@@ -403,7 +403,7 @@ fn a_codec_that_is_not_there_or_is_another() {
              pass the codec to `Options::codec` or `Options::decode_with`, or to `LogView::decode_with`"
         )
     );
-    drop(options().decode_with(crate::codec_support::xor(1)).open(dir.path()).unwrap());
+    drop(options().decode_with(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap());
     let without = options().open(dir.path()).unwrap().read(lsn).unwrap_err();
     assert_eq!(
         said(dir.path(), &without),
@@ -414,7 +414,7 @@ fn a_codec_that_is_not_there_or_is_another() {
         )
     );
     let another =
-        options().codec(crate::codec_support::xor(2)).open(dir.path()).unwrap().read(lsn).unwrap_err();
+        options().codec(seawall_test_support::codec::xor(2)).open(dir.path()).unwrap().read(lsn).unwrap_err();
     assert_eq!(
         said(dir.path(), &another),
         format!(

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::task::{Context, Wake};
 use std::time::{Duration, Instant};
 
-use crate::common::forgetful::{ForgetfulDisk, Forgotten};
-use crate::common::rest::until_at_rest;
-use crate::common::{Oracle, open, options};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Error, Options, Wal};
+use seawall_test_support::common::forgetful::{ForgetfulDisk, Forgotten};
+use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::common::{Oracle, open, options};
 
 /// With threads: callers, committer and segment manager run as in a program.
 fn threaded() -> Options {

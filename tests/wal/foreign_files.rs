@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use crate::process_support::{make_fifo, make_socket, symlink};
 use seawall::io::open_directory;
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Error, Options, Wal, verify};
+use seawall_test_support::process::{make_fifo, make_socket, symlink};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).spare_segments(0)

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::golden_support::{self as golden, copy_of, golden_file};
 use seawall::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use seawall::format::footer::Footer;
 use seawall::format::record::{RecordHeader, encode_dated, encode_unsealed, reseal};
@@ -16,6 +15,7 @@ use seawall::format::segment::{Generation, Predecessor, SegmentHeader, file_name
 use seawall::format::superblock::{FILE_NAME, Superblock};
 use seawall::format::{DATA_START, PAGE, crc32};
 use seawall::{Error, Label, LogUuid, Lsn, Options, SegmentId, verify};
+use seawall_test_support::golden::{self as golden, copy_of, golden_file};
 
 fn uuid() -> LogUuid {
     LogUuid::from_bytes(*b"seawall-golden-1")
@@ -62,7 +62,7 @@ fn content() -> [Vec<GoldenBlock>; 2] {
 const LZ4_OF_256: &[u8] = b"\0\x01\0\0\x1fz\x01\0\xe7\x50zzzzz";
 
 /// The content of the golden log with codecs: a record stored unchanged, one encoded by LZ4, one by codec 300 of
-/// `codec_support`.
+/// `seawall_test_support::codec`.
 fn encoded_content() -> [Vec<GoldenBlock>; 1] {
     let label = Some(Label { kind: 7, stream: 1, sequence: 2, extra: 3 });
     let hidden: Vec<u8> = b"hidden".iter().map(|b| b ^ 0x5a).collect();
@@ -220,7 +220,7 @@ fn old_bytes_are_read() {
 fn times_are_read() {
     let dir = copy_of("v2-dated");
     assert!(verify(dir.path()).unwrap().is_ok());
-    let wal = Options::new().decode_with(crate::codec_support::xor(1)).open(dir.path()).unwrap();
+    let wal = Options::new().decode_with(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
     let records: Vec<_> = wal.iter().map(|record| record.unwrap()).collect();
     let at = |seconds: u32| UNIX_EPOCH + Duration::from_secs(seconds.into());
     let times: Vec<_> = records.iter().map(|record| wal.time_of(record.lsn()).unwrap().unwrap()).collect();
@@ -234,7 +234,7 @@ fn old_encoded_bytes_are_read() {
     let dir = copy_of("v1-encoded");
     assert!(verify(dir.path()).unwrap().is_ok());
     let mut options = Options::new();
-    for codec in crate::codec_support::all() {
+    for codec in seawall_test_support::codec::all() {
         options = options.decode_with(codec);
     }
     let wal = options.open(dir.path()).unwrap();

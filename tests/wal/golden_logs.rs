@@ -6,17 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec_support;
-use crate::golden_support::{self as golden, Files, files_in, quote};
 use seawall::groups::{EntryKind, Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::io::{Disk, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Compression, Label, Options, Verdict, Wal, verify};
+use seawall_test_support::codec;
+use seawall_test_support::golden::{self as golden, Files, files_in, quote};
 
 /// An open without options for it must do; only codecs must be known.
 fn options() -> Options {
-    codec_support::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
+    codec::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
 }
 
 /// What the log contains, in text.
@@ -227,7 +227,7 @@ fn odd() -> Files {
 /// Two codecs one after the other, and none at last.
 fn codecs() -> Files {
     in_a_directory(|dir| {
-        let all = codec_support::all();
+        let all = codec::all();
         for (run, codec) in all.iter().cloned().map(Some).chain([None]).enumerate() {
             let options = Options::new().segment_size(64 << 10);
             let options = all.iter().cloned().fold(options, Options::decode_with);
@@ -360,7 +360,7 @@ fn fill(log: &GroupLog) {
 fn closed_groups() -> Files {
     in_a_directory(|dir| {
         let wal = Options::new().segment_size(32 << 10).block_align(512).spare_segments(1);
-        let wal = wal.codec(codec_support::xor(0x5a));
+        let wal = wal.codec(codec::xor(0x5a));
         let log = GroupOptions::new().allow_other_records(true).wal(wal).open(dir).unwrap();
         fill(&log);
         log.close().unwrap();

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::damage_support::{Files, disk_of, files_of, segments};
 use seawall::error::RepairProblem;
 use seawall::groups::repair::DropPlan;
 use seawall::groups::{Entry, Error, Field, GroupLog, GroupOptions, Position, State, verify_on};
@@ -13,6 +12,7 @@ use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::repair::undo;
 use seawall::{LogView, Options, Verdict};
+use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 
 fn wal() -> Options {
     Options::new()

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::process_support::process_for;
 use seawall::{LogView, Options, Verdict, VerifyReport, Wal, verify};
+use seawall_test_support::process::process_for;
 
 const DIR: &str = "SEAWALL_TEST_LOOKS_DIR";
 const SPARES: &str = "SEAWALL_TEST_LOOKS_SPARES";

@@ -1,22 +1,5 @@
 //! The log and its groups, without raft. Each file says what it shows.
 
-#[path = "../support/codec/mod.rs"]
-mod codec_support;
-#[path = "../support/common/mod.rs"]
-mod common;
-#[path = "../support/copy/mod.rs"]
-mod copy_support;
-#[path = "../support/crash/mod.rs"]
-mod crash;
-#[path = "../support/damage/mod.rs"]
-mod damage_support;
-#[path = "../support/errors/mod.rs"]
-mod errors_support;
-#[path = "../support/golden/mod.rs"]
-mod golden_support;
-#[path = "../support/process/mod.rs"]
-mod process_support;
-
 mod backup;
 mod basics;
 mod beside_damage;

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use crate::damage_support::{disk_of, files_of};
 use proptest::prelude::*;
 use seawall::format::block::BLOCK_HEADER;
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
 use seawall::io::{Access, Disk, RealDisk, read_exact_at, write_all_at};
 use seawall::repair::{Choice, Plan};
 use seawall::{Batch, Compression, Error, Label, LogView, Lsn, Options, Verdict, Wal, verify, verify_on};
+use seawall_test_support::damage::{disk_of, files_of};
 use std::sync::Arc;
 
 fn options() -> Options {

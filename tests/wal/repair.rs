@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::common::open;
-use crate::damage_support::{Files, Left, Records, Sample, disk_of, files_of, segments, ways};
 use seawall::error::{CorruptionReason, RepairProblem};
 use seawall::format::segment::parse_file_name;
 use seawall::format::superblock::Superblock;
@@ -12,9 +10,11 @@ use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fault, FaultPlan, Rng, SimDisk, Trigger};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Batch, Error, Label, Lsn, Options, SegmentId, Verdict, Wal, verify_on};
+use seawall_test_support::common::open;
+use seawall_test_support::damage::{Files, Left, Records, Sample, disk_of, files_of, segments, ways};
 
 fn options() -> Options {
-    crate::common::options().segment_size(16 << 10).block_align(512)
+    seawall_test_support::common::options().segment_size(16 << 10).block_align(512)
 }
 
 fn append(wal: &Wal, n: u64, records: &mut Records) {
@@ -178,7 +178,7 @@ fn every_way_of_damage_can_be_cut_or_is_said_not_to_be() {
                     let Some(loss) = plan.loss() else { continue };
                     plan.apply(None).unwrap_or_else(|e| panic!("{what}: {e}"));
                     assert!(verify_on(&on(&disk)).unwrap().is_ok(), "{what}");
-                    let wal = open(&crate::damage_support::tight(), &disk)
+                    let wal = open(&seawall_test_support::damage::tight(), &disk)
                         .unwrap_or_else(|e| panic!("{what}: {e}"));
                     let kept: Records =
                         sample.records.iter().filter(|(lsn, _)| *lsn < loss.lsns.start).cloned().collect();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::golden_support::{copy_of, files_in};
 use seawall::format::DATA_START;
 use seawall::io::sim::SimDisk;
 use seawall::{Lsn, Options, Wal, verify};
+use seawall_test_support::golden::{copy_of, files_in};
 
 /// A clock that stands still until it is set.
 #[derive(Clone, Default)]

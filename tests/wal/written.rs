@@ -9,8 +9,7 @@ use seawall::groups::{GroupOptions, GroupView};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
 use seawall::{Batch, Error, Flush, LogView, Options, SegmentReader, SubmitOptions, Wal};
-
-use crate::common::{open, options};
+use seawall_test_support::common::{open, options};
 
 /// Batches of many sizes: several in a page, and some over several pages.
 fn batch(n: u64, rng: &mut Rng) -> Batch {

@@ -1,8 +1,5 @@
 //! Logs that are restored, release too much, live by a wrong clock, or have a store that hangs: what comes back is what there was.
 
-#[path = "../../../tests/support/copy/mod.rs"]
-mod copy_support;
-
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -236,7 +233,7 @@ fn a_log_whose_process_was_killed_is_the_same_one() {
         wal.release(lsns[lsns.len() - 5]).unwrap();
         // As a kill leaves it.
         std::fs::rename(world.dir("log"), world.dir("killed")).unwrap();
-        copy_support::copy_log(&world.dir("killed"), &world.dir("log"));
+        seawall_test_support::copy::copy_log(&world.dir("killed"), &world.dir("log"));
         drop((wal, archiver));
         std::fs::remove_dir_all(world.dir("killed")).unwrap();
     }

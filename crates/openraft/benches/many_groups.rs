@@ -5,8 +5,6 @@
 //! Each group has one voter, so nothing is sent. The first column is the log alone, with the calls that openraft makes. The last one is with
 //! `LogOptions::sync_committed`.
 
-#[path = "../tests/counting/mod.rs"]
-mod counting;
 #[path = "../tests/support/mod.rs"]
 mod support;
 
@@ -22,9 +20,13 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::type_config::alias::EntryOf;
 use openraft::{Config, LogId, SnapshotPolicy, Vote};
 use seawall_openraft::{GroupStore, Log, LogOptions};
+use seawall_test_support::counting;
 
 use support::network::{Member, Network};
 use support::{Machine, Nodes};
+
+#[global_allocator]
+static ALLOCATOR: counting::Counting = counting::Counting;
 
 /// Bytes of a command.
 const DATA: usize = 256;

@@ -4,9 +4,6 @@
 //!
 //! Each group has one member, so nothing is sent. The clients are tasks, and each waits for an answer before it proposes again.
 
-#[path = "../../openraft/tests/counting/mod.rs"]
-mod counting;
-
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
@@ -17,7 +14,11 @@ use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{Apply, Node, NodeConfig, RaftLog, RaftOptions, drive_all};
 use seawall_replica::{Host, InMemory, Replica};
+use seawall_test_support::counting;
 use tokio::sync::{Notify, mpsc, oneshot};
+
+#[global_allocator]
+static ALLOCATOR: counting::Counting = counting::Counting;
 
 const DATA: usize = 256;
 const TICK: Duration = Duration::from_millis(100);

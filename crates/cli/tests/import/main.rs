@@ -1,7 +1,6 @@
 //! `seawall import-raft-engine`. A program of its own: a process that another test starts would inherit raft-engine's lock.
 #![cfg(feature = "import-raft-engine")]
 
-#[path = "../import_support/mod.rs"]
 mod import_support;
 
 mod any_history;

@@ -7,8 +7,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::copy_support::copy_log;
-use crate::golden_support as golden;
 use crate::schema_support::Schema;
 use crate::tool_support::{contents, damage_an_entry, edit, raft_log, seawall, segments, text};
 use raft::eraftpb::ConfState;
@@ -16,6 +14,8 @@ use seawall::error::WitnessSource;
 use seawall::groups::{Field, Position, State};
 use seawall::raft::RaftOptions;
 use seawall::{Lsn, Options};
+use seawall_test_support::copy::copy_log;
+use seawall_test_support::golden;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -80,7 +80,8 @@ impl Logs {
         log.commit(batch).unwrap();
         log.close().unwrap();
 
-        let wal = Options::new().owner(3).codec(crate::codec_support::xor(1)).open(plain.path()).unwrap();
+        let wal =
+            Options::new().owner(3).codec(seawall_test_support::codec::xor(1)).open(plain.path()).unwrap();
         wal.append(b"a record without a label").unwrap();
         wal.close().unwrap();
         Logs { whole, damaged, missing, cut_off, groups, plain }

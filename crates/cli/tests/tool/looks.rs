@@ -23,7 +23,7 @@ fn log(dir: &Path) -> Wal {
 fn encoded_payloads_are_shown_as_what_they_are() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();
-    let wal = Options::new().codec(crate::codec_support::xor(1)).open(dir.path()).unwrap();
+    let wal = Options::new().codec(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
     wal.append(b"hidden").unwrap();
     wal.close().unwrap();
     let shown = text(&seawall(&["dump", at]));

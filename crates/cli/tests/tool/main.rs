@@ -1,28 +1,8 @@
 //! The tool, run as its users run it. Each file says what it shows.
 
 #[cfg(feature = "raft-protobuf")]
-#[path = "../codec_support/mod.rs"]
-mod codec_support;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../../../../tests/support/copy/mod.rs"]
-mod copy_support;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../../../../tests/support/gate/mod.rs"]
-mod gate;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../golden_support/mod.rs"]
-mod golden_support;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../../../../tests/support/node/mod.rs"]
-mod node_support;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../raft_support/mod.rs"]
-mod raft_support;
-#[cfg(feature = "raft-protobuf")]
-#[path = "../schema_support/mod.rs"]
 mod schema_support;
 #[cfg(feature = "raft-protobuf")]
-#[path = "../tool_support/mod.rs"]
 mod tool_support;
 
 #[cfg(feature = "raft-protobuf")]

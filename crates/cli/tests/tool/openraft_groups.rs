@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use seawall_test_support::golden::{files_in, put};
 use tempfile::TempDir;
-
-use crate::golden_support::{files_in, put};
 
 fn seawall(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_seawall")).args(args).output().unwrap()

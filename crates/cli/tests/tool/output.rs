@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::golden_support as golden;
 use crate::tool_support::{raft_log, seawall, text};
+use seawall_test_support::golden;
 
 /// Every command with something to print. LOG is a log, OLD one of before the first release, ARCHIVE an archive, and PLACE a directory to write to.
 const COMMANDS: &[&str] = &[

@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::golden_support as golden;
 use crate::tool_support::{contents, damage_an_entry, edit, raft_log, segments, text};
+use seawall_test_support::golden;
 
 const NAMES: [&[u8]; 8] = [
     b"log",

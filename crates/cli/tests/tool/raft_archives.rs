@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::node_support::{GROUP, Group, Member};
 use crate::tool_support::{contents, seawall, text};
 use seawall::raft::NodeError;
 use seawall_archive::{Archiver, Directory, Error, Moment, restore};
+use seawall_test_support::node::{GROUP, Group, Member};
 use tempfile::TempDir;
 
 const NODES: [u64; 3] = [1, 2, 3];

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::raft_support::write_applied;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::{Batch, LogView, Options};
+use seawall_test_support::raft::write_applied;
 
 fn seawall(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_seawall")).args(args).output().unwrap()

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::gate::{HangingDisk, quick_dir};
 use crate::tool_support::{seawall, text};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::{Options, Wal};
+use seawall_test_support::gate::{HangingDisk, quick_dir};
 
 /// Forty records, of which the first ones are in `first` and the others in `second`.
 fn log_in_two_directories(dir: &Path) -> Wal {

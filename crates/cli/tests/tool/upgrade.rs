@@ -4,18 +4,18 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::codec_support;
-use crate::golden_support::{self as golden, files_in, quote};
 use crate::tool_support::{edit, seawall, text};
 use raft::eraftpb::ConfState;
 use raft::{GetEntriesContext, Storage as _};
 use seawall::format::crc32;
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Error, Label, Options, Wal};
+use seawall_test_support::codec;
+use seawall_test_support::golden::{self as golden, files_in, quote};
 use tempfile::TempDir;
 
 fn options() -> Options {
-    codec_support::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
+    codec::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
 }
 
 fn records(wal: &Wal) -> String {

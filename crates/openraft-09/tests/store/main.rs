@@ -1,9 +1,5 @@
 //! What openraft 0.9 and its users rely on. Each file says what it shows.
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../crash/mod.rs"]
-mod crash;
 #[path = "../support/mod.rs"]
 mod support;
 

@@ -14,13 +14,13 @@ use seawall::io::Disk;
 use seawall::io::sim::Rng;
 use seawall::{Options, Wal};
 use seawall_openraft::{Error, GroupStore, Log, LogOptions};
+use seawall_test_support::common::forgetful::Forgotten;
+use seawall_test_support::crash::controls::Forgetful;
+use seawall_test_support::crash::minimise::report;
+use seawall_test_support::crash::run::run;
+use seawall_test_support::crash::sweep::{Form, sweep_seed};
+use seawall_test_support::crash::{Kind, NotOpened, Step, Subject, Wrong};
 
-use crate::common::forgetful::Forgotten;
-use crate::crash::controls::Forgetful;
-use crate::crash::minimise::report;
-use crate::crash::run::run;
-use crate::crash::sweep::{Form, sweep_seed};
-use crate::crash::{Kind, NotOpened, Step, Subject, Wrong};
 use crate::support::Nodes;
 use crate::support::version::{
     Callback, Entry, Failure, Id, SWEPT, Vote, append, entry, id, read_vote, truncate_after,

@@ -14,8 +14,8 @@ use seawall::Options;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall_openraft::{Log, LogOptions};
+use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
 
-use crate::gate_support::{DEADLINE, Gate, HangingDisk, quick_dir};
 use crate::support::Nodes;
 
 fn entry(index: u64, bytes: usize) -> EntryOf<Nodes> {

@@ -14,10 +14,10 @@ use openraft::type_config::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, VoteOf
 use openraft::{LogId, Membership, RaftTypeConfig, Vote};
 use seawall::{Options, Verdict, groups};
 use seawall_openraft::{Codec, GroupStore, Log, LogOptions, MessagePack};
+use seawall_test_support::golden::{self as golden, Files, files_in};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::golden_support::{self as golden, Files, files_in};
 use crate::support::{Nodes, Terms};
 
 struct Json;

@@ -9,8 +9,8 @@ use openraft::{Config, RaftMetrics};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_openraft::LogOptions;
+use seawall_test_support::gate::HangingDisk;
 
-use crate::gate_support::HangingDisk;
 use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};
 

@@ -1,0 +1,41 @@
+//! Helpers shared by Seawall's tests, benchmarks and fuzz targets.
+//!
+//! No feature is on by default, so a benchmark that uses a helper still measures the library as
+//! applications build it. `sim` adds the helpers that need the simulated disk, and `raft-protobuf`
+//! or `raft-prost` adds those for the Raft layer.
+#![allow(missing_docs, clippy::new_without_default)]
+
+#[cfg(feature = "raft")]
+pub mod cluster;
+pub mod codec;
+#[cfg(feature = "sim")]
+pub mod common;
+pub mod copy;
+pub mod counting;
+#[cfg(feature = "sim")]
+pub mod crash;
+#[cfg(feature = "sim")]
+pub mod damage;
+#[cfg(feature = "sim")]
+pub mod errors;
+#[cfg(feature = "raft")]
+pub mod full_disk;
+#[cfg(feature = "sim")]
+pub mod fuzz;
+pub mod gate;
+pub mod golden;
+#[cfg(feature = "raft")]
+pub mod killed;
+#[cfg(feature = "raft")]
+pub mod node;
+pub mod process;
+#[cfg(feature = "raft")]
+pub mod processes;
+#[cfg(feature = "raft")]
+pub mod raft;
+#[cfg(feature = "raft")]
+pub mod raw_loop;
+pub mod rounds;
+#[cfg(feature = "raft")]
+pub mod soak;
+pub mod watched;

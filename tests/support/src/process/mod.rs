@@ -1,0 +1,54 @@
+//! Processes for tests: children made by `fork`, and new instances of the test program.
+
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+pub use unix::*;
+#[cfg(windows)]
+pub use windows::*;
+
+const ALONE: &str = "SEAWALL_TEST_ALONE";
+
+/// Whether this process runs only the test with this name. If not, such a process is started and must succeed: a test
+/// that forks, or changes the whole process, cannot run beside others. Their threads may hold a lock at the time of
+/// the fork, for example of the standard library, that a child needs to open a log, and a child that hangs keeps their
+/// files open.
+pub fn alone(test: &str) -> bool {
+    if is_alone() {
+        return true;
+    }
+    let out = process_for(test).arg("--include-ignored").output().unwrap();
+    let said = String::from_utf8_lossy(&out.stdout);
+    assert!(
+        out.status.success() && said.contains("1 passed"),
+        "{test}, alone: {}\n{said}\n{}",
+        out.status,
+        String::from_utf8_lossy(&out.stderr)
+    );
+    false
+}
+
+/// This program, with this test alone.
+pub fn process_for(test: &str) -> std::process::Command {
+    let mut process = std::process::Command::new(std::env::current_exe().unwrap());
+    process.args(["--exact", test, "--nocapture", "--test-threads=1"]).env(ALONE, "1");
+    process
+}
+
+fn is_alone() -> bool {
+    std::env::var_os(ALONE).is_some()
+}
+
+/// Runs `work` with `handles` in a forked child, like a program that inherits them, and waits for its end. The parent
+/// gets its handles back.
+///
+/// # Panics
+/// If the child panicked, hung or was killed.
+pub fn in_forked_child<H>(handles: H, work: impl FnOnce(H)) -> H {
+    let (handles, child) = fork_and(handles, work);
+    child.wait_for_success();
+    handles
+}
