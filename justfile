@@ -28,3 +28,7 @@ fuzz minutes="10" *targets:
 lists:
     SEAWALL_API=write cargo test -p seawall-project public_api::
     SEAWALL_SCHEMA=write cargo test --package seawall-cli --test tool json::
+
+# Refresh the files that published packages keep as copies
+copies:
+    .ci/copy

@@ -47,8 +47,5 @@ jobs:
       matrix:
         machine: [macos-latest, windows-latest, ubuntu-24.04-arm]
     steps:
-      # Packages share files through links, which Git on Windows makes only if told to.
-      - if: runner.os == 'Windows'
-        run: git config --global core.symlinks true
       - uses: actions/checkout@v4
       - run: cargo test

@@ -17,12 +17,11 @@ use std::sync::Arc;
 
 use redb::{ReadableTable as _, TableDefinition, WriteTransaction};
 use seawall::io::{Disk as _, RealDisk};
+use seawall_example_kv::Fallible;
+use seawall_example_kv::replica::listen::Pairs;
+use seawall_example_kv::replica::writes::after;
+use seawall_example_kv::wire::Frame;
 use seawall_replica::{Durable, StateMachine};
-
-use crate::Fallible;
-use crate::listen::Pairs;
-use crate::wire::Frame;
-use crate::writes::after;
 
 const PAIRS: TableDefinition<'_, (u64, &str), &[u8]> = TableDefinition::new("pairs");
 const POSITIONS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("positions");

@@ -16,52 +16,9 @@
 //!
 //! `--fault stale-reads` and `--fault early-answers` build a mistake into the nodes. The trial must find it, and fail.
 
-mod args;
-#[path = "../kv_cluster/client.rs"]
-mod client;
-#[path = "../kv_cluster/cluster.rs"]
-mod cluster;
 mod database;
-#[path = "../kv_cluster/fault.rs"]
-mod fault;
-#[path = "../kv_cluster/listen.rs"]
-mod listen;
-mod load;
 mod node;
-#[path = "../kv_cluster/orders.rs"]
-mod orders;
-#[path = "../kv_cluster/report.rs"]
-mod report;
-#[path = "../kv_cluster/shared_port.rs"]
-mod shared_port;
-mod trial;
-#[path = "../kv_cluster/wire.rs"]
-mod wire;
-#[path = "../kv_cluster/writes.rs"]
-mod writes;
 
-use std::process::ExitCode;
-
-use args::Command;
-
-/// The result of fallible functions here; the message is for the person at the terminal.
-pub(crate) type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-fn main() -> ExitCode {
-    let done = args::parse(std::env::args().skip(1)).and_then(|command| match command {
-        Command::Help => {
-            println!("{}", args::USAGE);
-            Ok(true)
-        }
-        Command::Trial(trial) => trial::run(&trial),
-        Command::Node(node) => node::run(&node).map(|()| true),
-    });
-    match done {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(e) => {
-            eprintln!("durable_kv: {e}");
-            ExitCode::from(2)
-        }
-    }
+fn main() -> std::process::ExitCode {
+    seawall_example_kv::main("durable_kv", node::run)
 }

@@ -3,14 +3,13 @@
 use std::time::{Duration, Instant};
 
 use seawall::raft::RaftOptions;
+use seawall_example_kv::args::NodeArgs;
+use seawall_example_kv::replica::listen::{self, Sharding};
+use seawall_example_kv::trial::GROUPS;
+use seawall_example_kv::{Fallible, cluster};
 use seawall_replica::HostOptions;
 
-use crate::args::NodeArgs;
 use crate::database::{self, Database};
-use crate::{Fallible, cluster, listen};
-
-/// The groups among which keys are distributed by hash.
-pub(crate) const GROUPS: [u64; 4] = [1, 2, 3, 4];
 
 /// A leader is missed after 10 to 20 of them.
 const TICK: Duration = Duration::from_millis(30);
@@ -19,27 +18,17 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// Often, so that many snapshots are sent.
 const SNAPSHOT_EVERY: u64 = 100;
 
-/// All groups.
-pub(crate) fn groups() -> impl Iterator<Item = u64> {
-    GROUPS.into_iter()
-}
-
 /// The group that a key belongs to: FNV-1a over its bytes.
-pub(crate) fn group_of(key: &str) -> u64 {
+fn group_of(key: &str) -> u64 {
     let hash =
         key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3));
     let spread = (hash >> 32) ^ hash;
     1 + spread % GROUPS.len() as u64
 }
 
-/// A group's name, for people.
-pub(crate) fn name_of(group: u64) -> String {
-    format!("data {group}")
-}
-
 /// Runs a node until it is killed or fails.
 #[tokio::main]
-pub(crate) async fn run(args: &NodeArgs) -> Fallible<()> {
+pub(crate) async fn run(args: NodeArgs) -> Fallible<()> {
     if args.managed {
         cluster::end_with_the_parent()?;
     }
@@ -48,5 +37,9 @@ pub(crate) async fn run(args: &NodeArgs) -> Fallible<()> {
     let database = database::open(&args.data.join("state.redb"))?;
     let log = RaftOptions::new().node_id(args.id).wal(args.log_options()).open(args.data.join("log"))?;
     let options = HostOptions::new().tick(TICK).timeout(WITHIN).snapshot_every(SNAPSHOT_EVERY);
-    listen::run(args, (log, begun.elapsed()), options, move |group| Database::new(&database, group)).await
+    let sharding = Sharding { groups: &GROUPS, group_of };
+    listen::run(&args, sharding, (log, begun.elapsed()), options, move |group| {
+        Database::new(&database, group)
+    })
+    .await
 }

@@ -1,11 +1,12 @@
 //! The command line.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::Fallible;
-use crate::fault::Fault;
+use seawall_example_kv::Fallible;
+use seawall_example_kv::args::{NodeArgs, address, peer};
+use seawall_example_kv::fault::Fault;
 
 pub(crate) const USAGE: &str = "\
 usage:
@@ -27,7 +28,11 @@ usage:
 pub(crate) enum Command {
     Help,
     Trial(Trial),
-    Node(NodeArgs),
+    Node {
+        node: NodeArgs,
+        /// The number of entries after which a group takes a snapshot and compacts its log.
+        snapshot_every: u64,
+    },
     Client(ClientArgs),
 }
 
@@ -36,22 +41,6 @@ pub(crate) struct Trial {
     pub(crate) input: PathBuf,
     pub(crate) data: Option<PathBuf>,
     pub(crate) quick: bool,
-}
-
-/// One node.
-pub(crate) struct NodeArgs {
-    pub(crate) id: u64,
-    pub(crate) listen: SocketAddr,
-    /// All nodes that are members or may become members, this one included.
-    pub(crate) peers: BTreeMap<u64, SocketAddr>,
-    /// The members that the groups begin with.
-    pub(crate) members: Vec<u64>,
-    pub(crate) data: PathBuf,
-    /// Entries of a group after which it takes a snapshot and compacts.
-    pub(crate) snapshot_every: u64,
-    pub(crate) fault: Option<Fault>,
-    /// Started by an orchestrator: the node ends when its standard input closes.
-    pub(crate) managed: bool,
 }
 
 /// A client's request.
@@ -102,23 +91,17 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
         Some(ids) => ids.split(',').map(str::parse).collect::<Result<_, _>>()?,
         None => peers.keys().copied().collect(),
     };
-    Ok(Command::Node(NodeArgs {
+    let node = NodeArgs {
         id,
         listen: address(need("--listen")?)?,
         peers,
         members,
         data: need("--data")?.into(),
-        snapshot_every: options.get("--snapshot-every").map_or(Ok(1000), |n| n.parse())?,
+        standby: None,
+        compress: false,
         fault,
         managed: options.contains_key("--managed"),
-    }))
-}
-
-fn peer(word: &str) -> Fallible<(u64, SocketAddr)> {
-    let (id, at) = word.split_once('=').ok_or_else(|| format!("{word:?} is not ID=ADDR"))?;
-    Ok((id.parse()?, address(at)?))
-}
-
-fn address(word: &str) -> Fallible<SocketAddr> {
-    Ok(word.to_socket_addrs()?.next().ok_or_else(|| format!("{word:?} is not an address"))?)
+    };
+    let snapshot_every = options.get("--snapshot-every").map_or(Ok(1000), |n| n.parse())?;
+    Ok(Command::Node { node, snapshot_every })
 }

@@ -6,9 +6,10 @@ use std::io::{IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::Fallible;
+use seawall_example_kv::Fallible;
+use seawall_example_kv::client::Client;
+
 use crate::args::ClientArgs;
-use crate::client::Client;
 use crate::node::groups;
 
 /// `kv_cluster client ...`
@@ -18,7 +19,7 @@ pub(crate) fn run(args: &ClientArgs) -> Fallible<()> {
     match args.words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["status"] => {
             let reports: Vec<_> = nodes.keys().filter_map(|id| client.status(*id).ok()).collect();
-            println!("{}", crate::report::table(&reports));
+            println!("{}", seawall_example_kv::report::table(&reports, crate::node::name_of));
         }
         ["get", key] => match client.get(1, key)? {
             Some(value) => {

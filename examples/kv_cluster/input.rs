@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::Fallible;
+use seawall_example_kv::Fallible;
 
 /// Larger files are skipped; they would not fit into an entry.
 const LARGEST_FILE: u64 = 8 << 20;

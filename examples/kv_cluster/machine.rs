@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use seawall_example_kv::Fallible;
+use seawall_example_kv::replica::listen::Pairs;
+use seawall_example_kv::replica::writes::after;
+use seawall_example_kv::wire::Frame;
 use seawall_replica::StateMachine;
-
-use crate::Fallible;
-use crate::listen::Pairs;
-use crate::wire::Frame;
-use crate::writes::after;
 
 /// The pairs of one group.
 #[derive(Default)]

@@ -4,16 +4,18 @@ use std::time::{Duration, Instant};
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
+use seawall_example_kv::args::NodeArgs;
+use seawall_example_kv::replica::listen::{self, Sharding};
+use seawall_example_kv::{Fallible, cluster};
 use seawall_replica::HostOptions;
 
-use crate::args::NodeArgs;
 use crate::machine::Map;
-use crate::{Fallible, cluster, listen};
 
 /// The group that stores what the cluster knows about itself.
 pub(crate) const META: u64 = 1;
 /// The groups among which keys are distributed by hash.
 pub(crate) const DATA: [u64; 4] = [2, 3, 4, 5];
+const GROUPS: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
 /// Prefix of the keys in the meta group.
 pub(crate) const META_PREFIX: &str = "meta/";
 
@@ -27,7 +29,7 @@ const SEGMENT: u64 = 32 << 20;
 
 /// All groups.
 pub(crate) fn groups() -> impl Iterator<Item = u64> {
-    [META].into_iter().chain(DATA)
+    GROUPS.into_iter()
 }
 
 /// A group's name, for people.
@@ -48,7 +50,7 @@ pub(crate) fn group_of(key: &str) -> u64 {
 
 /// Runs a node until it is killed or fails.
 #[tokio::main]
-pub(crate) async fn run(args: &NodeArgs) -> Fallible<()> {
+pub(crate) async fn run(args: &NodeArgs, snapshot_every: u64) -> Fallible<()> {
     if args.managed {
         cluster::end_with_the_parent()?;
     }
@@ -59,6 +61,9 @@ pub(crate) async fn run(args: &NodeArgs) -> Fallible<()> {
         .tick(TICK)
         .timeout(WITHIN)
         .largest_command(LARGEST_COMMAND)
-        .snapshot_every(args.snapshot_every);
-    listen::run(args, (log, begun.elapsed()), options, |_| Map::default()).await
+        .snapshot_every(snapshot_every);
+    listen::run(args, Sharding { groups: &GROUPS, group_of }, (log, begun.elapsed()), options, |_| {
+        Map::default()
+    })
+    .await
 }

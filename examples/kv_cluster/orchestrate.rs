@@ -8,14 +8,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Fallible;
+use seawall_example_kv::Fallible;
+use seawall_example_kv::client::Client;
+use seawall_example_kv::cluster::Cluster;
+use seawall_example_kv::members_key;
+use seawall_example_kv::report::{NodeReport, table};
+
 use crate::args::Trial;
-use crate::client::Client;
-use crate::cluster::Cluster;
 use crate::input::{self, Input};
-use crate::listen::members_key;
 use crate::node::{DATA, META, META_PREFIX, groups};
-use crate::report::{NodeReport, table};
 
 const NODES: [u64; 3] = [1, 2, 3];
 const ALL: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
@@ -262,7 +263,7 @@ impl Course {
 
     fn verdict(&mut self) -> Fallible<bool> {
         let reports = self.wait_until_equal()?;
-        println!("\n{}", table(&reports));
+        println!("\n{}", table(&reports, crate::node::name_of));
         let (mut lost, mut wrong) = (0, 0);
         for id in NODES {
             let mut found = self.client.dump(id)?;

@@ -23,6 +23,9 @@ fn documents() -> Vec<PathBuf> {
     }
     let mut all = Vec::new();
     walk(root(), &mut all);
+    // The links in a copy are relative to its original.
+    let copies = crate::copies::copies();
+    all.retain(|path| copies.iter().all(|(_, copy)| copy != path));
     all
 }
 

@@ -34,7 +34,7 @@ const TOOL: &str = "crates/cli/src";
 const REPLICA: &str = "crates/replica/src";
 const ARCHIVE: &str = "crates/archive/src";
 const OPENRAFT: &str = "crates/openraft/src";
-/// The same for openraft 0.9. What it shares with that are links.
+/// The same for openraft 0.9. The shared files are copies.
 const OPENRAFT_09: &str = "crates/openraft-09/src";
 
 fn sources_of_the_library() -> Vec<(PathBuf, String)> {

@@ -1,6 +1,7 @@
 //! The project itself: sources, documents, and what others are compiled against. Each file says what it shows.
 
 mod circles;
+mod copies;
 mod deliberate_faults;
 mod documents;
 mod house_rules;

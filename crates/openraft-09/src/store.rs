@@ -1,1 +1,246 @@
-../../openraft/src/store.rs
+//! One group's log store: openraft's values, encoded and decoded on their way to and from the log. `traits` has openraft's names for what it does.
+
+use std::borrow::Borrow;
+use std::fmt::{self, Debug};
+use std::io;
+use std::marker::PhantomData;
+use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
+
+use seawall::groups::{Entry, Position};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::codec::{Codec, MessagePack};
+use crate::error::{Error, Result};
+use crate::log::{Log, Seat};
+use crate::options::StoreOptions;
+use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
+use crate::version::{
+    EntryOf, LogIdOf, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, position, position_of_entry,
+    term_of_vote,
+};
+
+impl Log {
+    /// openraft's log store of this group, to be passed to `Raft::new`. A missing group is made. Nothing is awaited but room in the
+    /// log.
+    ///
+    /// # Errors
+    /// [`Error::InUse`] while there is another store of the group; [`Error::OtherCodec`]; [`Error::NotOpenraft`]; [`Error::Log`].
+    pub async fn group<C: RaftTypeConfig>(&self, id: u64) -> Result<GroupStore<C>> {
+        self.group_with_codec(id).await
+    }
+
+    /// Like [`Log::group`], with another [`Codec`].
+    ///
+    /// # Errors
+    /// As [`Log::group`].
+    pub async fn group_with_codec<C: RaftTypeConfig, K: Codec>(&self, id: u64) -> Result<GroupStore<C, K>> {
+        Ok(GroupStore::new(self, self.raw(id, K::NAME).await?))
+    }
+}
+
+/// One group's `RaftLogStorage`; made by [`Log::group`].
+///
+/// | call | when it returns |
+/// |---|---|
+/// | `append` | the entries can be read; the callback is called when they are durable, by the thread that made them so |
+/// | `save_vote`, `truncate`, `truncate_after` | it is durable |
+/// | `purge`, `save_committed` | it is done, and durable no later than anything saved after it |
+///
+/// No call waits for the disk on the thread that polls it.
+pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
+    reader: GroupReader<C, K>,
+    _seat: Seat,
+}
+
+/// One group's `RaftLogReader`. It sees what is appended at once.
+pub struct GroupReader<C: RaftTypeConfig, K: Codec = MessagePack> {
+    raw: Arc<RawLog>,
+    options: StoreOptions,
+    types: PhantomData<fn() -> (C, K)>,
+}
+
+impl<C: RaftTypeConfig, K: Codec> Clone for GroupReader<C, K> {
+    fn clone(&self) -> Self {
+        GroupReader { raw: Arc::clone(&self.raw), options: self.options, types: PhantomData }
+    }
+}
+
+impl<C: RaftTypeConfig, K: Codec> Debug for GroupStore<C, K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupStore").field("group", &self.reader.raw.id()).finish_non_exhaustive()
+    }
+}
+
+impl<C: RaftTypeConfig, K: Codec> Debug for GroupReader<C, K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupReader").field("group", &self.raw.id()).finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
+impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
+    fn failed(&self, what: &'static str) -> impl FnOnce(io::Error) -> Error {
+        let group = self.raw.id();
+        move |source| Error::Codec { group, what, source: Arc::new(source) }
+    }
+
+    fn encode<T: Serialize>(&self, what: &'static str, at: Position, value: &T) -> Result<Encoded> {
+        let mut bytes = Vec::new();
+        K::encode(value, &mut bytes).map_err(self.failed(what))?;
+        Ok(Encoded { at, bytes })
+    }
+
+    fn decode<T: DeserializeOwned>(&self, what: &'static str, bytes: &[u8]) -> Result<T> {
+        K::decode(bytes).map_err(self.failed(what))
+    }
+
+    fn entries(&self, read: &[Entry]) -> Result<Vec<EntryOf<C>>> {
+        read.iter().map(|entry| self.decode("entries", &entry.payload)).collect()
+    }
+
+    pub(crate) fn vote(&self) -> Result<Option<VoteOf<C>>> {
+        self.raw.saved(VOTE)?.map(|vote| self.decode("vote", &vote.bytes)).transpose()
+    }
+
+    pub(crate) async fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<EntryOf<C>>> {
+        self.entries(&self.raw.read(range, max_bytes).await?)
+    }
+
+    /// As many of the first entries of `range` as are to be in memory at once.
+    pub(crate) async fn read_some(&self, range: Range<u64>) -> Result<Vec<EntryOf<C>>> {
+        self.read(range, self.options.read_bytes).await
+    }
+}
+
+impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
+    pub(crate) fn new(log: &Log, (raw, seat): (RawLog, Seat)) -> Self {
+        let reader = GroupReader { raw: Arc::new(raw), options: log.store_options(), types: PhantomData };
+        GroupStore { reader, _seat: seat }
+    }
+
+    pub(crate) fn reader(&self) -> GroupReader<C, K> {
+        self.reader.clone()
+    }
+
+    fn encode_log_id(&self, id: &LogIdOf<C>) -> Result<Encoded> {
+        self.reader.encode("log id", position::<C>(id), id)
+    }
+
+    /// The last purged log id, and the last one.
+    pub(crate) async fn ends(&self) -> Result<(Option<LogIdOf<C>>, Option<LogIdOf<C>>)> {
+        let reader = &self.reader;
+        let purged: Option<LogIdOf<C>> =
+            reader.raw.saved(PURGED)?.map(|id| reader.decode("log id", &id.bytes)).transpose()?;
+        let last = reader.entries(reader.raw.last().await?.as_slice())?;
+        let last = last.first().map(log_id::<C>).or_else(|| purged.clone());
+        Ok((purged, last))
+    }
+
+    /// Saves a vote durably. It must not go back.
+    pub(crate) async fn set_vote(&self, vote: &VoteOf<C>) -> Result<()> {
+        if let Some(stored) = self.reader.vote()?.filter(|stored| !follows::<C>(vote, stored)) {
+            let (stored, offered) = (stored.to_string(), vote.to_string());
+            return Err(Error::VoteFalls { group: self.reader.raw.id(), stored, offered });
+        }
+        self.reader.raw.save_vote(&self.encode_vote(vote)?).await
+    }
+
+    fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {
+        self.reader.encode("vote", Position { index: 0, term: term_of_vote::<C>(vote) }, vote)
+    }
+
+    pub(crate) async fn set_committed(&self, committed: Option<LogIdOf<C>>) -> Result<()> {
+        let committed = match &committed {
+            Some(id) => self.encode_log_id(id)?,
+            None => Encoded { at: Position::default(), bytes: Vec::new() },
+        };
+        self.reader.raw.save_committed(&committed, self.reader.options.sync_committed).await
+    }
+
+    pub(crate) fn committed(&self) -> Result<Option<LogIdOf<C>>> {
+        let saved = self.reader.raw.saved(COMMITTED)?.filter(|id| !id.bytes.is_empty());
+        saved.map(|id| self.reader.decode("log id", &id.bytes)).transpose()
+    }
+
+    /// Appends entries, and calls `done` when they are durable, or with the error that is also returned.
+    pub(crate) async fn add<I>(
+        &self,
+        entries: I,
+        done: impl FnOnce(io::Result<()>) + Send + 'static,
+    ) -> Result<()>
+    where
+        I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
+    {
+        let submitted = match self.new_entries(entries) {
+            Ok(entries) => self.reader.raw.append(&entries).await,
+            Err(e) => Err(e),
+        };
+        match submitted {
+            Ok(Some(ticket)) => {
+                ticket.on_done(move |outcome| done(outcome.map(|_| ()).map_err(|e| Error::from(e).into())));
+            }
+            Ok(None) => done(Ok(())),
+            Err(e) => {
+                done(Err(e.clone().into()));
+                return Err(e);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn new_entries<E: Borrow<EntryOf<C>>>(
+        &self,
+        entries: impl IntoIterator<Item = E>,
+    ) -> Result<NewEntries> {
+        let mut new = NewEntries::default();
+        for entry in entries {
+            let entry: &EntryOf<C> = entry.borrow();
+            K::encode(entry, &mut new.bytes).map_err(self.reader.failed("entries"))?;
+            new.ends.push((position_of_entry::<C>(entry), new.bytes.len()));
+        }
+        Ok(new)
+    }
+
+    /// Whether these are the stored entries of `range`.
+    pub(crate) async fn has(&self, range: Range<u64>, entries: &NewEntries) -> Result<bool> {
+        let stored = self.reader.raw.read(range, u64::MAX).await?;
+        let at = |entry: &Entry| Position { index: entry.index, term: entry.term };
+        Ok(entries.iter().eq(stored.iter().map(|entry| (at(entry), &*entry.payload))))
+    }
+
+    /// Saves the last of what a copied group has; from then on the group is there.
+    pub(crate) async fn finish_copy(
+        &self,
+        vote: Option<VoteOf<C>>,
+        committed: Option<LogIdOf<C>>,
+    ) -> Result<()> {
+        let vote = vote.map(|vote| self.encode_vote(&vote)).transpose()?;
+        let committed = committed.map(|id| self.encode_log_id(&id)).transpose()?;
+        self.reader.raw.finish_copy(vote.as_ref(), committed.as_ref(), K::NAME).await
+    }
+
+    /// Durably removes the entries from this index on.
+    pub(crate) async fn remove_from(&self, index: u64) -> Result<()> {
+        self.reader.raw.truncate(index).await
+    }
+
+    /// Removes the entries up to and including this one.
+    pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
+        self.reader.raw.purge(&self.encode_log_id(id)?).await
+    }
+}

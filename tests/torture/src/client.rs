@@ -5,12 +5,11 @@ use std::io::BufReader;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::wire::{Answer, Form, Request};
+use crate::wire::{self, Answer, Request};
 
 const CONNECT_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct Client {
-    form: Form,
     nodes: BTreeMap<u64, SocketAddr>,
     links: BTreeMap<u64, BufReader<TcpStream>>,
 }
@@ -25,8 +24,8 @@ pub(crate) enum Silence {
 }
 
 impl Client {
-    pub(crate) fn new(form: Form, nodes: &BTreeMap<u64, SocketAddr>) -> Self {
-        Client { form, nodes: nodes.clone(), links: BTreeMap::new() }
+    pub(crate) fn new(nodes: &BTreeMap<u64, SocketAddr>) -> Self {
+        Client { nodes: nodes.clone(), links: BTreeMap::new() }
     }
 
     fn link(&mut self, node: u64) -> Option<&mut BufReader<TcpStream>> {
@@ -40,12 +39,11 @@ impl Client {
 
     /// Sends a request to this node, and returns its answer.
     pub(crate) fn ask(&mut self, node: u64, request: &Request, within: Duration) -> Result<Answer, Silence> {
-        let form = self.form;
         let link = self.link(node).ok_or(Silence::NotSent)?;
         let limits = link.get_ref().set_read_timeout(Some(within));
         let limits = limits.and_then(|()| link.get_ref().set_write_timeout(Some(within)));
         let answer =
-            limits.and_then(|()| form.send(request, link.get_mut())).and_then(|()| form.receive(link));
+            limits.and_then(|()| wire::send(request, link.get_mut())).and_then(|()| wire::receive(link));
         answer.map_err(|_| {
             // What a broken connection still delivers belongs to another request.
             self.links.remove(&node);
@@ -59,7 +57,7 @@ impl Client {
         let mut answer = self.ask(node, &Request::Dump, within).ok()?;
         while let Answer::Pair { key, value } = answer {
             all.insert(key, value);
-            answer = match self.form.receive(self.links.get_mut(&node)?) {
+            answer = match wire::receive(self.links.get_mut(&node)?) {
                 Ok(next) => next,
                 Err(_) => {
                     self.links.remove(&node);

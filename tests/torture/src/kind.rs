@@ -30,8 +30,8 @@ impl Kind {
 
     pub(crate) fn form(self) -> Form {
         match self {
-            Kind::DurableKv | Kind::KvCluster => Form::Tagged,
-            Kind::OpenraftKv => Form::MessagePack,
+            Kind::DurableKv | Kind::KvCluster => Form::Replica,
+            Kind::OpenraftKv => Form::Openraft,
         }
     }
 

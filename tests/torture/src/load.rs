@@ -13,7 +13,6 @@ use parking_lot::{Mutex, RwLock};
 use crate::client::{Client, Silence};
 use crate::cluster::Members;
 use crate::history::{Action, Operation, Value, decode, encode, piece};
-use crate::kind::Kind;
 use crate::network::Network;
 use crate::wire::{Answer, Request};
 
@@ -91,8 +90,8 @@ impl Load {
     }
 
     /// One client, until the load ends.
-    pub(crate) fn run(&self, id: usize, seed: u64, kind: Kind, network: &Network) {
-        let client = Client::new(kind.form(), network.nodes());
+    pub(crate) fn run(&self, id: usize, seed: u64, network: &Network) {
+        let client = Client::new(network.nodes());
         let mut user = User { load: self, id, random: fastrand::Rng::with_seed(seed), client };
         while !self.is_over() {
             if !user.operate() {
@@ -102,14 +101,14 @@ impl Load {
     }
 
     /// Reads every key for the last time. Returns those that nobody could read.
-    pub(crate) fn read_all(&self, kind: Kind, network: &Network) -> Vec<String> {
+    pub(crate) fn read_all(&self, network: &Network) -> Vec<String> {
         let (keys, next, unread) = (self.keys(), AtomicUsize::new(0), Mutex::new(Vec::new()));
         let end = Instant::now() + SETTLE_WITHIN;
         thread::scope(|scope| {
             for id in 0..CLIENTS {
                 let (keys, next, unread) = (&keys, &next, &unread);
                 scope.spawn(move || {
-                    let client = Client::new(kind.form(), network.nodes());
+                    let client = Client::new(network.nodes());
                     let random = fastrand::Rng::with_seed(id as u64);
                     let mut user = User { load: self, id, random, client };
                     while let Some(key) = keys.get(next.fetch_add(1, Ordering::Relaxed)) {

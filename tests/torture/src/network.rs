@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_partition_cuts_each_direction_and_delivers_late() {
-        let network = Network::new(Form::Tagged, &[1, 2, 3]).unwrap();
+        let network = Network::new(Form::Replica, &[1, 2, 3]).unwrap();
         let mut stream = echo(&network);
         answers(&mut stream).unwrap();
         for cut in [(1, 2), (2, 1)] {
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn what_is_on_a_broken_connection_is_lost() {
-        let network = Network::new(Form::Tagged, &[1, 2]).unwrap();
+        let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         let mut stream = echo(&network);
         answers(&mut stream).unwrap();
         network.cut(true, |_, _| true);
@@ -374,7 +374,7 @@ mod tests {
 
     /// Numbered messages to node 2, as they arrive there: on the first connection, and on any.
     fn arrived(is_unreliable: bool) -> (Vec<u8>, Vec<u8>) {
-        let network = Network::new(Form::Tagged, &[1, 2]).unwrap();
+        let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         let listener = TcpListener::bind(network.nodes()[&2]).unwrap();
         network.make_unreliable(1, is_unreliable);
         let mut stream = TcpStream::connect(network.seen_by(1, 2).unwrap()).unwrap();
@@ -414,7 +414,7 @@ mod tests {
 
     #[test]
     fn what_is_no_message_between_members_is_always_delivered() {
-        let network = Network::new(Form::Tagged, &[1, 2]).unwrap();
+        let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         network.make_unreliable(2, true);
         let mut stream = echo(&network);
         // A snapshot's data follow its frame, and look like anything.

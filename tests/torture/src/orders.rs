@@ -22,7 +22,7 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new(kind: Kind, network: &Network, members: &Members) -> Self {
-        Operator { client: Client::new(kind.form(), network.nodes()), kind, members: members.clone() }
+        Operator { client: Client::new(network.nodes()), kind, members: members.clone() }
     }
 
     /// Repeats an order to every group until its leader says that it is carried out. The error has the last answer.

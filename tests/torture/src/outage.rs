@@ -109,10 +109,8 @@ impl Trials {
         thread::scope(|scope| {
             for (n, pulse) in pulses.iter().enumerate() {
                 for node in cluster.members.all() {
-                    let (network, kind, is_over) = (&network, cluster.kind, &is_over);
-                    scope.spawn(move || {
-                        write(kind, network, n, node, || pulse.beat(begun.elapsed()), is_over)
-                    });
+                    let (network, is_over) = (&network, &is_over);
+                    scope.spawn(move || write(network, n, node, || pulse.beat(begun.elapsed()), is_over));
                 }
             }
             let mut measure = || -> Fallible<Duration> {
@@ -133,8 +131,8 @@ impl Trials {
 }
 
 /// Puts a key again and again, beginning at this node each time.
-fn write(kind: Kind, network: &Network, key: usize, node: u64, beat: impl Fn(), is_over: &AtomicBool) {
-    let mut client = Client::new(kind.form(), network.nodes());
+fn write(network: &Network, key: usize, node: u64, beat: impl Fn(), is_over: &AtomicBool) {
+    let mut client = Client::new(network.nodes());
     let request = Request::Put { key: format!("key {key}"), value: vec![b'.'; 1000] };
     while !is_over.load(Ordering::Relaxed) {
         let answer = match client.ask(node, &request, ANSWER_WITHIN) {

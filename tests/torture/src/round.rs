@@ -58,10 +58,10 @@ impl Round {
         let network = Arc::clone(&cluster.network);
         let mut outcome = thread::scope(|scope| {
             let (load, watch, network) = (&load, &watch, &network);
-            scope.spawn(move || watch.run(self.kind, network, || load.is_over()));
+            scope.spawn(move || watch.run(network, || load.is_over()));
             for id in 0..CLIENTS {
                 let seed = self.seed.wrapping_mul(1000).wrapping_add(id as u64);
-                scope.spawn(move || load.run(id, seed, self.kind, network));
+                scope.spawn(move || load.run(id, seed, network));
             }
             let mut nemesis = Nemesis::new(&mut cluster, watch, self.seed, begun);
             let done = self.wait_for_leaders(watch).and_then(|()| {
@@ -86,7 +86,7 @@ impl Round {
 
     /// In the end every key can be read, and every member has the same. Returns what is not so.
     fn not_settled(&self, load: &Load, cluster: &Cluster) -> Vec<String> {
-        let unread = load.read_all(self.kind, &cluster.network);
+        let unread = load.read_all(&cluster.network);
         let keys = unread.first().map(|key| {
             let (count, all) = (unread.len(), load.keys().len());
             format!("{count} of {all} keys could not be read in the end: {key:?} and others")

@@ -82,7 +82,7 @@ pub(crate) fn emptied(cluster: &mut Cluster, operator: &mut Operator, voter: u64
     }
     others.first_half(cluster);
     thread::sleep(WHILE);
-    let mut client = Client::new(cluster.kind.form(), cluster.network.nodes());
+    let mut client = Client::new(cluster.network.nodes());
     let before = commits(&mut client, leader);
     if before.is_empty() {
         cluster.network.cut(false, |_, _| true);

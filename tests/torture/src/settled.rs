@@ -19,7 +19,7 @@ type Contents = Option<BTreeMap<String, Vec<u8>>>;
 /// Waits until all members have applied the same in each group, and hold the same. Returns how they differ if that does
 /// not come.
 pub(crate) fn laggards(kind: Kind, network: &Network, members: &[u64]) -> Vec<String> {
-    let mut client = Client::new(kind.form(), network.nodes());
+    let mut client = Client::new(network.nodes());
     let begun = Instant::now();
     loop {
         let said: Vec<_> = members.iter().map(|node| (*node, state_of(&mut client, *node))).collect();

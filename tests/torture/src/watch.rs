@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::kind::Kind;
 use crate::network::Network;
 use crate::wire::{Answer, Request};
 
@@ -38,8 +37,8 @@ struct Seen {
 
 impl Watch {
     /// Asks all nodes again and again, until `is_over`.
-    pub(crate) fn run(&self, kind: Kind, network: &Network, is_over: impl Fn() -> bool) {
-        let mut client = Client::new(kind.form(), network.nodes());
+    pub(crate) fn run(&self, network: &Network, is_over: impl Fn() -> bool) {
+        let mut client = Client::new(network.nodes());
         while !is_over() {
             for node in network.nodes().keys() {
                 if let Ok(Answer::Text { text }) = client.ask(*node, &Request::Status, ANSWER_WITHIN) {

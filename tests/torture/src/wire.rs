@@ -1,20 +1,17 @@
-//! What the nodes of the examples say to clients: requests and answers, in either of their forms.
+//! The client protocol of the example nodes (`examples/kv/src/wire.rs`), implemented independently.
 //!
-//! Both are frames behind their length (u32, little-endian). Those of `durable_kv` and `kv_cluster` are a tag and a body
-//! (`examples/kv_cluster/wire.rs`); those of `openraft_kv` are MessagePack.
+//! A frame is its length (u32, little-endian), a tag and a body.
 
 use std::io::{self, Read, Write};
-
-use serde::{Deserialize, Serialize};
 
 /// A longer answer is not valid.
 const LARGEST: u32 = 1 << 26;
 
-/// How a kind of node speaks.
+/// The protocol between the nodes of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    Tagged,
-    MessagePack,
+    Replica,
+    Openraft,
 }
 
 /// A node's first words to another one.
@@ -31,31 +28,26 @@ pub(crate) enum Part {
     Other,
 }
 
-/// The names are those of the frames of `openraft_kv`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Put {
         key: String,
-        #[serde(with = "serde_bytes")]
         value: Vec<u8>,
     },
     Append {
         key: String,
-        #[serde(with = "serde_bytes")]
         value: Vec<u8>,
     },
     Swap {
         key: String,
-        #[serde(with = "serde_bytes")]
         old: Vec<u8>,
-        #[serde(with = "serde_bytes")]
         value: Vec<u8>,
     },
     Get {
         key: String,
     },
     Status,
-    /// Only with [`Form::Tagged`]. The answers are [`Answer::Pair`]s, and then [`Answer::End`].
+    /// The answers are [`Answer::Pair`]s, and then [`Answer::End`].
     Dump,
     Order {
         group: u64,
@@ -63,7 +55,7 @@ pub(crate) enum Request {
     },
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Done,
     /// A swap found another value.
@@ -77,7 +69,6 @@ pub(crate) enum Answer {
         why: String,
     },
     Value {
-        #[serde(with = "serde_bytes")]
         value: Vec<u8>,
     },
     Nothing,
@@ -86,7 +77,6 @@ pub(crate) enum Answer {
     },
     Pair {
         key: String,
-        #[serde(with = "serde_bytes")]
         value: Vec<u8>,
     },
     End,
@@ -97,50 +87,44 @@ fn bad(what: &str) -> io::Error {
 }
 
 impl Form {
-    pub(crate) fn send(self, request: &Request, to: &mut impl Write) -> io::Result<()> {
-        let frame = match self {
-            Form::Tagged => tagged(request),
-            Form::MessagePack => rmp_serde::to_vec_named(request).map_err(io::Error::other)?,
-        };
-        let len = u32::try_from(frame.len()).map_err(io::Error::other)?;
-        to.write_all(&[&len.to_le_bytes(), frame.as_slice()].concat())
-    }
-
     /// What a frame is on a connection between nodes, behind the `greeting` so far.
     ///
-    /// Nodes of [`Form::Tagged`] stand on `seawall-replica`. One says that it is a member, and then who it is and whether messages follow
+    /// Nodes of [`Form::Replica`] stand on `seawall-replica`. One says that it is a member, and then who it is and whether messages follow
     /// or a snapshot (`crates/replica/src/network/handshake.rs`).
     pub(crate) fn part(self, greeting: &[u8], frame: &[u8]) -> Part {
         /// Where a greeting says what follows: behind the length and eight letters.
         const PURPOSE: usize = 12;
         match (self, greeting) {
-            (Form::MessagePack, _) => Part::Message { may_come_twice: true },
-            (Form::Tagged, []) if frame == MEMBER => Part::Greeting,
-            (Form::Tagged, greeting) if greeting == MEMBER && frame.get(PURPOSE) == Some(&1) => {
+            (Form::Openraft, _) => Part::Message { may_come_twice: true },
+            (Form::Replica, []) if frame == MEMBER => Part::Greeting,
+            (Form::Replica, greeting) if greeting == MEMBER && frame.get(PURPOSE) == Some(&1) => {
                 Part::Greeting
             }
-            (Form::Tagged, greeting) if greeting.len() > MEMBER.len() => {
+            (Form::Replica, greeting) if greeting.len() > MEMBER.len() => {
                 // Raft's own. The others are commands and orders, of which a connection loses some, and doubles none.
                 Part::Message { may_come_twice: frame.get(4) == Some(&1) }
             }
             _ => Part::Other,
         }
     }
+}
 
-    pub(crate) fn receive(self, from: &mut impl Read) -> io::Result<Answer> {
-        let mut len = [0; 4];
-        from.read_exact(&mut len)?;
-        let len = u32::from_le_bytes(len);
-        if len == 0 || len > LARGEST {
-            return Err(bad("an answer of impossible length"));
-        }
-        let mut frame = vec![0; len as usize];
-        from.read_exact(&mut frame)?;
-        match self {
-            Form::Tagged => answer(&frame),
-            Form::MessagePack => rmp_serde::from_slice(&frame).map_err(io::Error::other),
-        }
+pub(crate) fn send(request: &Request, to: &mut impl Write) -> io::Result<()> {
+    let frame = tagged(request);
+    let len = u32::try_from(frame.len()).map_err(io::Error::other)?;
+    to.write_all(&[&len.to_le_bytes(), frame.as_slice()].concat())
+}
+
+pub(crate) fn receive(from: &mut impl Read) -> io::Result<Answer> {
+    let mut len = [0; 4];
+    from.read_exact(&mut len)?;
+    let len = u32::from_le_bytes(len);
+    if len == 0 || len > LARGEST {
+        return Err(bad("an answer of impossible length"));
     }
+    let mut frame = vec![0; len as usize];
+    from.read_exact(&mut frame)?;
+    answer(&frame)
 }
 
 /// The first frame with its length, and what follows. `None` if it is not complete.

@@ -4,7 +4,11 @@
 mod support;
 
 mod adaptor;
+#[path = "../../../openraft/tests/store/applied.rs"]
 mod applied;
+#[path = "../../../openraft/tests/store/copy.rs"]
 mod copy;
+#[path = "../../../openraft/tests/store/crashes.rs"]
 mod crashes;
+#[path = "../../../openraft/tests/store/suite.rs"]
 mod suite;

@@ -12,6 +12,7 @@ use openraft::{
     SnapshotMeta, StorageError, StoredMembership,
 };
 
+#[path = "../../../openraft/tests/support/restarted.rs"]
 pub mod restarted;
 mod restarted_calls;
 pub mod version;

@@ -5,11 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use seawall_example_kv::wire::Frame;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
+use crate::rpc::{Call, decode, encode};
 use crate::version::BasicNode;
-use crate::wire::{Call, Frame, decode};
 
 /// The network of one group.
 pub(crate) struct Network {
@@ -49,7 +50,7 @@ impl Peer {
             Some(stream) => stream,
             None => self.connect().await.map_err(NoAnswer::Unreachable)?,
         };
-        let frame = Frame::Raft { group: self.group, call: Box::new(call) };
+        let frame = Frame::Raft { group: self.group, call: encode(&call).map_err(NoAnswer::Broken)? };
         // What a broken connection still delivers belongs to another call, so it is kept only after an answer.
         let asked = tokio::time::timeout(within, ask(stream, &frame)).await;
         let (stream, answer) = asked.unwrap_or_else(|e| Err(e.into())).map_err(NoAnswer::Broken)?;

@@ -5,25 +5,22 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_example_kv::fault::Fault;
+use seawall_example_kv::orders::Order;
+use seawall_example_kv::wire::Frame;
+use seawall_example_kv::{Fallible, members_key};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::Fallible;
-use crate::fault::Fault;
 use crate::link::Network;
 use crate::machine::{Change, Write};
+use crate::membership::{carry_out, is_reached};
 use crate::node::{Member, Node, group_of};
-use crate::orders::Order;
 use crate::removed::is_removed_leader;
+use crate::rpc::decode;
 use crate::version::{Refused, confirm_leader, local_commit, metrics, pass_on, write};
-use crate::wire::Frame;
 
 /// A request without an outcome after this time is answered with "again".
 const WITHIN: Duration = Duration::from_secs(3);
-
-/// The key under which a dump has a group's members.
-pub(crate) fn members_key(group: u64) -> String {
-    format!("(members of group {group})")
-}
 
 pub(crate) async fn run(listener: &TcpListener, node: Arc<Node>) -> io::Result<()> {
     loop {
@@ -55,7 +52,7 @@ impl Node {
     async fn answer(&self, request: Frame) -> Fallible<Frame> {
         match request {
             Frame::Raft { group, call } => {
-                let value = pass_on(&self.member(group)?.raft, *call).await?;
+                let value = pass_on(&self.member(group)?.raft, decode(&call)?).await?;
                 Ok(Frame::Value { value })
             }
             Frame::Put { key, value } => self.write(key, Change::Put(value.into())).await,
@@ -67,14 +64,14 @@ impl Node {
             Frame::Order { group, words } => {
                 let raft = &self.member(group)?.raft;
                 let order = Order::parse(&words)?;
-                if order.is_reached(raft) {
+                if is_reached(order, raft) {
                     return Ok(Frame::Done);
                 }
                 if is_removed_leader(raft) {
                     return Ok(Frame::GoTo { leader: 0 });
                 }
                 let network = Network { group, peers: self.peers.clone() };
-                outcome(async { order.carry_out(raft, network).await.map(|()| Frame::Done) }).await
+                outcome(async { carry_out(order, raft, network).await.map(|()| Frame::Done) }).await
             }
             Frame::Status => Ok(Frame::Text { text: self.status().await }),
             _ => Err("an answer is no request".into()),

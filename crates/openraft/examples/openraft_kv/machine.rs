@@ -16,8 +16,8 @@ use seawall_openraft::seawall::io::{Disk as _, RealDisk};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use crate::rpc::{decode, encode};
 use crate::version::{Entry, LogId, Members, SnapshotMeta, meta};
-use crate::wire::{decode, encode};
 
 /// A command: what happens to the value of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -15,46 +15,16 @@
 //!
 //! `--fault stale-reads` and `--fault early-answers` build a mistake into the nodes. The trial must find it, and fail.
 
-mod args;
-mod carry_out;
-mod client;
-mod cluster;
 mod early;
-mod fault;
 mod link;
 mod listen;
-mod load;
 mod machine;
+mod membership;
 mod node;
-mod orders;
 mod removed;
-mod report;
-mod trial;
+mod rpc;
 mod version;
-mod wire;
 
-use std::process::ExitCode;
-
-use args::Command;
-
-/// The result of fallible functions here; the message is for the person at the terminal.
-pub(crate) type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-fn main() -> ExitCode {
-    let done = args::parse(std::env::args().skip(1)).and_then(|command| match command {
-        Command::Help => {
-            println!("{}", args::USAGE);
-            Ok(true)
-        }
-        Command::Trial(trial) => trial::run(&trial),
-        Command::Node(node) => node::run(node).map(|()| true),
-    });
-    match done {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(e) => {
-            eprintln!("openraft_kv: {e}");
-            ExitCode::from(2)
-        }
-    }
+fn main() -> std::process::ExitCode {
+    seawall_example_kv::main("openraft_kv", node::run)
 }

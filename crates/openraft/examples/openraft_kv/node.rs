@@ -8,30 +8,24 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::select_all;
 use openraft::{Config, SnapshotPolicy};
+use seawall_example_kv::args::{NodeArgs, SEGMENT};
+use seawall_example_kv::fault::Fault;
+use seawall_example_kv::trial::GROUPS;
+use seawall_example_kv::{Fallible, cluster};
 use seawall_openraft::{Log, LogOptions};
 use tokio::net::TcpListener;
 
-use crate::args::{NodeArgs, SEGMENT};
 use crate::early::Early;
-use crate::fault::Fault;
 use crate::link::Network;
+use crate::listen;
 use crate::machine::Machine;
 use crate::version::{BasicNode, Raft, Types, defaults};
-use crate::{Fallible, cluster, listen};
-
-/// The groups among which keys are distributed by hash.
-pub(crate) const GROUPS: [u64; 4] = [1, 2, 3, 4];
 
 /// The group that a key belongs to. All nodes run the same program, so they agree.
 pub(crate) fn group_of(key: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);
     1 + hasher.finish() % GROUPS.len() as u64
-}
-
-/// A group's name, for people.
-pub(crate) fn name_of(group: u64) -> String {
-    format!("data {group}")
 }
 
 /// One group on this node.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{Config, RaftMetrics, StorageError, StoredMembership};
+use seawall_example_kv::Fallible;
 use serde::{Deserialize, Serialize};
 use tokio::sync::RwLock;
 
-use crate::Fallible;
 use crate::link::Network;
 use crate::machine::Write;
-use crate::wire::{Call, encode};
+use crate::rpc::{Call, encode};
 
 // The answer to a write is whether it was done.
 openraft::declare_raft_types!(pub(crate) Types: D = Write, R = bool);

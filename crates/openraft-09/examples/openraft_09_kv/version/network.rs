@@ -4,8 +4,8 @@ use std::error::Error;
 use std::future::Future;
 
 use openraft::error::{
-    Fatal, Infallible, InstallSnapshotError, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError,
-    Unreachable,
+    Fatal, Infallible, InstallSnapshotError, NetworkError, RPCError, RaftError, ReplicationClosed,
+    StreamingError, Unreachable,
 };
 use openraft::network::RPCOption;
 use openraft::raft::{
@@ -15,7 +15,7 @@ use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot};
 
 use super::{Append, AskForVote, BasicNode, Types, Vote};
 use crate::link::{Network, NoAnswer, Peer};
-use crate::wire::Call;
+use crate::rpc::Call;
 
 type Failed<E = Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 

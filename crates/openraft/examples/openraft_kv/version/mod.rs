@@ -12,11 +12,11 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::{Config, RaftMetrics, ReadPolicy};
+use seawall_example_kv::Fallible;
 
-use crate::Fallible;
 use crate::link::Network;
 use crate::machine::{Machine, Write};
-use crate::wire::{Call, encode};
+use crate::rpc::{Call, encode};
 
 // The answer to a write is whether it was done.
 openraft::declare_raft_types!(

@@ -10,7 +10,7 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::{Append, AskForVote, BasicNode, Lead, Types, Vote};
 use crate::link::{Network, NoAnswer, Peer};
-use crate::wire::Call;
+use crate::rpc::Call;
 
 impl From<NoAnswer> for RPCError<Types> {
     fn from(why: NoAnswer) -> Self {

@@ -10,22 +10,30 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 
+use super::shared_port::SharedPort;
 use crate::Fallible;
 use crate::args::NodeArgs;
 use crate::fault::Fault;
-use crate::node::{group_of, groups};
+use crate::members_key;
 use crate::orders::Order;
-use crate::shared_port::SharedPort;
 use crate::wire::Frame;
 
 /// A state machine that has pairs, and answers whether a write was not refused.
-pub(crate) trait Pairs: StateMachine<Command = Frame, Answer = bool> {
+pub trait Pairs: StateMachine<Command = Frame, Answer = bool> {
     fn get(&self, key: &str) -> Fallible<Option<Arc<[u8]>>>;
 
     fn all(&self) -> Fallible<BTreeMap<String, Arc<[u8]>>>;
 }
 
+/// The groups of a service, and the mapping from keys to groups.
+#[derive(Clone, Copy)]
+pub struct Sharding {
+    pub groups: &'static [u64],
+    pub group_of: fn(&str) -> u64,
+}
+
 struct Service<M> {
+    sharding: Sharding,
     host: Host,
     /// The host's, to tell how it is.
     log: RaftLog,
@@ -38,14 +46,10 @@ struct Service<M> {
     fault: Option<Fault>,
 }
 
-/// The key under which a dump has a group's members.
-pub(crate) fn members_key(group: u64) -> String {
-    format!("(members of group {group})")
-}
-
 /// Serves clients until this node's part of a group has failed. Opening the log took `recovered`.
-pub(crate) async fn run<M: Pairs>(
+pub async fn run<M: Pairs>(
     args: &NodeArgs,
+    sharding: Sharding,
     (log, recovered): (RaftLog, Duration),
     options: HostOptions,
     machine: impl Fn(u64) -> M + Send + Sync + 'static,
@@ -55,7 +59,7 @@ pub(crate) async fn run<M: Pairs>(
     let peers = args.peers.iter().map(|(id, address)| (*id, address.to_string()));
     let host = options.transport(port).start(log.clone(), peers).await?;
     let mut replicas = BTreeMap::new();
-    for group in groups() {
+    for &group in sharding.groups {
         let replica = if args.members.contains(&args.id) {
             host.create(group, args.members.iter().copied(), machine(group)).await?
         } else {
@@ -64,9 +68,9 @@ pub(crate) async fn run<M: Pairs>(
         replicas.insert(group, replica);
     }
     let (replicas, machine, fault) = (replicas.into(), Box::new(machine), args.fault);
-    let service = Arc::new(Service { host, log, recovered, replicas, machine, members, fault });
+    let service = Arc::new(Service { sharding, host, log, recovered, replicas, machine, members, fault });
     let mut ends = JoinSet::new();
-    for group in groups() {
+    for &group in sharding.groups {
         let service = Arc::clone(&service);
         ends.spawn(async move { service.keep(group).await });
     }
@@ -120,11 +124,11 @@ impl<M: Pairs> Service<M> {
 
     async fn answer(&self, request: Frame) -> Fallible<Frame> {
         if let Some(key) = request.writes_to() {
-            return self.write(self.replica(group_of(key)).await?, request).await;
+            return self.write(self.replica((self.sharding.group_of)(key)).await?, request).await;
         }
         match request {
             Frame::Get { key } => {
-                let replica = self.replica(group_of(&key)).await?;
+                let replica = self.replica((self.sharding.group_of)(&key)).await?;
                 let value = match self.fault {
                     Some(Fault::StaleReads) => replica.read_within(Duration::MAX, |map| map.get(&key)).await,
                     _ => replica.read(|map| map.get(&key)).await,
@@ -163,7 +167,7 @@ impl<M: Pairs> Service<M> {
 
     /// Every pair that this node has, and the members of each group as one more.
     async fn dump(&self, to: &mut TcpStream) -> Fallible<()> {
-        for group in groups() {
+        for &group in self.sharding.groups {
             let replica = self.replica(group).await?;
             for (key, value) in replica.read_within(Duration::MAX, Pairs::all).await?? {
                 Frame::pair(&key, &value).send(to).await?;

@@ -3,7 +3,7 @@
 use crate::wire::Frame;
 
 /// The value after a write; `None` if it is refused.
-pub(crate) fn after(write: Frame, now: Option<&[u8]>) -> Option<Vec<u8>> {
+pub fn after(write: Frame, now: Option<&[u8]>) -> Option<Vec<u8>> {
     let now = now.unwrap_or_default();
     match write {
         Frame::Append { value, .. } => Some([now, &value].concat()),

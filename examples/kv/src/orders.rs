@@ -5,7 +5,7 @@
 use crate::Fallible;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Order {
+pub enum Order {
     /// This node is to receive everything, without a vote.
     Learner(u64),
     /// This learner is to vote.
@@ -17,7 +17,7 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    pub(crate) fn parse(words: &str) -> Fallible<Order> {
+    pub fn parse(words: &str) -> Fallible<Order> {
         let (what, id) = words.split_once(' ').ok_or("an order without a node")?;
         let id = id.parse()?;
         Ok(match what {

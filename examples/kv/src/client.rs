@@ -15,13 +15,13 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(15);
 
 /// Connections to the nodes, opened when needed.
-pub(crate) struct Client {
+pub struct Client {
     nodes: BTreeMap<u64, SocketAddr>,
     links: BTreeMap<u64, BufReader<TcpStream>>,
 }
 
 impl Client {
-    pub(crate) fn new(nodes: &BTreeMap<u64, SocketAddr>) -> Self {
+    pub fn new(nodes: &BTreeMap<u64, SocketAddr>) -> Self {
         Client { nodes: nodes.clone(), links: BTreeMap::new() }
     }
 
@@ -38,7 +38,7 @@ impl Client {
     }
 
     /// Sends a request to this node, and returns its first answer.
-    pub(crate) fn ask(&mut self, node: u64, request: &Frame) -> Fallible<Frame> {
+    pub fn ask(&mut self, node: u64, request: &Frame) -> Fallible<Frame> {
         let answer = self.link(node).and_then(|link| {
             request.write(link.get_mut())?;
             link.get_mut().flush()?;
@@ -57,14 +57,14 @@ impl Client {
     }
 
     /// Stores a value, starting at any node. Returns when it is acknowledged.
-    pub(crate) fn put(&mut self, at: u64, key: &str, value: &[u8], within: Duration) -> Fallible<()> {
+    pub fn put(&mut self, at: u64, key: &str, value: &[u8], within: Duration) -> Fallible<()> {
         let request = Frame::Put { key: key.to_owned(), value: value.to_vec() };
         let done = self.repeat(at, &request, within);
         done.map_err(|e| format!("{key:?} was not acknowledged within {within:?}; last: {e}").into())
     }
 
     /// Has a group's leader carry out an order.
-    pub(crate) fn order(&mut self, group: u64, words: &str, within: Duration) -> Fallible<()> {
+    pub fn order(&mut self, group: u64, words: &str, within: Duration) -> Fallible<()> {
         let done = self.repeat(self.next(0), &Frame::Order { group, words: words.to_owned() }, within);
         done.map_err(|e| {
             format!("group {group}: {words:?} was not carried out within {within:?}; last: {e}").into()
@@ -94,7 +94,7 @@ impl Client {
     }
 
     /// The value under the key, as this node has it. What was acknowledged before is in it.
-    pub(crate) fn get(&mut self, node: u64, key: &str) -> Fallible<Option<Vec<u8>>> {
+    pub fn get(&mut self, node: u64, key: &str) -> Fallible<Option<Vec<u8>>> {
         match self.ask(node, &Frame::Get { key: key.to_owned() })? {
             Frame::Value { value } => Ok(Some(value)),
             Frame::Nothing => Ok(None),
@@ -103,7 +103,7 @@ impl Client {
     }
 
     /// A node's report about itself.
-    pub(crate) fn status(&mut self, node: u64) -> Fallible<NodeReport> {
+    pub fn status(&mut self, node: u64) -> Fallible<NodeReport> {
         match self.ask(node, &Frame::Status)? {
             Frame::Text { text } => NodeReport::parse(&text),
             _ => Err(format!("node {node} gave no status").into()),
@@ -111,7 +111,7 @@ impl Client {
     }
 
     /// Everything in a node's own state machine.
-    pub(crate) fn dump(&mut self, node: u64) -> Fallible<BTreeMap<String, Vec<u8>>> {
+    pub fn dump(&mut self, node: u64) -> Fallible<BTreeMap<String, Vec<u8>>> {
         let mut all = BTreeMap::new();
         let mut frame = self.ask(node, &Frame::Dump)?;
         loop {

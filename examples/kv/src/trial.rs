@@ -9,11 +9,12 @@ use crate::Fallible;
 use crate::args::Trial;
 use crate::client::Client;
 use crate::cluster::{Cluster, Ended};
-use crate::listen::members_key;
 use crate::load::Load;
-use crate::node::GROUPS;
+use crate::members_key;
 use crate::report::{NodeReport, table};
 
+/// The Raft groups that every node runs. Keys are distributed among them by hash.
+pub const GROUPS: [u64; 4] = [1, 2, 3, 4];
 /// All nodes; the last one joins later.
 const NODES: [u64; 4] = [1, 2, 3, 4];
 const FIRST: [u64; 3] = [1, 2, 3];
@@ -27,7 +28,7 @@ const FEWEST: u64 = 800;
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
 
 /// Runs the trial; returns whether nothing was lost, wrong or stale.
-pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
+pub fn run(trial: &Trial) -> Fallible<bool> {
     let scratch;
     let data = match &trial.data {
         Some(dir) => dir.clone(),
@@ -218,7 +219,7 @@ impl Course {
 
     fn verdict(&mut self, load: &Load) -> Fallible<bool> {
         let reports = self.cluster.wait_until_equal(&mut self.client, &GROUPS)?;
-        println!("\n{}", table(&reports));
+        println!("\n{}", table(&reports, |group| format!("data {group}")));
         let mut expected = load.expected();
         let members: Vec<u64> = self.cluster.running.keys().copied().collect();
         let members = format!("voters {members:?}, learners []").into_bytes();

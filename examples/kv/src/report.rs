@@ -6,35 +6,35 @@ use crate::Fallible;
 
 /// One node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct NodeReport {
-    pub(crate) id: u64,
-    pub(crate) recovered_us: u64,
-    pub(crate) torn: u64,
-    pub(crate) log_bytes: u64,
-    pub(crate) groups: BTreeMap<u64, GroupReport>,
+pub struct NodeReport {
+    pub id: u64,
+    pub recovered_us: u64,
+    pub torn: u64,
+    pub log_bytes: u64,
+    pub groups: BTreeMap<u64, GroupReport>,
 }
 
 /// One group on one node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GroupReport {
-    pub(crate) role: String,
-    pub(crate) term: u64,
-    pub(crate) leader: u64,
-    pub(crate) commit: u64,
-    pub(crate) applied: u64,
-    pub(crate) first: u64,
-    pub(crate) last: u64,
-    pub(crate) received: u64,
+pub struct GroupReport {
+    pub role: String,
+    pub term: u64,
+    pub leader: u64,
+    pub commit: u64,
+    pub applied: u64,
+    pub first: u64,
+    pub last: u64,
+    pub received: u64,
 }
 
 impl GroupReport {
-    pub(crate) fn entries(&self) -> u64 {
+    pub fn entries(&self) -> u64 {
         (self.last + 1).saturating_sub(self.first)
     }
 }
 
 impl NodeReport {
-    pub(crate) fn parse(text: &str) -> Fallible<NodeReport> {
+    pub fn parse(text: &str) -> Fallible<NodeReport> {
         let mut report = NodeReport::default();
         for line in text.lines() {
             let words: BTreeMap<&str, &str> =
@@ -65,19 +65,19 @@ impl NodeReport {
     }
 
     /// Number of groups it leads.
-    pub(crate) fn leads(&self) -> usize {
+    pub fn leads(&self) -> usize {
         self.groups.values().filter(|group| group.role == "leader").count()
     }
 }
 
 /// All nodes and groups, for people.
-pub(crate) fn table(nodes: &[NodeReport]) -> String {
+pub fn table(nodes: &[NodeReport], name_of: fn(u64) -> String) -> String {
     let mut out = String::from(
         "  node  group  role           term    commit   applied   entries   snapshots received\n",
     );
     for node in nodes {
         for (id, group) in &node.groups {
-            let name = crate::node::name_of(*id);
+            let name = name_of(*id);
             out.push_str(&format!(
                 "  {:>4}  {name:<6} {:<13} {:>5}  {:>8}  {:>8}  {:>8}   {:>18}\n",
                 node.id,

@@ -12,24 +12,27 @@
 //!   8 append   key length u32 | key | value          11 | 12 | 13
 //!   9 swap     key length u32 | key | old length u32 | old | new value
 //!                                                    11 | 19 another value is there | 12 | 13
+//!  10 raft     group u64 | an openraft RPC           14 the response | 13
 //! ```
 
 use std::io::{self, Read, Write};
 
-use seawall_replica::Data;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::Fallible;
 
 /// A larger frame is not valid.
 const LARGEST: u32 = 1 << 30;
 
 /// One frame.
 #[derive(Clone, Debug)]
-pub(crate) enum Frame {
+pub enum Frame {
     /// Whoever sends it is another member, not a client.
     Member,
+    /// An RPC between the members of an openraft group.
+    Raft {
+        group: u64,
+        call: Vec<u8>,
+    },
     Put {
         key: String,
         value: Vec<u8>,
@@ -115,14 +118,14 @@ fn number(body: &[u8]) -> io::Result<(u64, &[u8])> {
 
 impl Frame {
     /// The key, if this is a write.
-    pub(crate) fn writes_to(&self) -> Option<&str> {
+    pub fn writes_to(&self) -> Option<&str> {
         match self {
             Frame::Put { key, .. } | Frame::Append { key, .. } | Frame::Swap { key, .. } => Some(key),
             _ => None,
         }
     }
 
-    pub(crate) fn pair(key: &str, value: &[u8]) -> Frame {
+    pub fn pair(key: &str, value: &[u8]) -> Frame {
         Frame::Pair { key: key.to_owned(), value: value.to_vec() }
     }
 
@@ -154,6 +157,11 @@ impl Frame {
                 put_pair(&mut out, key, &(old.len() as u32).to_le_bytes());
                 out.extend_from_slice(old);
                 out.extend_from_slice(value);
+            }
+            Frame::Raft { group, call } => {
+                out.push(10);
+                out.extend_from_slice(&group.to_le_bytes());
+                out.extend_from_slice(call);
             }
             Frame::Done => out.push(11),
             Frame::GoTo { leader } => {
@@ -209,6 +217,7 @@ impl Frame {
                 let (old, value) = split(values)?;
                 Frame::Swap { key, old: old.to_vec(), value: value.to_vec() }
             }
+            10 => number(&body).map(|(group, call)| Frame::Raft { group, call: call.to_vec() })?,
             11 => Frame::Done,
             12 => {
                 let leader = body.as_slice().try_into().map_err(|_| bad("a leader that is cut off"))?;
@@ -226,12 +235,12 @@ impl Frame {
     }
 
     /// Writes the frame.
-    pub(crate) fn write(&self, to: &mut (impl Write + ?Sized)) -> io::Result<()> {
+    pub fn write(&self, to: &mut (impl Write + ?Sized)) -> io::Result<()> {
         to.write_all(&self.to_bytes()?)
     }
 
     /// Reads a frame; `None` at the end of the stream.
-    pub(crate) fn read(from: &mut (impl Read + ?Sized)) -> io::Result<Option<Frame>> {
+    pub fn read(from: &mut (impl Read + ?Sized)) -> io::Result<Option<Frame>> {
         let mut head = [0; 4];
         match from.read_exact(&mut head) {
             Ok(()) => {}
@@ -248,12 +257,12 @@ impl Frame {
     }
 
     /// [`Frame::write`] for a task.
-    pub(crate) async fn send(&self, to: &mut TcpStream) -> io::Result<()> {
+    pub async fn send(&self, to: &mut TcpStream) -> io::Result<()> {
         to.write_all(&self.to_bytes()?).await
     }
 
     /// [`Frame::read`] for a task.
-    pub(crate) async fn receive(from: &mut TcpStream) -> io::Result<Option<Frame>> {
+    pub async fn receive(from: &mut TcpStream) -> io::Result<Option<Frame>> {
         let len = match from.read_u32_le().await {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             len => checked(len?)?,
@@ -267,12 +276,13 @@ impl Frame {
 }
 
 /// A write is a command of the state machines: the frame without its length.
-impl Data for Frame {
-    fn encode(&self) -> Fallible<Vec<u8>> {
+#[cfg(feature = "replica")]
+impl seawall_replica::Data for Frame {
+    fn encode(&self) -> crate::Fallible<Vec<u8>> {
         Ok(self.to_bytes()?.split_off(4))
     }
 
-    fn decode(bytes: &[u8]) -> Fallible<Frame> {
+    fn decode(bytes: &[u8]) -> crate::Fallible<Frame> {
         Ok(Frame::of_bytes(bytes.to_vec())?)
     }
 }

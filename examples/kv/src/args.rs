@@ -10,60 +10,59 @@ use crate::Fallible;
 use crate::fault::Fault;
 
 /// Of a node's log.
-pub(crate) const SEGMENT: u64 = 4 << 20;
+pub const SEGMENT: u64 = 4 << 20;
 
-/// The name is that of the example that this is compiled for.
-pub(crate) const USAGE: &str = concat!(
-    "usage:\n  ",
-    env!("CARGO_BIN_NAME"),
-    " [--data DIR] [--fault FAULT]
+/// The help text of the example `name`.
+pub fn usage(name: &str) -> String {
+    format!(
+        "usage:
+  {name} [--data DIR] [--fault FAULT]
       the trial: four processes, load, kills, changes of members, comparison
         --data DIR      where the nodes keep their logs and states; kept afterwards (default: a temporary directory)
         --fault FAULT   a mistake that the trial must find: stale-reads or early-answers
-  ",
-    env!("CARGO_BIN_NAME"),
-    " --id N --listen ADDR --peers 1=ADDR,2=ADDR,... --data DIR [--members 1,2,3] [--standby DIR] [--compress] [--fault FAULT]
+  {name} --id N --listen ADDR --peers 1=ADDR,2=ADDR,... --data DIR [--members 1,2,3] [--standby DIR] [--compress] [--fault FAULT]
       one node
         --peers         where every node is that is a member or may become one
         --members       the first members, the same on each of them; without it, the node waits until it is added
         --standby       a directory on another disk, where the log goes on when its own disk hangs or fails
         --compress      the log compresses what it writes on a fast disk, too"
-);
+    )
+}
 
 /// The requested command.
-pub(crate) enum Command {
+pub enum Command {
     Help,
     Trial(Trial),
     Node(NodeArgs),
 }
 
 /// The whole trial.
-pub(crate) struct Trial {
-    pub(crate) data: Option<PathBuf>,
-    pub(crate) fault: Option<Fault>,
+pub struct Trial {
+    pub data: Option<PathBuf>,
+    pub fault: Option<Fault>,
 }
 
 /// One node.
-pub(crate) struct NodeArgs {
-    pub(crate) id: u64,
-    pub(crate) listen: SocketAddr,
+pub struct NodeArgs {
+    pub id: u64,
+    pub listen: SocketAddr,
     /// All nodes that are members or may become members, this one included.
-    pub(crate) peers: BTreeMap<u64, SocketAddr>,
-    pub(crate) data: PathBuf,
+    pub peers: BTreeMap<u64, SocketAddr>,
+    pub data: PathBuf,
     /// The members that the groups begin with; empty for a node that joins them later.
-    pub(crate) members: Vec<u64>,
+    pub members: Vec<u64>,
     /// Where the log goes on when its disk hangs or fails.
-    pub(crate) standby: Option<PathBuf>,
+    pub standby: Option<PathBuf>,
     /// The log always compresses what it writes.
-    pub(crate) compress: bool,
-    pub(crate) fault: Option<Fault>,
+    pub compress: bool,
+    pub fault: Option<Fault>,
     /// Started by an orchestrator: the node ends when its standard input closes.
-    pub(crate) managed: bool,
+    pub managed: bool,
 }
 
 impl NodeArgs {
     /// How the node's log is stored.
-    pub(crate) fn log_options(&self) -> Options {
+    pub fn log_options(&self) -> Options {
         let mut options = Options::new().segment_size(SEGMENT);
         if let Some(standby) = &self.standby {
             options = options.standby(standby);
@@ -77,24 +76,25 @@ impl NodeArgs {
 }
 
 /// Reads the command line.
-pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Fallible<Command> {
+pub fn parse(name: &str, mut words: impl Iterator<Item = String>) -> Fallible<Command> {
+    let usage = usage(name);
     let mut options: BTreeMap<String, String> = BTreeMap::new();
     while let Some(word) = words.next() {
         match word.as_str() {
             "--help" | "-h" => return Ok(Command::Help),
             "--managed" | "--compress" => drop(options.insert(word, String::new())),
             "--data" | "--fault" | "--id" | "--listen" | "--peers" | "--members" | "--standby" => {
-                let value = words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"))?;
+                let value = words.next().ok_or_else(|| format!("{word} needs a value\n{usage}"))?;
                 options.insert(word, value);
             }
-            _ => return Err(format!("unknown argument {word:?}\n{USAGE}").into()),
+            _ => return Err(format!("unknown argument {word:?}\n{usage}").into()),
         }
     }
     let fault = options.get("--fault").map(|name| Fault::parse(name)).transpose()?;
     if !options.contains_key("--id") {
         return Ok(Command::Trial(Trial { data: options.remove("--data").map(PathBuf::from), fault }));
     }
-    let need = |name: &str| options.get(name).ok_or_else(|| format!("a node needs {name}\n{USAGE}"));
+    let need = |name: &str| options.get(name).ok_or_else(|| format!("a node needs {name}\n{usage}"));
     let members = options.get("--members").map(|ids| ids.split(',').map(str::parse).collect());
     Ok(Command::Node(NodeArgs {
         id: need("--id")?.parse()?,
@@ -109,11 +109,13 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Fallible<Command
     }))
 }
 
-fn peer(word: &str) -> Fallible<(u64, SocketAddr)> {
+/// Parses `ID=ADDR`.
+pub fn peer(word: &str) -> Fallible<(u64, SocketAddr)> {
     let (id, at) = word.split_once('=').ok_or_else(|| format!("{word:?} is not ID=ADDR"))?;
     Ok((id.parse()?, address(at)?))
 }
 
-fn address(word: &str) -> Fallible<SocketAddr> {
+/// Resolves `HOST:PORT`.
+pub fn address(word: &str) -> Fallible<SocketAddr> {
     Ok(word.to_socket_addrs()?.next().ok_or_else(|| format!("{word:?} is not an address"))?)
 }

@@ -18,7 +18,7 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 
 /// A node has ended on its own, and has said this.
 #[derive(Debug)]
-pub(crate) struct Ended(String);
+pub struct Ended(String);
 
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -29,15 +29,15 @@ impl fmt::Display for Ended {
 impl std::error::Error for Ended {}
 
 /// The processes.
-pub(crate) struct Cluster {
-    pub(crate) addresses: BTreeMap<u64, SocketAddr>,
+pub struct Cluster {
+    pub addresses: BTreeMap<u64, SocketAddr>,
     data: PathBuf,
-    pub(crate) running: BTreeMap<u64, Child>,
+    pub running: BTreeMap<u64, Child>,
 }
 
 impl Cluster {
     /// All addresses are known before anything is started.
-    pub(crate) fn new(data: PathBuf, ids: &[u64]) -> Fallible<Self> {
+    pub fn new(data: PathBuf, ids: &[u64]) -> Fallible<Self> {
         let mut held = Vec::new();
         let mut addresses = BTreeMap::new();
         for id in ids {
@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// Starts a node with all addresses and these arguments. It ends when this process does.
-    pub(crate) fn start(&mut self, id: u64, args: &[String]) -> Fallible<()> {
+    pub fn start(&mut self, id: u64, args: &[String]) -> Fallible<()> {
         let dir = self.dir(id);
         std::fs::create_dir_all(&self.data)?;
         let peers: Vec<String> = self.addresses.iter().map(|(id, at)| format!("{id}={at}")).collect();
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// SIGKILL: no handler, no flush.
-    pub(crate) fn kill(&mut self, id: u64) -> Fallible<()> {
+    pub fn kill(&mut self, id: u64) -> Fallible<()> {
         if let Some(mut child) = self.running.remove(&id) {
             child.kill()?;
             child.wait()?;
@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// [`Ended`] if one of them has.
-    pub(crate) fn check(&mut self) -> Fallible<()> {
+    pub fn check(&mut self) -> Fallible<()> {
         for (id, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
                 let said =
@@ -98,7 +98,7 @@ impl Cluster {
     }
 
     /// Asks until there is an answer.
-    pub(crate) fn wait<T>(
+    pub fn wait<T>(
         &mut self,
         client: &mut Client,
         what: &str,
@@ -107,7 +107,7 @@ impl Cluster {
         self.wait_within(SETTLE_WITHIN, client, what, ask)
     }
 
-    pub(crate) fn wait_within<T>(
+    pub fn wait_within<T>(
         &mut self,
         limit: Duration,
         client: &mut Client,
@@ -126,11 +126,7 @@ impl Cluster {
     }
 
     /// Waits until every group has a leader among the running nodes, which all of them follow.
-    pub(crate) fn wait_for_leaders(
-        &mut self,
-        client: &mut Client,
-        groups: &[u64],
-    ) -> Fallible<Vec<NodeReport>> {
+    pub fn wait_for_leaders(&mut self, client: &mut Client, groups: &[u64]) -> Fallible<Vec<NodeReport>> {
         let running: Vec<u64> = self.running.keys().copied().collect();
         self.wait(client, "a leader in every group", |client| {
             let reports: Vec<_> = running.iter().filter_map(|id| client.status(*id).ok()).collect();
@@ -145,11 +141,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes have applied the same index in every group, and everything that is committed.
-    pub(crate) fn wait_until_equal(
-        &mut self,
-        client: &mut Client,
-        groups: &[u64],
-    ) -> Fallible<Vec<NodeReport>> {
+    pub fn wait_until_equal(&mut self, client: &mut Client, groups: &[u64]) -> Fallible<Vec<NodeReport>> {
         self.wait_for_leaders(client, groups)?;
         let running: Vec<u64> = self.running.keys().copied().collect();
         self.wait(client, "all nodes at the same index", |client| {
@@ -175,7 +167,7 @@ impl Drop for Cluster {
 }
 
 /// A killed orchestrator cannot stop its nodes, but its end of their standard input closes.
-pub(crate) fn end_with_the_parent() -> Fallible<()> {
+pub fn end_with_the_parent() -> Fallible<()> {
     thread::Builder::new().name("parent".into()).spawn(|| {
         let mut nothing = [0; 1];
         while matches!(std::io::stdin().read(&mut nothing), Ok(1..)) {}

@@ -1,1 +1,0 @@
-../../../openraft/examples/openraft_kv/link.rs

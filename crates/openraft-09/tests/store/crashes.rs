@@ -1,1 +1,0 @@
-../../../openraft/tests/store/crashes.rs

@@ -1,1 +1,0 @@
-../../../openraft/tests/support/restarted.rs

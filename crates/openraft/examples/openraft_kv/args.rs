@@ -1,1 +1,0 @@
-../../../../examples/durable_kv/args.rs

@@ -1,1 +1,0 @@
-../../../../examples/kv_cluster/fault.rs

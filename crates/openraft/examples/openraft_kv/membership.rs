@@ -1,0 +1,41 @@
+//! How this node's part of a group carries out an order.
+
+use std::collections::BTreeSet;
+
+use openraft::ChangeMembers;
+use seawall_example_kv::orders::Order;
+
+use crate::link::Network;
+use crate::version::{BasicNode, Raft, Refused, hand_over, metrics};
+
+/// Whether the leader sees it carried out.
+pub(crate) fn is_reached(order: Order, raft: &Raft) -> bool {
+    let now = metrics(raft);
+    let members = now.membership_config.membership();
+    let votes = |id| members.voter_ids().any(|voter| voter == id);
+    match order {
+        Order::Lead(id) => now.current_leader == Some(id),
+        _ if now.current_leader != Some(now.id) => false,
+        Order::Learner(id) => members.get_node(&id).is_some(),
+        Order::Voter(id) => votes(id),
+        Order::Remove(id) => members.get_node(&id).is_none(),
+    }
+}
+
+/// Does the next step towards it.
+pub(crate) async fn carry_out(order: Order, raft: &Raft, network: Network) -> Result<(), Refused> {
+    match order {
+        Order::Learner(id) => {
+            let address = network.peers.get(&id).map(ToString::to_string).unwrap_or_default();
+            raft.add_learner(id, BasicNode::new(address), false).await?;
+        }
+        Order::Voter(id) => {
+            raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await?;
+        }
+        Order::Remove(id) => {
+            raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false).await?;
+        }
+        Order::Lead(id) => hand_over(raft, id, network).await?,
+    }
+    Ok(())
+}

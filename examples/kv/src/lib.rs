@@ -1,0 +1,54 @@
+//! The code shared by the key-value examples `kv_cluster`, `durable_kv`, `openraft_kv` and
+//! `openraft_09_kv`: the client protocol, a client, and a trial that kills node processes.
+//!
+//! Each example supplies its own node: the log, the Raft groups and the state machine.
+#![allow(missing_docs)]
+
+pub mod args;
+pub mod client;
+pub mod cluster;
+pub mod fault;
+mod load;
+pub mod orders;
+#[cfg(feature = "replica")]
+pub mod replica;
+pub mod report;
+pub mod trial;
+pub mod wire;
+
+use std::process::ExitCode;
+
+use args::{Command, NodeArgs};
+
+/// A result whose error is a message for the person at the terminal.
+pub type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The key under which a dump lists a group's members.
+pub fn members_key(group: u64) -> String {
+    format!("(members of group {group})")
+}
+
+/// The `main` function of the example `name`: runs the [`trial`], or one node through `run_node`.
+pub fn main(name: &str, run_node: impl FnOnce(NodeArgs) -> Fallible<()>) -> ExitCode {
+    let passed = args::parse(name, std::env::args().skip(1)).and_then(|command| match command {
+        Command::Help => {
+            println!("{}", args::usage(name));
+            Ok(true)
+        }
+        Command::Trial(trial) => trial::run(&trial),
+        Command::Node(node) => run_node(node).map(|()| true),
+    });
+    exit_code(name, passed)
+}
+
+/// Returns 0 if the run passed, 1 if it found a fault, and 2 if it could not be carried out.
+pub fn exit_code(name: &str, passed: Fallible<bool>) -> ExitCode {
+    match passed {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(e) => {
+            eprintln!("{name}: {e}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The server side of the examples that are built on `seawall-replica`.
+
+pub mod listen;
+mod shared_port;
+pub mod writes;
