@@ -115,7 +115,7 @@ pub use wal::{SegmentInfo, Wal};
 #[doc(hidden)]
 pub use wal::backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
-pub use wal::commit::{Follower, Followers, Placement, SubmitOptions, Submitter, Wait};
+pub use wal::commit::{Placement, SubmitOptions, Submitter, Subscriber, Subscribers, Wait};
 #[doc(hidden)]
 pub use wal::inner::FoundLog;
 #[doc(hidden)]

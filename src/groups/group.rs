@@ -15,7 +15,7 @@ use super::index::contents::{Contents, SharedGroup};
 use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, Position, State};
-use crate::{Flush, Follower, Lsn, Ticket, Wait};
+use crate::{Flush, Lsn, Subscriber, Ticket, Wait};
 
 /// An entry of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -229,9 +229,9 @@ impl Group {
         poll_fn(|cx| self.poll_for(index, &mut task, cx)).await
     }
 
-    fn poll_for(&self, index: u64, task: &mut Option<Follower>, cx: &Context<'_>) -> Poll<Result<bool>> {
+    fn poll_for(&self, index: u64, task: &mut Option<Subscriber>, cx: &Context<'_>) -> Poll<Result<bool>> {
         // The one of the last poll is forgotten.
-        let task = task.insert(Follower::new(cx));
+        let task = task.insert(Subscriber::new(cx));
         let wal = &self.shared().store().wal;
         loop {
             let contents = self.read()?;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::{Follower, Followers};
+use crate::{Subscriber, Subscribers};
 
 /// The tasks that wait until a group has an entry.
 ///
@@ -12,11 +12,11 @@ use crate::{Follower, Followers};
 #[derive(Debug, Default)]
 pub(super) struct Listeners {
     any: AtomicBool,
-    tasks: Mutex<Followers>,
+    tasks: Mutex<Subscribers>,
 }
 
 impl Listeners {
-    pub(super) fn add(&self, index: u64, task: &Follower) {
+    pub(super) fn add(&self, index: u64, task: &Subscriber) {
         self.tasks.lock().add(index, task);
         self.any.store(true, Ordering::Relaxed);
     }

@@ -27,7 +27,7 @@ use crate::error::{Error, LogUuid, Result};
 use crate::io::{Disk, Opener, Pair};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::commit::{
-    Batch, Flush, Follower, Placement, SubmitOptions, Submitter, Submitting, Ticket, TrySubmitError, Wait,
+    Batch, Flush, Placement, SubmitOptions, Submitter, Submitting, Subscriber, Ticket, TrySubmitError, Wait,
 };
 use crate::wal::inner::Log;
 use crate::wal::manager::{Hold, ReleasedSegment};
@@ -312,7 +312,7 @@ impl Wal {
     /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`].
     pub fn release(&self, lsn: Lsn) -> Result<()> {
         self.log.pipeline.check_usable()?;
-        let _at_work = self.log.pipeline.at_work();
+        let _at_work = self.log.pipeline.begin_work();
         let held = self.log.holds.lowest();
         self.log.segments.release(lsn.min(self.durable_lsn()).min(held.lsn)).map(|_| ())
     }
@@ -436,7 +436,7 @@ impl Wal {
     /// # Errors
     /// As [`Wal::wait_durable_beyond`].
     #[doc(hidden)]
-    pub fn poll_durable_beyond(&self, lsn: Lsn, task: &Follower) -> Result<Poll<bool>> {
+    pub fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Result<Poll<bool>> {
         match self.log.pipeline.poll_durable_beyond(lsn, task) {
             Poll::Ready(answer) => answer.map(Poll::Ready),
             Poll::Pending => Ok(Poll::Pending),
@@ -503,7 +503,7 @@ impl Wal {
     pub fn health(&self) -> Health {
         match self.log.opener.check() {
             Ok(()) => {
-                self.log.monitor.tell_overdue_unless_told();
+                self.log.monitor.try_report_stalls();
                 let health = self.log.monitor.health(self.log.segments.table.without_mapping());
                 let on_standby = Pair::of(&self.log.disk).and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();

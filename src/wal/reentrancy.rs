@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Dropping the last handle closes the log, and a drop cannot be refused. So that close is put off until the thread has no duty
-//! left ([`Opener::when_free`]).
+//! left ([`Opener::close_when_safe`]).
 //!
 //! **Invariants.** A duty lasts as long as its guard, which stays on its thread. Whoever begins one is inside [`Opener::closing`],
 //! or has a handle, so that no close is put off for ever.
@@ -86,7 +86,7 @@ impl Opener {
     }
 
     /// Closes the log: now or, if it waits for this thread, as soon as it does not.
-    pub(crate) fn when_free(&self, close: impl FnOnce() + 'static) {
+    pub(crate) fn close_when_safe(&self, close: impl FnOnce() + 'static) {
         match self.may_close() {
             Ok(()) => close(),
             Err(_) => drop(mine(|mine| mine.closes.push((self.id(), Box::new(close))))),

@@ -1,11 +1,11 @@
 //! What a log knows about its own health, noted by the threads that do the work, and the reporting of calls that
 //! hang.
 //!
-//! Each party that calls the disk makes one call at a time and has a [`Caller`], which notes the call before it is
+//! Each party that calls the disk makes one call at a time and has a [`CallTracker`], which notes the call before it is
 //! made and after it has returned. A thread that hangs in a call cannot report it, so another thread watches.
 //!
 //! ```text
-//!  who can hang                           Caller        who watches
+//!  who can hang                           CallTracker        who watches
 //!  the flush, by a caller's thread        flush         the committer
 //!  the flush, by the committer            flush         the manager
 //!  the manager: the next segment, footers  background    the committer
@@ -19,7 +19,7 @@
 //! **Who watches, and when.** Committer and manager sleep without limit while the log is idle. A thread that begins
 //! something that may hang wakes one of them, unless one is already watching with a timeout; so not every flush wakes
 //! it. From then on, until the log is idle again, that thread sleeps no longer than until the next call would be
-//! overdue ([`Monitor::next_look`]). If both hang, callers of [`Wal::health`](crate::Wal::health) watch. A third thread that does nothing
+//! overdue ([`Monitor::next_check_in`]). If both hang, callers of [`Wal::health`](crate::Wal::health) watch. A third thread that does nothing
 //! but watch would cost every log, of which a process may have many, one more stack in the process and in the kernel. Only a log with
 //! a standby has one, which takes the committer's place when that hangs: [`Watch`](crate::io::Watch).
 //!
@@ -50,7 +50,7 @@ const LEAST: Duration = Duration::from_millis(5);
 
 /// A party that calls the disk, one call at a time.
 #[derive(Debug)]
-pub(crate) struct Caller {
+pub(crate) struct CallTracker {
     call: Mutex<Noted>,
     /// `Noted::returned` is not empty.
     returned: AtomicBool,
@@ -77,15 +77,15 @@ impl Noted {
     }
 }
 
-impl Default for Caller {
+impl Default for CallTracker {
     fn default() -> Self {
         let file = Path::new("").into();
         let noted = Noted { op: "", file, since: None, told: false, returned: Vec::new() };
-        Caller { call: Mutex::new(noted), returned: AtomicBool::new(false) }
+        CallTracker { call: Mutex::new(noted), returned: AtomicBool::new(false) }
     }
 }
 
-impl Caller {
+impl CallTracker {
     /// Makes a call and notes it while it lasts. Its error names call and file.
     pub(crate) fn call<T>(
         &self,
@@ -149,7 +149,7 @@ impl Caller {
 
 /// A call that is under way.
 pub(crate) struct InCall<'a> {
-    caller: &'a Caller,
+    caller: &'a CallTracker,
     since: Instant,
 }
 
@@ -176,15 +176,15 @@ impl Drop for InCall<'_> {
 #[derive(Debug)]
 pub(crate) struct Monitor {
     /// The owner of the flush.
-    pub(crate) flush: Caller,
+    pub(crate) flush: CallTracker,
     /// The segment manager, or the thread that does its work where the log has no threads.
-    pub(crate) background: Caller,
+    pub(crate) background: CallTracker,
     /// The thread that holds the superblock.
-    superblock: Arc<Caller>,
+    superblock: Arc<CallTracker>,
     /// A caller that releases segments.
-    pub(crate) release: Caller,
+    pub(crate) release: CallTracker,
     /// A caller that writes what need not be durable yet.
-    pub(crate) early: Caller,
+    pub(crate) early: CallTracker,
     /// Number of other parties at work that may hang: the committer while it flushes, the segment manager, callers
     /// that release segments.
     working: AtomicUsize,
@@ -216,14 +216,14 @@ impl Monitor {
         opener: Opener,
         options: &Checked,
         counters: Arc<Counters>,
-        superblock: Arc<Caller>,
+        superblock: Arc<CallTracker>,
     ) -> Self {
         Monitor {
-            flush: Caller::default(),
-            background: Caller::default(),
+            flush: CallTracker::default(),
+            background: CallTracker::default(),
             superblock,
-            release: Caller::default(),
-            early: Caller::default(),
+            release: CallTracker::default(),
+            early: CallTracker::default(),
             working: AtomicUsize::new(0),
             oldest_write: Mutex::new(None),
             poison: OnceLock::new(),
@@ -238,7 +238,7 @@ impl Monitor {
         }
     }
 
-    fn callers(&self) -> [&Caller; 5] {
+    fn callers(&self) -> [&CallTracker; 5] {
         [&self.flush, &self.background, &*self.superblock, &self.release, &self.early]
     }
 
@@ -249,7 +249,7 @@ impl Monitor {
 
     /// Marks a party as working, in calls that come and go. `wake` wakes a thread that watches, if it sleeps without
     /// limit.
-    pub(crate) fn at_work(&self, wake: impl FnOnce()) -> AtWork<'_> {
+    pub(crate) fn begin_work(&self, wake: impl FnOnce()) -> AtWork<'_> {
         self.working.fetch_add(1, Ordering::AcqRel);
         let at_work = AtWork(&self.working);
         wake();
@@ -257,25 +257,25 @@ impl Monitor {
     }
 
     /// How long a watcher may sleep before a call may have to be reported; `None` when the log is idle.
-    pub(crate) fn next_look(&self) -> Option<Duration> {
-        let calls = self.callers().into_iter().filter_map(Caller::untold_since);
+    pub(crate) fn next_check_in(&self) -> Option<Duration> {
+        let calls = self.callers().into_iter().filter_map(CallTracker::untold_since);
         let oldest = calls.min().map(|since| self.limit.saturating_sub(since.elapsed()));
         let work = (self.working.load(Ordering::Acquire) > 0).then_some(self.limit);
         oldest.into_iter().chain(work).min()
     }
 
     /// Reports each hanging call, once. No lock of the log may be held.
-    pub(crate) fn tell_overdue(&self) {
-        if self.next_look() != Some(Duration::ZERO) || self.is_telling() {
+    pub(crate) fn report_stalls(&self) {
+        if self.next_check_in() != Some(Duration::ZERO) || self.is_telling() {
             return;
         }
         self.tell_claimed(self.telling.lock());
     }
 
-    /// Like [`Monitor::tell_overdue`], for a caller that only asks, possibly from inside an observer: if another
+    /// Like [`Monitor::report_stalls`], for a caller that only asks, possibly from inside an observer: if another
     /// thread is reporting at this moment, it is left to that thread.
-    pub(crate) fn tell_overdue_unless_told(&self) {
-        if self.next_look() != Some(Duration::ZERO) {
+    pub(crate) fn try_report_stalls(&self) {
+        if self.next_check_in() != Some(Duration::ZERO) {
             return;
         }
         if let Some(in_order) = self.telling.try_lock() {
@@ -304,12 +304,12 @@ impl Monitor {
     }
 
     /// Notes that the log goes on in another directory.
-    pub(crate) fn note_move(&self, to: &Path) {
+    pub(crate) fn note_directory_change(&self, to: &Path) {
         self.moves.lock().push(to.into());
         self.has_moved.store(true, Ordering::Release);
     }
 
-    /// Whether there is something for [`Monitor::tell_returned`].
+    /// Whether there is something for [`Monitor::report_resumed`].
     pub(crate) fn has_returned(&self) -> bool {
         self.has_moved.load(Ordering::Acquire)
             || self.callers().into_iter().any(|caller| caller.returned.load(Ordering::Acquire))
@@ -317,7 +317,7 @@ impl Monitor {
 
     /// Reports the return of each call that had been reported as hanging, and where the log has gone. No lock of the log may be held.
     #[inline]
-    pub(crate) fn tell_returned(&self) {
+    pub(crate) fn report_resumed(&self) {
         if self.has_returned() && !self.is_telling() {
             self.tell_returns();
         }
@@ -327,7 +327,7 @@ impl Monitor {
     fn tell_returns(&self) {
         let _in_order = self.telling.lock();
         let _duty = self.opener.on_duty(Duty::Report);
-        for call in self.callers().into_iter().flat_map(Caller::take_returned) {
+        for call in self.callers().into_iter().flat_map(CallTracker::take_returned) {
             self.counters.stalls_ended.add(1);
             event!(
                 warn,
@@ -435,16 +435,16 @@ mod tests {
         let (monitor, told) = monitor(Duration::from_secs(1));
         let second = Duration::from_secs(1);
         let mut call = monitor.flush.begin("write", Path::new(FILE), ago(2 * second));
-        monitor.tell_overdue();
-        monitor.tell_overdue();
+        monitor.report_stalls();
+        monitor.report_stalls();
         assert_eq!(*told.0.lock(), [("stalled", "write")]);
-        assert_eq!(monitor.next_look(), None, "a reported call needs no further look");
+        assert_eq!(monitor.next_check_in(), None, "a reported call needs no further look");
         call.then("fdatasync", ago(second));
-        monitor.tell_returned();
-        monitor.tell_overdue();
+        monitor.report_resumed();
+        monitor.report_stalls();
         drop(call);
-        monitor.tell_returned();
-        monitor.tell_returned();
+        monitor.report_resumed();
+        monitor.report_resumed();
         let all =
             [("stalled", "write"), ("resumed", "write"), ("stalled", "fdatasync"), ("resumed", "fdatasync")];
         assert_eq!(*told.0.lock(), all);
@@ -457,32 +457,32 @@ mod tests {
     fn a_quick_call_is_told_to_nobody() {
         let (monitor, told) = monitor(Duration::from_secs(60));
         let failed = monitor.background.call("fsync", Path::new(FILE), || {
-            monitor.tell_overdue();
-            assert!(monitor.next_look().is_some_and(|left| left > Duration::from_secs(30)));
+            monitor.report_stalls();
+            assert!(monitor.next_check_in().is_some_and(|left| left > Duration::from_secs(30)));
             assert_eq!(monitor.longest_call().map(|call| call.op), Some("fsync"));
             Err::<(), _>(io::ErrorKind::Other.into())
         });
-        monitor.tell_returned();
+        monitor.report_resumed();
         assert!(matches!(failed, Err(Error::Io { op: "fsync", path, .. }) if path == Path::new(FILE)));
         assert!(
-            told.0.lock().is_empty() && monitor.longest_call().is_none() && monitor.next_look().is_none()
+            told.0.lock().is_empty() && monitor.longest_call().is_none() && monitor.next_check_in().is_none()
         );
     }
 
     #[test]
     fn one_looks_as_long_as_anybody_works_and_when_the_oldest_call_is_overdue() {
         let (monitor, _) = monitor(Duration::from_secs(60));
-        assert_eq!(monitor.next_look(), None);
-        let work = monitor.at_work(|| {});
-        assert_eq!(monitor.next_look(), Some(Duration::from_secs(60)));
+        assert_eq!(monitor.next_check_in(), None);
+        let work = monitor.begin_work(|| {});
+        assert_eq!(monitor.next_check_in(), Some(Duration::from_secs(60)));
         let newer = monitor.release.begin("remove", Path::new(FILE), ago(Duration::from_secs(10)));
         let older = monitor.superblock.begin("write", Path::new(FILE), ago(Duration::from_secs(50)));
-        assert!(monitor.next_look().is_some_and(|left| left <= Duration::from_secs(10)));
+        assert!(monitor.next_check_in().is_some_and(|left| left <= Duration::from_secs(10)));
         assert_eq!(monitor.longest_call().map(|call| call.op), Some("write"));
         drop(older);
-        assert!(monitor.next_look().is_some_and(|left| left > Duration::from_secs(40)));
+        assert!(monitor.next_check_in().is_some_and(|left| left > Duration::from_secs(40)));
         drop((newer, work));
-        assert_eq!(monitor.next_look(), None);
+        assert_eq!(monitor.next_check_in(), None);
     }
 
     #[test]

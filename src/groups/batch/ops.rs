@@ -252,7 +252,7 @@ pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u
     let at = match kind {
         StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&encoded]),
         // It holds what several records said, each within the limit on records.
-        StateKind::Restated => batch.push_again(label, &[&encoded]),
+        StateKind::Restated => batch.push_restated(label, &[&encoded]),
     };
     Stored::last_of(batch, at)
 }

@@ -85,7 +85,7 @@ impl Batch {
     }
 
     /// Adds a record that says again what others in the log say: [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
-    pub(crate) fn push_again(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
+    pub(crate) fn push_restated(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
         let largest = self.largest;
         let offset = self.push_labelled(label, parts);
         if self.largest <= u64::from(u32::MAX) {

@@ -84,7 +84,7 @@ impl Pipeline {
                 self.segments.check();
             } else if takes_over || (state.poison.is_none() && !state.flushing && is_wanted) {
                 state.flushing = true;
-                let _at_work = self.monitor.at_work(|| self.segments.watch());
+                let _at_work = self.monitor.begin_work(|| self.segments.watch());
                 if !takes_over {
                     self.have_deputy(&mut state);
                 }
@@ -99,7 +99,7 @@ impl Pipeline {
 
     /// Whether the observer must hear of a call that hangs, or that has hung.
     fn must_report(&self) -> bool {
-        self.monitor.has_returned() || self.monitor.next_look() == Some(Duration::ZERO)
+        self.monitor.has_returned() || self.monitor.next_check_in() == Some(Duration::ZERO)
     }
 
     /// Reports such calls. Meanwhile threads that wait flush by themselves: an observer is foreign code.
@@ -110,8 +110,8 @@ impl Pipeline {
         } else {
             self.hand_over(state, &mut Waiters::default());
         }
-        self.monitor.tell_overdue();
-        self.monitor.tell_returned();
+        self.monitor.report_stalls();
+        self.monitor.report_resumed();
         let mut state = self.state.lock();
         state.committer = Rest::Short;
         state
@@ -229,12 +229,12 @@ impl Pipeline {
         let time = match state.flushing {
             true if !lasts => Some(soon),
             // The call may not have begun yet.
-            true => Some(self.monitor.next_look().unwrap_or(limit)),
+            true => Some(self.monitor.next_check_in().unwrap_or(limit)),
             false => {
                 let marker = due.then(|| idle.saturating_sub(state.arrived.elapsed()).max(LEAST_REST));
                 let flush = state.sync_by.filter(|_| state.poison.is_none());
                 let flush = flush.map(|until| until.saturating_duration_since(Instant::now()));
-                marker.into_iter().chain(self.monitor.next_look()).chain(check).chain(flush).min()
+                marker.into_iter().chain(self.monitor.next_check_in()).chain(check).chain(flush).min()
             }
         };
         state.committer = match time {
@@ -285,7 +285,7 @@ impl Pipeline {
         let followers = state.followers.take_all();
         drop(state);
         followers.wake();
-        self.monitor.tell_returned();
+        self.monitor.report_resumed();
         self.watch.end();
         // A write that hangs in a log that has failed may still reach its file. Nobody else may use that before.
         drop(self.pen.0.lock());

@@ -106,7 +106,7 @@ impl Pipeline {
         let result = self.flush_until(state, end, &mut done.0, &mut news);
         done.tell();
         self.options.observed.tell_all(&news);
-        self.monitor.tell_returned();
+        self.monitor.report_resumed();
         result
     }
 

@@ -27,7 +27,7 @@ impl Pipeline {
 
     /// Does what the first batch would have to wait for: starts the committer, and waits until the segment manager's thread has made a segment. The
     /// batch gets the error of either.
-    pub(crate) fn get_ready(self: &Arc<Self>) {
+    pub(crate) fn warm_up(self: &Arc<Self>) {
         drop(self.start_committer());
         let mut state = self.state.lock();
         while matches!(state.next, Next::Wanted) && state.current.is_none() && state.poison.is_none() {
@@ -40,7 +40,7 @@ impl Pipeline {
         let _guard = self.panic_guard(MANAGER);
         loop {
             self.manage_pending();
-            self.monitor.tell_overdue();
+            self.monitor.report_stalls();
             if self.opener.must_close() || !self.segments.rest() {
                 return;
             }
@@ -64,7 +64,7 @@ impl Pipeline {
     /// Lets the segment manager do everything requested so far.
     pub(super) fn manage_pending(&self) {
         while self.segments.has_work() {
-            let at_work = self.at_work();
+            let at_work = self.begin_work();
             let called = RefCell::new(Vec::new());
             if let Err(gone) = self.segments.work(&|made| called.borrow_mut().extend(self.offer(made))) {
                 self.give_up(&gone);
@@ -74,7 +74,7 @@ impl Pipeline {
                 self.begin_next_segment();
             }
             drop(at_work);
-            self.monitor.tell_returned();
+            self.monitor.report_resumed();
         }
     }
 }

@@ -75,6 +75,6 @@ pub(crate) use pipeline::{Pipeline, PipelineParts};
 pub use submit::{Flush, Placement, SubmitOptions};
 pub use submit_async::{Submitting, Wait};
 pub use submitter::Submitter;
-pub use subscribers::{Follower, Followers};
+pub use subscribers::{Subscriber, Subscribers};
 pub use ticket::Ticket;
 pub use try_submit::TrySubmitError;

@@ -23,7 +23,7 @@ use super::linger_backoff::Habit;
 use super::panic_guard::PanicGuard;
 use super::staging::{BlockSeq, Next, Rest, StagedBlock, State};
 use super::submit::{Placement, Tried};
-use super::subscribers::Followers;
+use super::subscribers::Subscribers;
 use super::wait_queue::{Line, Turn};
 use super::waiter::{Outcome, TaskSlot};
 use super::write_lock::Pen;
@@ -127,7 +127,7 @@ impl Pipeline {
                 segment_missed: None,
                 tried: Tried::default(),
                 line: Line::default(),
-                followers: Followers::default(),
+                followers: Subscribers::default(),
                 buffers: Vec::new(),
             }),
             pen: Pen::default(),
@@ -261,8 +261,8 @@ impl Pipeline {
 
     /// Announces work by a thread other than the committer, until the guard is dropped: one of the log's threads must
     /// notice if it hangs.
-    pub(crate) fn at_work(&self) -> AtWork<'_> {
-        self.monitor.at_work(|| {
+    pub(crate) fn begin_work(&self) -> AtWork<'_> {
+        self.monitor.begin_work(|| {
             let state = self.state.lock();
             if state.committer == Rest::Endless {
                 self.work.notify_one();

@@ -17,7 +17,7 @@ use super::batch::Batch;
 use super::buffer::{Buffer, MOST_KEPT};
 use super::linger_backoff::Habit;
 use super::submit::Tried;
-use super::subscribers::Followers;
+use super::subscribers::Subscribers;
 use super::wait_queue::{Call, Line};
 use super::waiter::{Gate, TaskSlot, Waiters};
 use crate::error::Error;
@@ -237,7 +237,7 @@ pub(super) struct State {
     /// The tasks that wait for room.
     pub(super) line: Line,
     /// The tasks that wait until an address is durable.
-    pub(super) followers: Followers,
+    pub(super) followers: Subscribers,
     pub(super) buffers: Vec<Arc<Buffer>>,
 }
 

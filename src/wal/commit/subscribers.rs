@@ -11,30 +11,30 @@ use crate::lsn::Lsn;
 /// A task that waits. When this is dropped, nobody wakes it any more.
 #[derive(Debug)]
 #[doc(hidden)]
-pub struct Follower(Arc<TaskSlot>);
+pub struct Subscriber(Arc<TaskSlot>);
 
-impl Follower {
+impl Subscriber {
     /// The task that polls.
     #[must_use]
     pub fn new(cx: &Context<'_>) -> Self {
         let slot = TaskSlot::default();
         slot.set(cx.waker());
-        Follower(Arc::new(slot))
+        Subscriber(Arc::new(slot))
     }
 }
 
 /// Tasks that wait until a number that only rises has passed theirs.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Followers {
+pub struct Subscribers {
     /// The lowest number of a task.
     lowest: u64,
     tasks: Vec<(u64, Arc<TaskSlot>)>,
 }
 
-impl Followers {
+impl Subscribers {
     /// Adds a task that waits until `number` is passed.
-    pub fn add(&mut self, number: u64, task: &Follower) {
+    pub fn add(&mut self, number: u64, task: &Subscriber) {
         if self.tasks.len() == self.tasks.capacity() {
             // Those that gave up. As the list has doubled since, this costs each task the same.
             self.tasks.retain(|(_, task)| Arc::strong_count(task) > 1);
@@ -105,7 +105,7 @@ impl Pipeline {
     }
 
     /// Like [`Pipeline::wait_durable_beyond`], for a task: it is woken when this is worth asking again.
-    pub(crate) fn poll_durable_beyond(&self, lsn: Lsn, task: &Follower) -> Poll<Result<bool>> {
+    pub(crate) fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Poll<Result<bool>> {
         if let Err(other_process) = self.opener.check() {
             return Poll::Ready(Err(other_process));
         }

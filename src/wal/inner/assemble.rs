@@ -54,7 +54,7 @@ impl Log {
         options.observed.tell(|o| o.opened(&log.recovery));
         if log.recovery.created && options.threads {
             // So the first append takes one sync, as all others do, and is not refused where it must not wait.
-            log.pipeline.get_ready();
+            log.pipeline.warm_up();
         }
         Ok(Arc::new(log))
     }

@@ -157,7 +157,7 @@ impl Drop for Log {
         let end = Arc::clone(&self.end);
         if self.opener.is_here() {
             // A program that wants to know the outcome calls `close`.
-            self.opener.when_free(move || drop(end.close()));
+            self.opener.close_when_safe(move || drop(end.close()));
         } else {
             // A forked child has a copy of the memory. The threads, the lock and their data belong to the opener: the
             // child must not join, release or even free them.

@@ -23,7 +23,7 @@ use crate::format::superblock::Superblock;
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Pair};
 use crate::wal::segment::{RESERVE_FILE, Segment, SuperblockFile, empty_reserve};
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 impl SegmentManager {
     /// Makes room for a block. Returns whether there was anything to give up.
@@ -36,7 +36,7 @@ impl SegmentManager {
         let spares = self.spares.lock().give_up();
         self.surplus.lock().extend(spares);
         // What cannot be removed is tried again later.
-        drop(self.remove_surplus(&Caller::default()));
+        drop(self.remove_surplus(&CallTracker::default()));
         self.counters.segments_removed.get() > before
     }
 

@@ -16,7 +16,7 @@ use crate::util::trace::{event, span};
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
 use crate::wal::segment::{Progress, Segment, Summarizer, SuperblockFile, size_of};
-use crate::wal::stall_detector::{Caller, Monitor};
+use crate::wal::stall_detector::{CallTracker, Monitor};
 
 use super::jobs::Jobs;
 use super::recycler::{Ready, ReleasedSegment, Spare, SparePool, Surplus, Unfreed};
@@ -213,7 +213,7 @@ impl SegmentManager {
     pub(crate) fn release(&self, lsn: Lsn) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());
         let released = self.release_segments(lsn);
-        self.monitor.tell_returned();
+        self.monitor.report_resumed();
         let (ids, reused) = released?;
         ids.iter().for_each(|id| self.options.observed.tell(|o| o.released(*id)));
         reused?;
@@ -257,7 +257,7 @@ impl SegmentManager {
     }
 
     /// Removes the files that should be removed. What fails is retried when a segment is prepared or released.
-    pub(super) fn remove_surplus(&self, caller: &Caller) -> Result<()> {
+    pub(super) fn remove_surplus(&self, caller: &CallTracker) -> Result<()> {
         let (mut left, mut result) = (Vec::new(), Ok(()));
         // Taken out one by one: the lock is not held during a disk call.
         while let Some(file) = { self.surplus.lock().pop() } {
@@ -304,7 +304,7 @@ impl SegmentManager {
             self.note(&superblock.tell_other());
         }
         drop(superblock);
-        self.monitor.tell_returned();
+        self.monitor.report_resumed();
         finished
     }
 

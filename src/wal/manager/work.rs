@@ -174,7 +174,7 @@ impl SegmentManager {
             return;
         }
         let look = std::mem::take(&mut jobs.watch).then(|| self.monitor.limit());
-        match self.monitor.next_look().or(look) {
+        match self.monitor.next_check_in().or(look) {
             Some(time) => {
                 // Whatever ended the wait, everything is checked again.
                 let _timed_out = self.work.wait_for(jobs, time);

@@ -17,7 +17,7 @@ use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, create_in_place, reuse_in_place, write_all_at};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 /// The segment to prepare.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ pub(crate) fn prepare(
     plan: &Plan,
     recycled: Option<&str>,
     progress: &Progress,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> std::result::Result<Segment, Unprepared> {
     let name = file_name(plan.id, plan.first_lsn);
     let path = disk.path().join(&name);
@@ -96,7 +96,7 @@ fn make_segment(
     plan: &Plan,
     created: Option<Arc<dyn File>>,
     progress: &Progress,
-    caller: &Caller,
+    caller: &CallTracker,
     name: &str,
 ) -> Result<Segment> {
     let path = disk.path().join(name);
@@ -127,7 +127,7 @@ fn make_ready(
     generation: &Generation,
     filled: bool,
     progress: &Progress,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> Result<()> {
     let full = generation.file_len();
     let had = caller.call("stat", path, || file.len())?;

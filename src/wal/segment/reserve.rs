@@ -22,7 +22,7 @@ use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
 use crate::util::mutant::mutant;
 use crate::util::size::at_most;
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 /// The space that a segment is made from, or that a batch may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) fn make_reserve(
     disk: &Arc<dyn Disk>,
     bytes: u64,
     is_synced_soon: bool,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> Result<u64> {
     let path = disk.path().join(RESERVE_FILE);
     let file = match caller.call("open", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)) {

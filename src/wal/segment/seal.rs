@@ -12,7 +12,7 @@ use crate::io::mapping::Mapping;
 use crate::io::{File, read_full_at, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::size::in_memory;
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 /// The content of a footer besides the summary.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub(crate) fn seal(
     input: &SealInput,
     summary: &Summary,
     mmap: bool,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> Result<()> {
     let sealed = write_footer(segment, input, summary, mmap, caller);
     segment.note_file_len();
@@ -48,7 +48,7 @@ fn write_footer(
     input: &SealInput,
     summary: &Summary,
     mmap: bool,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> Result<()> {
     let (file, path) = (&*segment.file, &*segment.path);
     let too_large = |_| Error::io("seal", &segment.path, std::io::ErrorKind::FileTooLarge.into());

@@ -23,7 +23,7 @@ use crate::format::segment::Generation;
 use crate::io::{File, write_all_at};
 use crate::util::size::at_most;
 use crate::util::yielding::giving_way;
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 /// Bytes written and synced at a time. The device needs tens of milliseconds for a whole segment, and a commit
 /// arriving then would have to wait for all of it.
@@ -67,7 +67,7 @@ pub(super) fn fill(
     blank: Blank,
     generation: &Generation,
     progress: &Progress,
-    caller: &Caller,
+    caller: &CallTracker,
     mut rest: impl FnMut(Duration),
 ) -> Result<()> {
     let full = generation.file_len();
@@ -109,7 +109,7 @@ fn touch(
     path: &Path,
     range: Range<u64>,
     progress: &Progress,
-    caller: &Caller,
+    caller: &CallTracker,
 ) -> Result<()> {
     let end = range.end.min(range.start.saturating_add(MOST_TOUCHED));
     let mut pages = vec![0; WRITE];
@@ -190,7 +190,7 @@ mod tests {
             Blank { from: DATA_START, is_reserved: false },
             &generation,
             &progress,
-            &Caller::default(),
+            &CallTracker::default(),
             rest,
         )
         .unwrap();
@@ -252,7 +252,7 @@ mod tests {
                 Blank { from: DATA_START, is_reserved: true },
                 &generation,
                 &progress,
-                &Caller::default(),
+                &CallTracker::default(),
                 |_| {},
             )
             .unwrap();
@@ -316,7 +316,8 @@ mod tests {
         // No device is fast enough for blocks of this size.
         progress.publish(Lsn::new(1 << 50));
         let blank = Blank { from: DATA_START, is_reserved: true };
-        fill(&file, Path::new("next"), blank, &generation, &progress, &Caller::default(), |_| {}).unwrap();
+        fill(&file, Path::new("next"), blank, &generation, &progress, &CallTracker::default(), |_| {})
+            .unwrap();
         let read = file.0.into_inner();
         assert!(read.windows(2).all(|pair| pair[1] - pair[0] == WRITE as u64));
         assert_eq!(read.first(), Some(&(DATA_START + LARGE_PIECE as u64)));

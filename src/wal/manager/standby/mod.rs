@@ -163,7 +163,7 @@ impl SegmentManager {
 
     /// Only the files of this directory are used again: a call that was given up may still write to the others.
     fn begin_here(&self) {
-        self.monitor.note_move(self.here().path());
+        self.monitor.note_directory_change(self.here().path());
         let spares = self.spares.lock().give_up();
         self.surplus.lock().extend(spares);
         let mut jobs = self.jobs.lock();

@@ -26,7 +26,7 @@ use crate::io::{
 };
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
-use crate::wal::stall_detector::Caller;
+use crate::wal::stall_detector::CallTracker;
 
 /// The open superblock and its current content.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct SuperblockFile {
     /// The highest sequence that was ever written, also in vain.
     attempted: u64,
     /// Notes each disk call of a change.
-    pub(crate) caller: Arc<Caller>,
+    pub(crate) caller: Arc<CallTracker>,
 }
 
 /// The file of one directory.
@@ -66,7 +66,7 @@ impl SlotFile {
     }
 
     /// Makes sure that the content is on the device, so that another one can be written.
-    fn finish(&mut self, caller: &Caller) -> Result<()> {
+    fn finish(&mut self, caller: &CallTracker) -> Result<()> {
         // After a change that came to nothing, the first slot has it, and the second must not get it.
         let is_safe = self.pending == ORDER && self.durable == self.content.sequence;
         if is_safe { Ok(()) } else { self.settle(self.content, caller) }
@@ -74,7 +74,7 @@ impl SlotFile {
 
     /// Writes the pending slots. After an error they stay pending, and the content is what one of them certainly
     /// holds.
-    fn settle(&mut self, content: Superblock, caller: &Caller) -> Result<()> {
+    fn settle(&mut self, content: Superblock, caller: &CallTracker) -> Result<()> {
         while let [slot, rest @ ..] = self.pending {
             let (file, page) = (&*self.file, content.encode());
             caller.call("write", &self.path, || write_all_at(file, &page, slot.offset()))?;
