@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
 use crate::inspect::recheck::{Outcome, Place, overtaken, unsettled, until_certain};
-use crate::io::{Access, Disk, Pair, Side};
+use crate::io::{Access, Dirs, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::in_memory;
 use crate::wal::codec::{Codec, Decoder};
@@ -271,7 +271,7 @@ impl LogView {
 }
 
 fn standby_of(disk: &Arc<dyn Disk>) -> Option<PathBuf> {
-    Pair::of(disk).map(|pair| pair.at(Side::Second).path().to_owned())
+    Dirs::of(disk).standby().map(|standby| standby.path().to_owned())
 }
 
 /// The end of the last block of the newest segment that verifies.

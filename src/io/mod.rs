@@ -37,12 +37,12 @@ pub use real::leads_to;
 pub(crate) use real::make_directory;
 pub use real::{RealDisk, open_directory};
 #[doc(hidden)]
-pub use standby::dirs::{Failover, Pair};
-pub(crate) use standby::dirs::{SecondDirectory, Side};
+pub use standby::pair::{Failover, Pair};
 #[cfg(all(test, shuttle))]
-pub(crate) use standby::timeout::{Calls, Hurry};
-pub(crate) use standby::timeout::{Urgent, allow_for_slowness, forget_slowness};
-pub(crate) use standby::watchdog::{Watch, Watched};
+pub(crate) use standby::timeout::{TimedCalls, UrgencyCheck};
+pub(crate) use standby::timeout::{Urgent, extend_timeouts, reset_timeouts};
+pub(crate) use standby::watchdog::{Watchdog, Watched};
+pub(crate) use standby::{dirs::Dirs, pair::Side, pair::StandbyDir};
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -35,7 +35,7 @@ use crate::format::VERSION;
 use crate::format::superblock::Superblock;
 use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
-use crate::io::{Access, Disk, Pair, Side, sync_names};
+use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::manager::random_salt;
 use crate::wal::recovery::take_lock;
@@ -88,7 +88,7 @@ pub struct NewSuperblock {
 /// What a repair would do. Making a plan changes nothing.
 #[derive(Debug)]
 pub struct Plan {
-    disk: Arc<dyn Disk>,
+    dirs: Dirs,
     choice: Choice,
     superblock: Superblock,
     rebuilt: Option<Rebuilt>,
@@ -133,9 +133,9 @@ impl Plan {
             _ => None,
         };
         let accepted = LogView::open_on(disk).is_ok();
-        let (disk, directories) = (Arc::clone(disk), Vec::new());
+        let (dirs, directories) = (Dirs::of(disk), Vec::new());
         Ok(Plan {
-            disk,
+            dirs,
             choice,
             superblock,
             rebuilt,
@@ -200,7 +200,7 @@ impl Plan {
     #[must_use]
     pub fn remaining(&self) -> LogView {
         let segment = |k: &KeptSegment| (Arc::clone(&k.member.segment), k.end);
-        LogView::of(&self.disk, &self.superblock, self.prefix.kept.iter().map(segment).collect())
+        LogView::of(self.dirs.disk(), &self.superblock, self.prefix.kept.iter().map(segment).collect())
     }
 
     /// The files whose footer would be removed.
@@ -229,13 +229,14 @@ impl Plan {
     /// `undo_dir` is in use: nothing was changed. [`Error::Io`]: nothing was changed if the copies were not complete
     /// yet; otherwise [`undo`] restores the earlier state.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
-        let lock = take_lock(&self.disk)?;
-        let again = Plan { directories: self.directories.clone(), ..Plan::of(&self.disk, self.choice)? };
+        let lock = take_lock(&self.dirs)?;
+        let again =
+            Plan { directories: self.directories.clone(), ..Plan::of(self.dirs.disk(), self.choice)? };
         if again.key() != self.key() {
-            let path = self.disk.path().to_owned();
+            let path = self.dirs.disk().path().to_owned();
             return Err(Error::Repair { path, problem: RepairProblem::Changed });
         }
-        SuperblockFile::bring_to_first(&self.disk)?;
+        SuperblockFile::bring_to_first(&self.dirs)?;
         let (removed, footers) = (again.files_to_remove(), again.footers_to_rebuild());
         let mut done = Repaired { removed, footers, ..Repaired::nothing() };
         if !again.is_empty() {
@@ -269,12 +270,18 @@ impl Plan {
     }
 
     fn save(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<(PathBuf, Vec<String>)> {
-        copy_to_undo_dir(&self.disk, undo_dir, self.superblock.uuid, &self.untouched(), &self.directories)
+        copy_to_undo_dir(
+            self.dirs.disk(),
+            undo_dir,
+            self.superblock.uuid,
+            &self.untouched(),
+            &self.directories,
+        )
     }
 
     /// Changes the log. Returns the file that the last segment was rewritten into.
     fn change(&self) -> Result<Option<String>> {
-        let disk = &self.disk;
+        let disk = self.dirs.disk();
         // The following steps depend on names that an earlier run may have left in the cache only.
         sync_names(&**disk)?;
         for kept in self.footers() {
@@ -285,11 +292,11 @@ impl Plan {
         }
         if self.rebuilt.is_some() {
             // Half written, it is as damaged as before, and refused.
-            let pair = Pair::of(disk);
+            let pair = self.dirs.pair();
             let version = if pair.is_some() { VERSION } else { self.superblock.version };
-            let mut made = SuperblockFile::create(disk, Superblock { version, ..self.superblock })?;
+            let mut made = SuperblockFile::create(&self.dirs, Superblock { version, ..self.superblock })?;
             if let Some(pair) = pair {
-                made.join(&pair.at(Side::First), &pair.at(Side::Second))?;
+                made.join(&pair.at(Side::Primary), &pair.at(Side::Standby))?;
             }
             return Ok(Some(crate::format::superblock::FILE_NAME.to_owned()));
         }
@@ -303,7 +310,7 @@ impl Plan {
     /// missing. The new segment has the highest number, so in whichever order files are removed, the log is refused
     /// or cut.
     fn cut(&self, last: &KeptSegment) -> Result<Arc<Segment>> {
-        let disk = &self.disk;
+        let disk = self.dirs.disk();
         let segment = &last.member.segment;
         let predecessor = last.member.header.predecessor;
         let rewrite = Rewrite {
@@ -328,7 +335,7 @@ impl Plan {
     }
 
     fn settle_superblock(&self, end: Lsn, newest: SegmentId) -> Result<()> {
-        match SuperblockFile::find(&self.disk, Access::ReadWrite)? {
+        match SuperblockFile::find(&self.dirs, Access::ReadWrite)? {
             FoundSuperblock::Some(mut file) => {
                 file.settle()?;
                 file.update(|sb| {
@@ -340,7 +347,7 @@ impl Plan {
             FoundSuperblock::Damaged(c) => Err(c.into()),
             FoundSuperblock::None => Err(Error::io(
                 "open",
-                self.disk.path_of(crate::format::superblock::FILE_NAME),
+                self.dirs.disk().path_of(crate::format::superblock::FILE_NAME),
                 std::io::ErrorKind::NotFound.into(),
             )),
         }

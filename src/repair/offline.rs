@@ -13,7 +13,7 @@ use super::undo_dir::{Layer, copy_to_undo_dir};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::inspect::view::LogView;
-use crate::io::{Disk, Lock};
+use crate::io::{Dirs, Disk, Lock};
 use crate::wal::Wal;
 use crate::wal::inner::FoundLog;
 use crate::wal::options::Options;
@@ -24,7 +24,7 @@ use crate::wal::segment::{SegmentReader, Summarizer};
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct OfflineLog {
-    disk: Arc<dyn Disk>,
+    dirs: Dirs,
     lock: Box<dyn Lock>,
 }
 
@@ -34,7 +34,8 @@ impl OfflineLog {
     /// # Errors
     /// [`Error::Locked`](crate::Error::Locked) beside a writer; [`Error::Io`](crate::Error::Io).
     pub fn lock(disk: &Arc<dyn Disk>) -> Result<OfflineLog> {
-        Ok(OfflineLog { disk: Arc::clone(disk), lock: take_lock(disk)? })
+        let dirs = Dirs::of(disk);
+        Ok(OfflineLog { lock: take_lock(&dirs)?, dirs })
     }
 
     /// Copies what a repair may change into `undo_dir`, which must be empty, or into a new directory `repair-<n>` in
@@ -51,7 +52,7 @@ impl OfflineLog {
         untouched: &[&str],
         layers: &[Layer],
     ) -> Result<Repaired> {
-        let (at, copied) = copy_to_undo_dir(&self.disk, undo_dir, view.uuid(), untouched, layers)?;
+        let (at, copied) = copy_to_undo_dir(self.dirs.disk(), undo_dir, view.uuid(), untouched, layers)?;
         Ok(Repaired { undo_dir: Some(at), copied, ..Repaired::nothing() })
     }
 
@@ -71,6 +72,6 @@ impl OfflineLog {
         // As large as the largest existing file, because some may have been made from the reserve.
         let size = capacity.map_or(0, |capacity| capacity.saturating_add(DATA_START));
         let align = view.segments().last().map(SegmentReader::block_align);
-        options.as_found(size, align).open_locked(self.disk, self.lock, summarizer, accept)
+        options.as_found(size, align).open_locked(self.dirs, self.lock, summarizer, accept)
     }
 }

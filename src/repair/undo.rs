@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, is_ours, place, print_of};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::{TEMPORARY, UNDO};
-use crate::io::{Disk, names, sync_names};
+use crate::io::{Dirs, Disk, names, sync_names};
 use crate::wal::recovery::is_foreign;
 use crate::wal::recovery::take_lock;
 use crate::wal::segment::SuperblockFile;
@@ -32,7 +32,8 @@ pub struct Undone {
 /// when a file that was not copied has changed because the repaired log released it: nothing was changed.
 /// [`Error::Io`]: run it again.
 pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
-    let lock = take_lock(disk)?;
+    let dirs = Dirs::of(disk);
+    let lock = take_lock(&dirs)?;
     let manifest = Manifest::read(undo_dir)?;
     for entry in &manifest.entries {
         check(disk, undo_dir, entry)?;
@@ -41,7 +42,7 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     for layer in manifest.directories.iter().map(Some).chain([None]) {
         restore(disk, undo_dir, &manifest, layer, &mut done)?;
     }
-    SuperblockFile::believe_first(disk)?;
+    SuperblockFile::believe_first(&dirs)?;
     let used = format!("{MANIFEST}.undone");
     undo_dir.rename(MANIFEST, &used).map_err(Error::at("rename", undo_dir.path().join(MANIFEST)))?;
     sync_names(&**undo_dir)?;

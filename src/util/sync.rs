@@ -32,7 +32,7 @@ use std::time::Instant;
 use atomic::{AtomicU32, Ordering};
 
 /// Whether this moment has come. The model has no time: there it may have come at any step.
-pub(crate) fn has_come(moment: Instant) -> bool {
+pub(crate) fn has_passed(moment: Instant) -> bool {
     #[cfg(shuttle)]
     return moment <= Instant::now() || shuttle::rand::Rng::gen_bool(&mut shuttle::rand::thread_rng(), 0.5);
     #[cfg(not(shuttle))]
@@ -41,15 +41,15 @@ pub(crate) fn has_come(moment: Instant) -> bool {
 
 /// A word that threads wait on until it changes.
 ///
-/// What was done before a [`Word::store`] is visible to a thread that loads the stored value.
+/// What was done before a [`Futex::store`] is visible to a thread that loads the stored value.
 #[derive(Debug, Default)]
-pub(crate) struct Word {
+pub(crate) struct Futex {
     value: AtomicU32,
     #[cfg(any(shuttle, not(target_os = "linux")))]
     queue: queue::Queue,
 }
 
-impl Word {
+impl Futex {
     pub(crate) fn load(&self) -> u32 {
         self.value.load(Ordering::Acquire)
     }
@@ -67,7 +67,7 @@ impl Word {
 
 /// The kernel's queue, `futex(2)`: waking a hundred threads is one call.
 #[cfg(all(target_os = "linux", not(shuttle)))]
-impl Word {
+impl Futex {
     /// Sleeps while the value is `value`. May return early.
     pub(crate) fn wait_while(&self, value: u32) {
         // The value may have changed before the sleep, or a signal may have ended it: the caller checks again in any
@@ -87,7 +87,7 @@ impl Word {
 /// On other systems, and in the model: a queue in user space.
 #[cfg(any(shuttle, not(target_os = "linux")))]
 mod queue {
-    use super::{Condvar, Mutex, Word};
+    use super::{Condvar, Futex, Mutex};
 
     #[derive(Debug, Default)]
     pub(crate) struct Queue {
@@ -95,7 +95,7 @@ mod queue {
         changed: Condvar,
     }
 
-    impl Word {
+    impl Futex {
         /// Sleeps while the value is `value`. May return early.
         pub(crate) fn wait_while(&self, value: u32) {
             let mut lock = self.queue.lock.lock();

@@ -54,7 +54,7 @@ pub struct Wal {
 
 impl fmt::Debug for Wal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wal").field("dir", &self.log.disk.path()).finish_non_exhaustive()
+        f.debug_struct("Wal").field("dir", &self.log.dirs.disk().path()).finish_non_exhaustive()
     }
 }
 
@@ -419,7 +419,7 @@ impl Wal {
     #[doc(hidden)]
     pub fn file_at(&self, lsn: Lsn) -> PathBuf {
         let found = self.log.table().find(lsn).filter(|segment| segment.holds(lsn));
-        found.map_or_else(|| self.log.disk.path().to_owned(), |segment| segment.path.clone())
+        found.map_or_else(|| self.log.dirs.disk().path().to_owned(), |segment| segment.path.clone())
     }
 
     /// Blocks until something at or above `lsn` is durable. `false` if the log was closed first.
@@ -505,7 +505,7 @@ impl Wal {
             Ok(()) => {
                 self.log.monitor.try_report_stalls();
                 let health = self.log.monitor.health(self.log.segments.table.without_mapping());
-                let on_standby = Pair::of(&self.log.disk).and_then(Pair::standby_in_use);
+                let on_standby = self.log.dirs.pair().and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();
                 Health { on_standby, standby_failed, ..health }
             }
@@ -555,7 +555,7 @@ impl Wal {
     /// The directory, for files kept beside the log.
     #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
-        &self.log.disk
+        self.log.dirs.disk()
     }
 
     /// The log's identity, drawn when it was created.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::Wal;
 use crate::error::{Error, Result};
-use crate::io::{Disk, Failover, Lock, make_directory, open_directory};
+use crate::io::{Dirs, Disk, Failover, Lock, make_directory, open_directory};
 use crate::wal::inner::{FoundLog, Log};
 use crate::wal::options::Options;
 use crate::wal::recovery::{take_lock, with_standby};
@@ -16,11 +16,11 @@ use crate::wal::segment::Summarizer;
 
 impl Options {
     /// Takes the lock of the log in this directory, as soon as an earlier process has let go of it.
-    fn wait_for_log(&self, disk: &Arc<dyn Disk>) -> Result<Box<dyn Lock>> {
+    fn wait_for_log(&self, dirs: &Dirs) -> Result<Box<dyn Lock>> {
         const PAUSE: Duration = Duration::from_millis(10);
         let start = Instant::now();
         loop {
-            match take_lock(disk) {
+            match take_lock(dirs) {
                 Err(Error::Locked { .. }) if start.elapsed() < self.lock_patience() => thread::sleep(PAUSE),
                 taken => return taken,
             }
@@ -43,8 +43,9 @@ impl Options {
     /// # Errors
     /// As [`Options::open`].
     pub fn open_on(&self, disk: Arc<dyn Disk>) -> Result<Wal> {
-        let (options, lock) = (self.check()?, self.wait_for_log(&disk)?);
-        Ok(Wal { log: Log::open(disk, lock, &options, None, |_| Ok::<_, Error>(()))? })
+        let dirs = Dirs::of(&disk);
+        let (options, lock) = (self.check()?, self.wait_for_log(&dirs)?);
+        Ok(Wal { log: Log::open(dirs, lock, &options, None, |_| Ok::<_, Error>(()))? })
     }
 
     /// Opens a log whose footers hold a layer's own summaries.
@@ -67,19 +68,20 @@ impl Options {
         summarizer: Arc<dyn Summarizer>,
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Wal, E> {
-        let lock = self.wait_for_log(&disk)?;
-        self.open_locked(disk, lock, summarizer, accept)
+        let dirs = Dirs::of(&disk);
+        let lock = self.wait_for_log(&dirs)?;
+        self.open_locked(dirs, lock, summarizer, accept)
     }
 
     /// Like [`Options::open_if`], with a lock that the caller already holds.
     pub(crate) fn open_locked<E: From<Error> + fmt::Display>(
         &self,
-        disk: Arc<dyn Disk>,
+        dirs: Dirs,
         lock: Box<dyn Lock>,
         summarizer: Arc<dyn Summarizer>,
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Wal, E> {
-        Ok(Wal { log: Log::open(disk, lock, &self.check()?, Some(summarizer), accept)? })
+        Ok(Wal { log: Log::open(dirs, lock, &self.check()?, Some(summarizer), accept)? })
     }
 
     /// Opens the directory `dir` as the disk that [`Options::open_on`] takes.

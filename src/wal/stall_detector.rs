@@ -21,7 +21,7 @@
 //! it. From then on, until the log is idle again, that thread sleeps no longer than until the next call would be
 //! overdue ([`Monitor::next_check_in`]). If both hang, callers of [`Wal::health`](crate::Wal::health) watch. A third thread that does nothing
 //! but watch would cost every log, of which a process may have many, one more stack in the process and in the kernel. Only a log with
-//! a standby has one, which takes the committer's place when that hangs: [`Watch`](crate::io::Watch).
+//! a standby has one, which takes the committer's place when that hangs: [`Watchdog`](crate::io::Watchdog).
 //!
 //! **Invariants.** The locks here are held for a few instructions, never during a disk call. The exception is
 //! `telling`, which is held while the observer is called and taken only by reporters. So for each call, the hang is

@@ -2,5 +2,6 @@
 //! the watchdog that takes over from a thread that is stuck in such a call.
 
 pub(super) mod dirs;
+pub(super) mod pair;
 pub(super) mod timeout;
 pub(super) mod watchdog;

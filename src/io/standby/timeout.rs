@@ -30,11 +30,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::watchdog::{LONGEST_LIMIT, Leave, Watch};
+use super::watchdog::{LONGEST_LIMIT, Leave, Watchdog};
 use crate::io::{Access, Allocated, Disk, File, Lock};
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::util::sync::mpsc::{Sender, channel};
-use crate::util::sync::{Condvar, Mutex, has_come, thread, thread_local};
+use crate::util::sync::{Condvar, Mutex, has_passed, thread, thread_local};
 
 /// What a slow disk may take for each byte, beyond the time that every call has: 50 MB a second.
 const NANOS_PER_BYTE: u64 = 20;
@@ -67,37 +67,37 @@ impl Urgent {
 impl Drop for Urgent {
     fn drop(&mut self) {
         IS_URGENT.with(|it| it.set(false));
-        forget_slowness();
+        reset_timeouts();
     }
 }
 
 /// Neither disk has answered in time: from now on the calls of this thread may last twice as long. Two slow disks are better than none.
-pub(crate) fn allow_for_slowness() {
+pub(crate) fn extend_timeouts() {
     PATIENCE.with(|times| times.set((2 * times.get()).min(MOST_PATIENT)));
 }
 
 /// The work that the slowness mattered for is done.
-pub(crate) fn forget_slowness() {
+pub(crate) fn reset_timeouts() {
     PATIENCE.with(|it| it.set(1));
 }
 
 /// Tells whether a commit waits for what is done beside it.
-pub(crate) type Hurry = Arc<dyn Fn() -> bool + Send + Sync>;
+pub(crate) type UrgencyCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// See the module's documentation.
 #[derive(Debug)]
 pub(in crate::io) struct LimitedDisk {
     disk: Arc<dyn Disk>,
-    calls: Arc<Calls>,
+    calls: Arc<TimedCalls>,
 }
 
 impl LimitedDisk {
     /// The disk. Between [`LimitedDisk::begin`] and [`LimitedDisk::end`], its calls return after `limit`, or a little later if they have much to write.
     pub(in crate::io) fn new(disk: Arc<dyn Disk>, limit: Duration) -> Self {
-        LimitedDisk { disk, calls: Arc::new(Calls::new(limit)) }
+        LimitedDisk { disk, calls: Arc::new(TimedCalls::new(limit)) }
     }
 
-    pub(in crate::io) fn begin(&self, hurry: &Hurry) {
+    pub(in crate::io) fn begin(&self, hurry: &UrgencyCheck) {
         self.calls.begin(hurry);
     }
 
@@ -127,23 +127,23 @@ impl LimitedDisk {
 }
 
 /// The calls of one disk.
-pub(crate) struct Calls {
+pub(crate) struct TimedCalls {
     limit: Duration,
     /// Whether `hurry` is set, for who asks before every call.
     are_limited: AtomicBool,
     state: Mutex<State>,
 }
 
-impl fmt::Debug for Calls {
+impl fmt::Debug for TimedCalls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Calls").field("limit", &self.limit).finish_non_exhaustive()
+        f.debug_struct("TimedCalls").field("limit", &self.limit).finish_non_exhaustive()
     }
 }
 
 #[derive(Default)]
 struct State {
     /// While calls are limited: not before the log is open.
-    hurry: Option<Hurry>,
+    hurry: Option<UrgencyCheck>,
     /// Threads that wait for a call.
     idle: Vec<Sender<Task>>,
     /// Calls that were given up and have not returned.
@@ -187,9 +187,9 @@ enum Outcome<T> {
     GivenUp,
 }
 
-impl Calls {
+impl TimedCalls {
     pub(crate) fn new(limit: Duration) -> Self {
-        Calls {
+        TimedCalls {
             limit: limit.min(LONGEST_LIMIT),
             are_limited: AtomicBool::new(false),
             state: Mutex::default(),
@@ -197,7 +197,7 @@ impl Calls {
     }
 
     /// From now on calls return in time.
-    pub(crate) fn begin(&self, hurry: &Hurry) {
+    pub(crate) fn begin(&self, hurry: &UrgencyCheck) {
         self.state.lock().hurry = Some(Arc::clone(hurry));
         self.are_limited.store(true, Ordering::Relaxed);
     }
@@ -255,7 +255,7 @@ impl Calls {
             let is_urgent = IS_URGENT.with(Cell::get) || hurry() || self.state.lock().given_up > 0;
             let patience = PATIENCE.with(Cell::get).max(known) * if is_urgent { 1 } else { WITHOUT_HASTE };
             let until = begun + self.limit * patience + writing;
-            if has_come(until) && self.give_up() {
+            if has_passed(until) && self.give_up() {
                 *outcome = Outcome::GivenUp;
                 return Err(hangs());
             }
@@ -268,7 +268,7 @@ impl Calls {
     /// Makes a call on this thread, which somebody watches.
     fn make_here<T>(
         self: &Arc<Self>,
-        watch: &Watch,
+        watch: &Watchdog,
         bytes: u64,
         call: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
@@ -348,7 +348,7 @@ impl Calls {
     }
 }
 
-impl Leave for Calls {
+impl Leave for TimedCalls {
     fn leave(&self) -> Result<(), Duration> {
         // The log may have another directory again by then.
         self.give_up().then_some(()).ok_or(self.limit)
@@ -423,7 +423,7 @@ impl Disk for LimitedDisk {
 #[derive(Debug)]
 struct LimitedLock {
     lock: Option<Box<dyn Lock>>,
-    calls: Arc<Calls>,
+    calls: Arc<TimedCalls>,
 }
 
 impl Lock for LimitedLock {
@@ -448,7 +448,7 @@ impl Drop for LimitedLock {
 #[derive(Debug)]
 struct LimitedFile {
     file: Arc<dyn File>,
-    calls: Arc<Calls>,
+    calls: Arc<TimedCalls>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
 }
@@ -475,7 +475,7 @@ impl File for LimitedFile {
         }
         let len = buf.len() as u64;
         self.unsynced.fetch_add(len, Ordering::Relaxed);
-        if let Some(watch) = Watch::of_this_thread() {
+        if let Some(watch) = Watchdog::of_this_thread() {
             return self.calls.make_here(&watch, len, || self.file.write_at(buf, offset));
         }
         let bytes = buf.to_vec();
@@ -491,7 +491,7 @@ impl File for LimitedFile {
             return self.file.sync_data();
         }
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        match Watch::of_this_thread() {
+        match Watchdog::of_this_thread() {
             Some(watch) => self.calls.make_here(&watch, bytes, || self.file.sync_data()),
             None => self.call(bytes, |file| file.sync_data()),
         }

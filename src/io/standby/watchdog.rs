@@ -13,7 +13,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::util::sync::{Condvar, Mutex, has_come, thread_local};
+use crate::util::sync::{Condvar, Mutex, has_passed, thread_local};
 
 /// Who names a longer limit wants none. It can be multiplied, and added to a moment.
 pub(in crate::io) const LONGEST_LIMIT: Duration = Duration::from_secs(24 * 3600);
@@ -26,7 +26,7 @@ pub(in crate::io) trait Leave: Send + Sync {
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct Watchdog {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -36,7 +36,7 @@ struct State {
     call: Option<Call>,
     /// Number of calls so far.
     calls: u64,
-    has_deputy: bool,
+    is_running: bool,
     /// While the deputy sleeps: when it will look by itself.
     next_look: Option<Instant>,
     /// How long the last call could have lasted, if the deputy has not looked since.
@@ -58,7 +58,7 @@ impl fmt::Debug for Call {
 }
 
 thread_local! {
-    static MINE: RefCell<Option<Arc<Watch>>> = const { RefCell::new(None) };
+    static MINE: RefCell<Option<Arc<Watchdog>>> = const { RefCell::new(None) };
 }
 
 /// While this exists, the calls of this thread are watched.
@@ -72,24 +72,24 @@ impl Drop for Watched {
     }
 }
 
-impl Watch {
+impl Watchdog {
     /// Has the calls of this thread watched, if there is a deputy.
-    pub(crate) fn over_this_thread(self: &Arc<Self>) -> Option<Watched> {
-        let is_set = self.has_deputy() && MINE.try_with(|mine| mine.replace(Some(Arc::clone(self)))).is_ok();
+    pub(crate) fn watch_this_thread(self: &Arc<Self>) -> Option<Watched> {
+        let is_set = self.is_running() && MINE.try_with(|mine| mine.replace(Some(Arc::clone(self)))).is_ok();
         is_set.then_some(Watched(()))
     }
 
-    pub(in crate::io) fn of_this_thread() -> Option<Arc<Watch>> {
+    pub(in crate::io) fn of_this_thread() -> Option<Arc<Watchdog>> {
         MINE.try_with(|mine| mine.borrow().clone()).ok().flatten()
     }
 
-    pub(crate) fn has_deputy(&self) -> bool {
-        self.state.lock().has_deputy
+    pub(crate) fn is_running(&self) -> bool {
+        self.state.lock().is_running
     }
 
     /// There is a deputy from now on.
-    pub(crate) fn note_deputy(&self) {
-        self.state.lock().has_deputy = true;
+    pub(crate) fn mark_running(&self) {
+        self.state.lock().is_running = true;
     }
 
     /// Notes that this thread makes a call; returns its number. `None` if nobody watches any more.
@@ -118,11 +118,11 @@ impl Watch {
     }
 
     /// The deputy waits until a call is overdue. `false` if there will be no more calls.
-    pub(crate) fn wait(&self) -> bool {
+    pub(crate) fn wait_for_overdue_call(&self) -> bool {
         let mut state = self.state.lock();
         loop {
             let time = match &state.call {
-                Some(call) if has_come(call.until) => return true,
+                Some(call) if has_passed(call.until) => return true,
                 Some(call) => Some(call.until.saturating_duration_since(Instant::now())),
                 None if state.ends => return false,
                 // The next call may begin at once, and is not overdue before that.
@@ -137,20 +137,20 @@ impl Watch {
 
     /// Gives up the call that is overdue. From then on the deputy has the place of the thread that made it. `false` if it has returned, or must be
     /// waited for.
-    pub(crate) fn give_up(&self) -> bool {
+    pub(crate) fn abandon_overdue_call(&self) -> bool {
         let mut state = self.state.lock();
-        let Some(call) = state.call.as_mut().filter(|call| has_come(call.until)) else { return false };
+        let Some(call) = state.call.as_mut().filter(|call| has_passed(call.until)) else { return false };
         if let Err(time) = call.disk.leave() {
             call.until = Instant::now() + time;
             return false;
         }
-        (state.call, state.has_deputy) = (None, false);
+        (state.call, state.is_running) = (None, false);
         self.changed.notify_all();
         true
     }
 
     /// Ends the deputy. Returns when no call is under way: the last one has returned, or was given up.
-    pub(crate) fn end(&self) {
+    pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.ends = true;
         self.changed.notify_all();

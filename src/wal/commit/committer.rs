@@ -14,7 +14,7 @@ use crate::util::sync::atomic::Ordering;
 use crate::util::sync::thread::{Builder, JoinHandle, current};
 use crate::util::sync::{Mutex, MutexGuard};
 use crate::wal::reentrancy::Duty;
-use crate::wal::segment::Supply;
+use crate::wal::segment::SegmentSource;
 
 const COMMITTER: &str = "seawall-commit";
 const DEPUTY: &str = "seawall-deputy";
@@ -35,8 +35,8 @@ struct LastCheck {
 
 impl LastCheck {
     /// How long the next check has time; `None` if nothing was written since, and all directories are well.
-    fn due_in(self, state: &State, segments: &dyn Supply) -> Option<Duration> {
-        let is_due = state.tip.end > self.end || segments.is_unwell();
+    fn due_in(self, state: &State, segments: &dyn SegmentSource) -> Option<Duration> {
+        let is_due = state.tip.end > self.end || segments.is_degraded();
         is_due.then(|| CHECK_FILES.saturating_sub(self.at.elapsed()))
     }
 }
@@ -81,10 +81,10 @@ impl Pipeline {
                 state = self.report(state);
             } else if !takes_over && checked.due_in(&state, &*self.segments) == Some(Duration::ZERO) {
                 checked = LastCheck { at: Instant::now(), end: state.tip.end };
-                self.segments.check();
+                self.segments.request_file_check();
             } else if takes_over || (state.poison.is_none() && !state.flushing && is_wanted) {
                 state.flushing = true;
-                let _at_work = self.monitor.begin_work(|| self.segments.watch());
+                let _at_work = self.monitor.begin_work(|| self.segments.watch_for_stalls());
                 if !takes_over {
                     self.have_deputy(&mut state);
                 }
@@ -167,7 +167,7 @@ impl Pipeline {
     /// Starts a deputy, if calls can be left behind. Without one the committer has others make them.
     #[inline]
     fn have_deputy(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
-        if state.next_is_limited() && !self.watch.has_deputy() {
+        if state.next_is_limited() && !self.watch.is_running() {
             MutexGuard::unlocked(state, || self.start_deputy());
         }
     }
@@ -183,16 +183,16 @@ impl Pipeline {
         });
         if let Ok(thread) = spawned {
             *handle = Some(thread);
-            self.watch.note_deputy();
+            self.watch.mark_running();
         }
     }
 
     /// Watches the committer's calls. If one hangs, this thread becomes the committer, and the other one ends when its call has returned.
     fn deputize(self: &Arc<Self>) {
-        while self.watch.wait() {
+        while self.watch.wait_for_overdue_call() {
             let mut state = self.state.lock();
             let mut committer = self.committer.lock();
-            if self.watch.give_up() {
+            if self.watch.abandon_overdue_call() {
                 *committer = self.deputy.lock().take();
                 state.committers += 1;
                 let number = state.committers;
@@ -286,7 +286,7 @@ impl Pipeline {
         drop(state);
         followers.wake();
         self.monitor.report_resumed();
-        self.watch.end();
+        self.watch.stop();
         // A write that hangs in a log that has failed may still reach its file. Nobody else may use that before.
         drop(self.pen.0.lock());
         join(&self.committer);

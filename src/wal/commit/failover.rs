@@ -67,8 +67,8 @@ impl Pipeline {
         let first = state.current.as_ref().map_or(state.tail, |segment| segment.limit());
         match std::mem::replace(&mut state.next, Next::Wanted) {
             Next::Ready(next) => {
-                self.segments.give_up(vec![next]);
-                self.segments.want(first, SpacePool::Ordinary);
+                self.segments.discard_later(vec![next]);
+                self.segments.request(first, SpacePool::Ordinary);
             }
             Next::Wanted | Next::Doubtful => state.next = Next::Doubtful,
             next @ (Next::Later | Next::Failed(_)) => state.next = next,

@@ -10,7 +10,7 @@ use super::waiter::{Durable, Failed, ForeignCalls, Waiters};
 use super::write_lock::{Early, Writing, write_block, write_header_page};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockKind};
-use crate::io::{Urgent, Watched, allow_for_slowness};
+use crate::io::{Urgent, Watched, extend_timeouts};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
@@ -262,7 +262,7 @@ impl Pipeline {
         loop {
             if why.is_some() {
                 if std::mem::replace(&mut was_moved, true) {
-                    allow_for_slowness();
+                    extend_timeouts();
                 }
                 self.fail_over(d, pen, why)?;
             }
@@ -325,7 +325,7 @@ impl Pipeline {
     fn watch_calls_of(&self, d: &Departure) -> Option<Watched> {
         // Of a block that was moved, `Progress::delivered` speaks too early.
         let is_possible = d.by != Flusher::Caller && !d.is_moved && d.segment.file.is_limited();
-        is_possible.then(|| self.watch.over_this_thread()).flatten()
+        is_possible.then(|| self.watch.watch_this_thread()).flatten()
     }
 
     /// Makes room for a block as long as that is why it could not be written.
@@ -333,7 +333,7 @@ impl Pipeline {
     fn put_on_full_disk(&self, d: &Departure, block: &[u8], mut why: Error) -> Result<()> {
         let mut room = None;
         while why.is_full() {
-            room.get_or_insert_with(|| self.segments.hold_room());
+            room.get_or_insert_with(|| self.segments.pause_preallocation());
             if !mutant!(self.make_room(), MakeRoom => false) {
                 break;
             }
@@ -349,8 +349,8 @@ impl Pipeline {
     #[cold]
     fn make_room(&self) -> bool {
         let unused = self.state.lock().leave_segments();
-        unused.into_iter().for_each(|segment| self.segments.take_back(segment));
-        self.segments.make_room()
+        unused.into_iter().for_each(|segment| self.segments.discard(segment));
+        self.segments.reclaim_space()
     }
 
     /// Counts a durable block, and registers its segment if it is the first one there.
@@ -419,7 +419,7 @@ impl Pipeline {
     pub(super) fn want_next(&self, state: &mut State) {
         if matches!(state.next, Next::Later) {
             state.next = Next::Wanted;
-            self.segments.want(state.tail, SpacePool::Ordinary);
+            self.segments.request(state.tail, SpacePool::Ordinary);
         }
     }
 

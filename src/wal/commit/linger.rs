@@ -16,7 +16,7 @@ use super::pipeline::Pipeline;
 use super::staging::{Rest, State};
 use super::waiter::Waiters;
 use crate::util::sync::atomic::Ordering;
-use crate::util::sync::{has_come, thread};
+use crate::util::sync::{has_passed, thread};
 
 /// Who has not come back after so long has something else to do.
 const MOMENT: Duration = Duration::from_micros(40);
@@ -53,7 +53,7 @@ impl Pipeline {
         let woken = woken as u64;
         let (mut now, mut seen) = (Instant::now(), 0);
         let (end, mut until) = (now + most, now + MOMENT);
-        while seen < woken && !has_come(until.min(end)) {
+        while seen < woken && !has_passed(until.min(end)) {
             thread::yield_now();
             let came = self.waits_begun() - before;
             let (new, yielded) = (came - seen, std::mem::replace(&mut now, Instant::now()));

@@ -41,7 +41,7 @@ impl Pipeline {
         loop {
             self.manage_pending();
             self.monitor.report_stalls();
-            if self.opener.must_close() || !self.segments.rest() {
+            if self.opener.must_close() || !self.segments.wait_for_work() {
                 return;
             }
         }
@@ -55,7 +55,7 @@ impl Pipeline {
             return;
         }
         let unused = state.leave_segments();
-        self.segments.give_up(unused);
+        self.segments.discard_later(unused);
         if state.flight.is_none() {
             self.want_next(&mut state);
         }
@@ -70,7 +70,7 @@ impl Pipeline {
                 self.give_up(&gone);
             }
             ForeignCalls::wake(called.into_inner());
-            if self.segments.take_return() {
+            if self.segments.take_failback() {
                 self.begin_next_segment();
             }
             drop(at_work);

@@ -37,7 +37,7 @@
 //! is durable, wakes the waiters of that block, and hands over to a thread that waits for the next block. For tickets
 //! that no thread waits on, the committer thread leads; it also writes the idle marker block. It leads, too, where several callers wait for one block
 //! after the other (see `gather`), and in a log with a standby: a thread cannot leave a call that hangs, but the deputy can take the committer's
-//! place (see [`Watch`](crate::io::Watch)).
+//! place (see [`Watchdog`](crate::io::Watchdog)).
 //!
 //! **What may wait.** A batch submitted with [`Flush::Soon`] is given to the system by its caller (see `early`), and synced with the
 //! next flush, or when [`Options::sync_every`](crate::Options::sync_every) has passed.

@@ -7,14 +7,14 @@ use std::time::Instant;
 use crate::error::{Error, Result};
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockKind};
-use crate::io::{Opener, Watch};
+use crate::io::{Opener, Watchdog};
 use crate::lsn::Lsn;
 use crate::util::clock::Clock;
 use crate::wal::codec::Decoder;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
 use crate::wal::reentrancy::Duty;
-use crate::wal::segment::{Progress, Record, Segment, SpacePool, Supply, Tip};
+use crate::wal::segment::{Progress, Record, Segment, SegmentSource, SpacePool, Tip};
 use crate::wal::stall_detector::{AtWork, Monitor};
 
 use super::batch::Batch;
@@ -49,13 +49,13 @@ pub(crate) struct Pipeline {
     pub(super) committer: Mutex<Option<JoinHandle<()>>>,
     /// Takes the committer's place if that hangs.
     pub(super) deputy: Mutex<Option<JoinHandle<()>>>,
-    pub(super) watch: Arc<Watch>,
+    pub(super) watch: Arc<Watchdog>,
     pub(super) options: Checked,
     pub(super) opener: Opener,
     pub(crate) counters: Arc<Counters>,
     pub(super) monitor: Arc<Monitor>,
-    /// The segment manager, held and run here: see [`Supply`].
-    pub(super) segments: Arc<dyn Supply>,
+    /// The segment manager, held and run here: see [`SegmentSource`].
+    pub(super) segments: Arc<dyn SegmentSource>,
     pub(super) manager: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct PipelineParts {
     pub(crate) monitor: Arc<Monitor>,
     /// Has the same durable LSN as `tip`.
     pub(crate) progress: Arc<Progress>,
-    pub(crate) segments: Arc<dyn Supply>,
+    pub(crate) segments: Arc<dyn SegmentSource>,
     /// Where the log continues: in `current`, if recovery left a writable segment, otherwise in the next one.
     pub(crate) tip: Tip,
     pub(crate) current: Option<Arc<Segment>>,
@@ -184,8 +184,8 @@ impl Pipeline {
             state.next = Next::Wanted;
             let first = state.current.as_ref().map_or(state.tail, |segment| segment.limit());
             drop(state);
-            segment.into_iter().for_each(|segment| self.segments.take_back(segment));
-            self.segments.want(first, SpacePool::Ordinary);
+            segment.into_iter().for_each(|segment| self.segments.discard(segment));
+            self.segments.request(first, SpacePool::Ordinary);
             return Vec::new();
         }
         state.next = match segment {
@@ -268,7 +268,7 @@ impl Pipeline {
                 self.work.notify_one();
             } else {
                 // It checks again by itself, unless it hangs.
-                self.segments.watch();
+                self.segments.watch_for_stalls();
             }
         })
     }
@@ -506,7 +506,7 @@ impl Pipeline {
         match std::mem::replace(&mut state.next, Next::Wanted) {
             Next::Ready(segment) if pool.may_use(segment.pool) => {
                 state.tail = segment.first_lsn();
-                self.segments.want(segment.limit(), SpacePool::Ordinary);
+                self.segments.request(segment.limit(), SpacePool::Ordinary);
                 state.current = Some(segment);
                 return Ok(true);
             }
@@ -518,7 +518,7 @@ impl Pipeline {
             Next::Failed(e) => {
                 let again = tried.after(&e, pool);
                 let first = state.current.as_ref().map_or(state.tail, |s| s.limit());
-                self.segments.want(first, again.unwrap_or(SpacePool::Ordinary));
+                self.segments.request(first, again.unwrap_or(SpacePool::Ordinary));
                 if again.is_none() {
                     return Err(e);
                 }
@@ -539,7 +539,7 @@ impl Pipeline {
     fn exchange(&self, state: &mut State, len: u64, pool: SpacePool) {
         let is_unused = |s: &Arc<Segment>| state.open.is_none() && s.first_lsn() == state.tail;
         if state.current.as_ref().is_some_and(is_unused) {
-            self.segments.give_up(state.leave_segments());
+            self.segments.discard_later(state.leave_segments());
             self.want_next(state);
         } else if let Next::Ready(next) = &state.next
             && pool.may_use(next.pool)
@@ -548,8 +548,8 @@ impl Pipeline {
             // Smaller batches still go into the segment in use.
             let (first, next) = (next.first_lsn(), Arc::clone(next));
             state.next = Next::Wanted;
-            self.segments.give_up(vec![next]);
-            self.segments.want(first, SpacePool::Ordinary);
+            self.segments.discard_later(vec![next]);
+            self.segments.request(first, SpacePool::Ordinary);
         }
     }
 

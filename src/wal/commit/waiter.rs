@@ -24,7 +24,7 @@ use std::task::Waker;
 
 use crate::error::{Error, Result};
 use crate::lsn::Lsn;
-use crate::util::sync::{Mutex, Word};
+use crate::util::sync::{Futex, Mutex};
 
 /// Why a blocked thread was woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ const FAILED: u32 = 3;
 
 /// The place where threads wait for one block.
 #[derive(Debug, Default)]
-pub(super) struct Gate(Word);
+pub(super) struct Gate(Futex);
 
 impl Gate {
     /// Blocks until the gate opens or this thread is chosen to lead.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::{End, FoundLog, Log};
 use crate::error::{Error, Result};
 use crate::io::Opener;
-use crate::io::{Disk, Lock, Pair};
+use crate::io::{Dirs, Disk, Lock};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::trace::{event, span};
 use crate::wal::commit::{Pipeline, PipelineParts};
@@ -18,36 +18,37 @@ use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
 use crate::wal::recovery::{self, Opened};
-use crate::wal::segment::{Progress, SpacePool, Summarizer, Supply as _};
+use crate::wal::segment::{Progress, SegmentSource as _, SpacePool, Summarizer};
 use crate::wal::stall_detector::Monitor;
 
 impl Log {
     /// Opens the log on `disk`, whose lock is held, if `accept` has no objection to it. No record is changed before that: see
     /// [`recovery`] for what may be.
     pub(crate) fn open<E: From<Error> + fmt::Display>(
-        disk: Arc<dyn Disk>,
+        dirs: Dirs,
         lock: Box<dyn Lock>,
         options: &Checked,
         summarizer: Option<Arc<dyn Summarizer>>,
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Arc<Log>, E> {
+        let disk = dirs.disk();
         let _span = span!(INFO, "open", dir = disk.path().display().to_string());
         let recover = || -> Result<Opened, E> {
-            let mut opened = recovery::open(&disk, options, &mut random_salt)?;
-            accept(&FoundLog::of(&disk, &opened, options))?;
-            opened.settle(&disk, options)?;
+            let mut opened = recovery::open(&dirs, options, &mut random_salt)?;
+            accept(&FoundLog::of(disk, &opened, options))?;
+            opened.settle(&dirs, options)?;
             Ok(opened)
         };
         let opened = recover().inspect_err(|e: &E| {
             event!(error, dir = disk.path().display().to_string(), error = e.to_string(), "open refused")
         })?;
-        tell_recovery(&*disk, &opened.report);
-        let (log, to_do) = Log::assemble(disk, lock, options, summarizer, opened)?;
-        if let Some(pair) = Pair::of(&log.disk) {
+        tell_recovery(&**disk, &opened.report);
+        let (log, to_do) = Log::assemble(dirs, lock, options, summarizer, opened)?;
+        if let Some(pair) = log.dirs.pair() {
             let progress = Arc::clone(&log.segments.progress);
             pair.begin(move || progress.is_in_a_hurry());
         }
-        log.segments.want(to_do.next_segment, SpacePool::Ordinary);
+        log.segments.request(to_do.next_segment, SpacePool::Ordinary);
         for (id, end, digest) in to_do.footers {
             log.segments.want_footer(id, end, digest);
         }
@@ -61,7 +62,7 @@ impl Log {
 
     /// Assembles the parts, and starts the segment manager if the log has threads.
     fn assemble(
-        disk: Arc<dyn Disk>,
+        dirs: Dirs,
         lock: Box<dyn Lock>,
         options: &Checked,
         summarizer: Option<Arc<dyn Summarizer>>,
@@ -71,14 +72,14 @@ impl Log {
             next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
             footers: opened.without_footer(),
         };
-        let opener = Opener::of(disk.path());
+        let opener = Opener::of(dirs.disk().path());
         let counters = Arc::new(Counters::default());
         let superblock_caller = Arc::clone(&opened.superblock.caller);
         let monitor =
             Arc::new(Monitor::new(opener.clone(), options, Arc::clone(&counters), superblock_caller));
         let progress = Arc::new(Progress::new(opened.tip.end, options.threads));
         let segments = Arc::new(SegmentManager::new(SegmentManagerParts {
-            disk: Arc::clone(&disk),
+            dirs: dirs.clone(),
             options: options.clone(),
             superblock: opened.superblock,
             segments: opened.segments,
@@ -116,7 +117,7 @@ impl Log {
         let holds = Arc::new(Holds::new(opener.clone()));
         let is_closed = AtomicBool::new(false);
         Ok((
-            Log { opener, disk, pipeline, segments, counters, monitor, is_closed, recovery, holds, end },
+            Log { opener, dirs, pipeline, segments, counters, monitor, is_closed, recovery, holds, end },
             to_do,
         ))
     }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 use crate::io::Opener;
-use crate::io::{Disk, Lock};
+use crate::io::{Dirs, Lock};
 use crate::lsn::Lsn;
 use crate::util::clock::Clock;
 use crate::util::trace::{event, span};
@@ -30,7 +30,7 @@ pub use found_log::FoundLog;
 /// See the module's documentation.
 pub(crate) struct Log {
     pub(crate) opener: Opener,
-    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) dirs: Dirs,
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) segments: Arc<SegmentManager>,
     pub(crate) counters: Arc<Counters>,
@@ -57,7 +57,7 @@ struct End {
 
 impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Log").field("dir", &self.disk.path()).finish_non_exhaustive()
+        f.debug_struct("Log").field("dir", &self.dirs.disk().path()).finish_non_exhaustive()
     }
 }
 

@@ -7,7 +7,7 @@ use super::Log;
 use crate::error::{Error, Result, StandbyProblem};
 use crate::format::VERSION;
 use crate::format::superblock::Superblock;
-use crate::io::{Access, Disk, Pair, make_directory};
+use crate::io::{Access, Dirs, Disk, make_directory};
 use crate::wal::recovery::{clear_standby, take_lock};
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
@@ -19,14 +19,14 @@ impl Log {
             let what = format!("{} gets no standby: {why}", self.opener.dir().display());
             Err(Error::InvalidOptions { what })
         };
-        let Some(pair) = Pair::perhaps(&self.disk) else {
+        let Some(pair) = self.dirs.attachable() else {
             return refuse("it was opened on a disk of the program's own");
         };
         if self.segments.version < VERSION {
             return refuse("it has an earlier format; `Options::newest_format` renews that");
         }
         let standby = make_directory(dir)?;
-        if standby.path() == self.disk.path() {
+        if standby.path() == self.dirs.disk().path() {
             return refuse("this is its own directory");
         }
         // The log is not closed meanwhile, and gets no other standby.
@@ -34,15 +34,15 @@ impl Log {
         if held.is_none() {
             return Err(Error::Closed);
         }
-        if Pair::of(&self.disk).is_some() {
+        if self.dirs.pair().is_some() {
             return refuse("it has one already");
         }
         let progress = Arc::clone(&self.segments.progress);
         let mut second = pair.second_directory(standby);
         second.begin(move || progress.is_in_a_hurry());
-        second.lock = Some(take_lock(second.disk())?);
+        second.lock = Some(take_lock(&Dirs::single(second.disk()))?);
         if !self.may_have(second.disk())? {
-            let (dir, standby) = (self.disk.path().to_owned(), second.disk().path().to_owned());
+            let (dir, standby) = (self.dirs.disk().path().to_owned(), second.disk().path().to_owned());
             return Err(Error::Standby { dir, standby, problem: StandbyProblem::AnotherLog });
         }
         // Nothing is made there before the superblock names it.
@@ -60,10 +60,10 @@ impl Log {
 
     /// Whether this directory is nobody's: it is empty, or an attempt to add it has failed.
     fn may_have(&self, standby: &Arc<dyn Disk>) -> Result<bool> {
-        let found = SuperblockFile::find(standby, Access::Read)?;
+        let found = SuperblockFile::find(&Dirs::single(standby), Access::Read)?;
         let is_of_this = |superblock: &Superblock| {
             superblock.uuid == self.segments.uuid()
-                && superblock.other.is_some_and(|other| other.path.path() == self.disk.path())
+                && superblock.other.is_some_and(|other| other.path.path() == self.dirs.disk().path())
         };
         let oldest = match &found {
             FoundSuperblock::Some(found) if is_of_this(found.content()) => found.content().oldest,
@@ -79,7 +79,7 @@ impl Log {
         if held.is_none() {
             return Err(Error::Closed);
         }
-        let Some(pair) = Pair::perhaps(&self.disk) else { return Ok(()) };
+        let Some(pair) = self.dirs.attachable() else { return Ok(()) };
         if let Some(left) = self.segments.remove_standby(pair)? {
             // The disk may be why it goes: then its files stay.
             self.segments.note(&clear_standby(left));

@@ -64,7 +64,7 @@ impl SegmentManager {
     /// # Errors
     /// As [`SegmentManager::check_files`].
     pub(super) fn check_superblock(&self) -> Result<()> {
-        let disk = self.pair().map_or_else(|| Arc::clone(&self.disk), |pair| pair.at(Side::First));
+        let disk = self.pair().map_or_else(|| Arc::clone(&self.disk), |pair| pair.at(Side::Primary));
         match leads_to(&*disk, superblock::FILE_NAME, &*self.superblock_file) {
             true => Ok(()),
             false => Err(Error::gone(&self.disk.path().join(superblock::FILE_NAME))),

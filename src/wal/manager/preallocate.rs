@@ -11,7 +11,7 @@ use super::standby::Patience;
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::format::superblock::Superblock;
-use crate::io::{Disk, Pair, forget_slowness};
+use crate::io::{Disk, reset_timeouts};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
 use crate::util::trace::span;
@@ -31,7 +31,7 @@ impl SegmentManager {
             self.try_return();
         }
         let made = self.in_either(id, Patience::None, |id| self.ready_segment(id, first_lsn, pool));
-        forget_slowness();
+        reset_timeouts();
         if pool == SpacePool::Ordinary {
             self.monitor.note_segment(made.as_ref().err());
         }
@@ -84,7 +84,7 @@ impl SegmentManager {
     pub(super) fn name_ready(&self, segment: &Arc<Segment>) -> Result<()> {
         let started = self.table.newest_with_a_block();
         let mut superblock = self.superblock.lock();
-        if Pair::perhaps(&self.disk).is_some_and(|pair| !pair.has(&segment.path)) {
+        if self.dirs.attachable().is_some_and(|pair| !pair.has(&segment.path)) {
             return Err(Error::internal("a segment was made in a standby that was removed meanwhile"));
         }
         let name = |sb: &mut Superblock| {

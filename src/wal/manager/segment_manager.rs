@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::error::{Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
 use crate::io::mapping::Watch;
-use crate::io::{Disk, File, Pair, Side};
+use crate::io::{Dirs, Disk, File, Side};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
 use crate::util::sync;
@@ -35,6 +35,7 @@ pub(crate) struct BesideSegments {
 /// Manages the segments of one log.
 pub(crate) struct SegmentManager {
     pub(super) disk: Arc<dyn Disk>,
+    pub(super) dirs: Dirs,
     pub(super) options: Checked,
     pub(super) uuid: LogUuid,
     /// The format of the log.
@@ -59,7 +60,7 @@ pub(crate) struct SegmentManager {
     /// Held while the reserve's file is made, used or given up.
     pub(super) reserve_at_work: Mutex<()>,
     pub(super) idle_standby: Mutex<IdleStandby>,
-    /// See [`Supply::take_return`](crate::wal::segment::Supply::take_return).
+    /// See [`SegmentSource::take_failback`](crate::wal::segment::SegmentSource::take_failback).
     pub(super) has_returned: AtomicBool,
     /// Held during a release, and to prevent one.
     pub(super) releasing: Mutex<()>,
@@ -83,7 +84,7 @@ impl std::fmt::Debug for SegmentManager {
 
 /// The starting state of a segment manager.
 pub(crate) struct SegmentManagerParts {
-    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) dirs: Dirs,
     pub(crate) options: Checked,
     pub(crate) superblock: SuperblockFile,
     pub(crate) segments: Vec<Arc<Segment>>,
@@ -105,13 +106,13 @@ impl SegmentManager {
         let spare = parts.spare;
         // A file is used again in its own directory, and the log begins in the first one.
         let is_first = |name: &String| {
-            Pair::of(&parts.disk).is_none_or(|pair| pair.side_of(&pair.path_of(name)) == Side::First)
+            parts.dirs.pair().is_none_or(|pair| pair.side_of(&pair.path_of(name)) == Side::Primary)
         };
         let (mut spare, in_standby): (Vec<_>, Vec<_>) = spare.into_iter().partition(is_first);
         let mut surplus = spare.split_off(spare.len().min(*parts.options.spares.end()));
         surplus.extend(in_standby);
         surplus.extend(parts.replaced);
-        let size = |name: &str| size_of(&parts.disk, name);
+        let size = |name: &str| size_of(parts.dirs.disk(), name);
         let spares = spare
             .into_iter()
             .map(|name| Spare { bytes: size(&name), name, watch: Watch::nobody(), segment: None })
@@ -127,7 +128,8 @@ impl SegmentManager {
             version: parts.superblock.content().version,
             owner: parts.superblock.content().owner,
             ended_in_place: Mutex::new(table.newest_ended()),
-            disk: parts.disk,
+            disk: Arc::clone(parts.dirs.disk()),
+            dirs: parts.dirs,
             table,
             options: parts.options,
             superblock_file: Arc::clone(parts.superblock.file()),

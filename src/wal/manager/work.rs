@@ -15,10 +15,10 @@ use crate::io::Side;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync;
 use crate::util::trace::{event, span};
-use crate::wal::segment::{SealInput, Segment, SegmentReader, SpacePool, Summary, Supply, Tip, seal};
+use crate::wal::segment::{SealInput, Segment, SegmentReader, SegmentSource, SpacePool, Summary, Tip, seal};
 
-impl Supply for SegmentManager {
-    fn want(&self, first_lsn: Lsn, pool: SpacePool) {
+impl SegmentSource for SegmentManager {
+    fn request(&self, first_lsn: Lsn, pool: SpacePool) {
         self.jobs.lock().prepare = Some((first_lsn, pool));
         self.work.notify_all();
     }
@@ -46,13 +46,13 @@ impl Supply for SegmentManager {
         self.work.notify_all();
     }
 
-    fn hold_room(&self) -> sync::MutexGuard<'_, ()> {
+    fn pause_preallocation(&self) -> sync::MutexGuard<'_, ()> {
         // The segment that is being made need not be filled.
         self.progress.set_hurry(true);
         self.room.lock()
     }
 
-    fn make_room(&self) -> bool {
+    fn reclaim_space(&self) -> bool {
         let gave = self.give_up_files();
         if gave {
             // Releases need it, and they come when all room is used.
@@ -65,23 +65,23 @@ impl Supply for SegmentManager {
         self.fail_over_from(left, first_lsn)
     }
 
-    fn is_unwell(&self) -> bool {
-        self.pair().is_some_and(|pair| pair.here() == Side::Second) || self.standby_failed().is_some()
+    fn is_degraded(&self) -> bool {
+        self.pair().is_some_and(|pair| pair.here() == Side::Standby) || self.standby_failed().is_some()
     }
 
-    fn take_return(&self) -> bool {
+    fn take_failback(&self) -> bool {
         self.has_returned.load(Ordering::Relaxed) && self.has_returned.swap(false, Ordering::Relaxed)
     }
 
-    fn take_back(&self, segment: Arc<Segment>) {
+    fn discard(&self, segment: Arc<Segment>) {
         self.note(&self.give_up_segment(&segment));
     }
 
-    fn give_up(&self, segments: Vec<Arc<Segment>>) {
+    fn discard_later(&self, segments: Vec<Arc<Segment>>) {
         self.jobs.lock().given_up.extend(segments);
     }
 
-    fn watch(&self) {
+    fn watch_for_stalls(&self) {
         let mut jobs = self.jobs.lock();
         if jobs.asleep {
             jobs.watch = true;
@@ -89,7 +89,7 @@ impl Supply for SegmentManager {
         }
     }
 
-    fn check(&self) {
+    fn request_file_check(&self) {
         self.jobs.lock().check = true;
         self.work.notify_all();
     }
@@ -110,7 +110,7 @@ impl Supply for SegmentManager {
                 self.check_files().inspect_err(|_| self.let_go())?;
                 let room = self.room.lock();
                 let given_up = std::mem::take(&mut self.jobs.lock().given_up);
-                given_up.into_iter().for_each(|segment| self.take_back(segment));
+                given_up.into_iter().for_each(|segment| self.discard(segment));
                 let made = self.prepare_segment(id, first_lsn, pool);
                 self.note(&made);
                 offer(made.clone());
@@ -139,7 +139,7 @@ impl Supply for SegmentManager {
         Ok(())
     }
 
-    fn rest(&self) -> bool {
+    fn wait_for_work(&self) -> bool {
         let mut jobs = self.jobs.lock();
         if jobs.is_empty() {
             if jobs.stop {

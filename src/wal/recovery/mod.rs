@@ -44,7 +44,7 @@ use crate::error::{Error, LogUuid, Result};
 use crate::format::VERSION;
 use crate::format::segment::{Predecessor, has_room};
 use crate::format::superblock::{FILE_NAME, Superblock};
-use crate::io::{Access, Disk, Pair, SecondDirectory, Side, sync_names};
+use crate::io::{Access, Dirs, Disk, Side, StandbyDir, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
 use crate::util::trace::span;
@@ -89,7 +89,7 @@ pub(crate) struct Opened {
     /// Unfinished files of an interrupted open.
     temporaries: Vec<String>,
     /// The standby that the log is opened without.
-    left_standby: Option<SecondDirectory>,
+    left_standby: Option<StandbyDir>,
     /// The copy of the unproven tail. It is the last of the segments, and not named yet.
     copied: Option<Copied>,
     since: Instant,
@@ -113,14 +113,14 @@ impl Leftovers {
 
 impl Opened {
     /// Makes the directory the one of the recovered log.
-    pub(crate) fn settle(&mut self, disk: &Arc<dyn Disk>, options: &Checked) -> Result<()> {
-        self.make_ready_for_changes(disk)?;
-        let version = version_of(disk, options, self.superblock.content());
+    pub(crate) fn settle(&mut self, dirs: &Dirs, options: &Checked) -> Result<()> {
+        self.make_ready_for_changes(dirs)?;
+        let version = version_of(dirs, options, self.superblock.content());
         // Before there is anything in the log that an older release does not know.
-        with_room(disk, &mut self.superblock, |superblock| superblock.update(|sb| sb.version = version))?;
-        match Pair::of(disk) {
-            Some(pair) => with_room(disk, &mut self.superblock, |superblock| {
-                superblock.join(&pair.at(Side::First), &pair.at(Side::Second))
+        with_room(dirs, &mut self.superblock, |superblock| superblock.update(|sb| sb.version = version))?;
+        match dirs.pair() {
+            Some(pair) => with_room(dirs, &mut self.superblock, |superblock| {
+                superblock.join(&pair.at(Side::Primary), &pair.at(Side::Standby))
             })?,
             None if options.gives_up_standby => {
                 self.superblock.part()?;
@@ -144,20 +144,20 @@ impl Opened {
             sb.codec = options.encoder.id().filter(|_| version > 1);
             sb.ready = None;
         };
-        with_room(disk, &mut self.superblock, |superblock| superblock.update(change))?;
+        with_room(dirs, &mut self.superblock, |superblock| superblock.update(change))?;
         let excluded = std::mem::take(&mut self.excluded);
         if !excluded.is_empty() {
-            remove_files(disk, &excluded)?;
+            remove_files(dirs.disk(), &excluded)?;
         }
         self.report.time = self.since.elapsed();
         Ok(())
     }
 
     /// Must be called before the first change.
-    fn make_ready_for_changes(&mut self, disk: &Arc<dyn Disk>) -> Result<()> {
-        with_room(disk, &mut self.superblock, SuperblockFile::settle)?;
-        remove_temporaries(disk, &std::mem::take(&mut self.temporaries))?;
-        self.superblock.move_in_place(disk)
+    fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
+        with_room(dirs, &mut self.superblock, SuperblockFile::settle)?;
+        remove_temporaries(dirs.disk(), &std::mem::take(&mut self.temporaries))?;
+        self.superblock.move_in_place(dirs)
     }
 
     /// The ended segments that lack a footer and may get one: segment, end, and digest of the last block. A footer
@@ -177,12 +177,13 @@ impl Opened {
 pub(crate) type Random<'a> = &'a mut dyn FnMut() -> u64;
 
 /// Reads the log in `disk`, or creates one. The lock must be held.
-pub(crate) fn open(disk: &Arc<dyn Disk>, options: &Checked, random: Random<'_>) -> Result<Opened> {
+pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<Opened> {
     let _span = span!(INFO, "recovery");
     let since = Instant::now();
+    let disk = dirs.disk();
     ownership::check_reserve(disk)?;
     let home = if options.gives_up_standby { standby::bring_home(disk)? } else { Home::default() };
-    let (superblock, created) = find_superblock(disk, options, random)?;
+    let (superblock, created) = find_superblock(dirs, options, random)?;
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;
     check_codec(disk, options, &sb)?;
@@ -229,7 +230,7 @@ pub(crate) fn open(disk: &Arc<dyn Disk>, options: &Checked, random: Random<'_>) 
         opened.leftovers.replaced.push(name);
     }
     if let Some(tail) = survey.tail {
-        tail.copy(disk, options, random, &mut opened)?;
+        tail.copy(dirs, options, random, &mut opened)?;
     }
     opened.report.leftovers = opened.leftovers.all();
     Ok(opened)
@@ -238,12 +239,12 @@ pub(crate) fn open(disk: &Arc<dyn Disk>, options: &Checked, random: Random<'_>) 
 /// Makes a change of the superblock. Where a copy of the log shares the file, it needs new space: on a full disk, that of
 /// the reserve. Then both slots get it, so that later changes need none.
 fn with_room(
-    disk: &Arc<dyn Disk>,
+    dirs: &Dirs,
     superblock: &mut SuperblockFile,
     change: impl Fn(&mut SuperblockFile) -> Result<()>,
 ) -> Result<()> {
     let made = change(superblock);
-    let here = Pair::of(disk).map_or_else(|| Arc::clone(disk), |pair| pair.at(superblock.side()));
+    let here = dirs.at(superblock.side());
     match made {
         Err(e) if e.is_full() && matches!(empty_reserve(&*here), Ok(true)) => {
             superblock.write_again()?;
@@ -253,12 +254,9 @@ fn with_room(
     }
 }
 
-fn find_superblock(
-    disk: &Arc<dyn Disk>,
-    options: &Checked,
-    random: Random<'_>,
-) -> Result<(SuperblockFile, bool)> {
-    let mut found = SuperblockFile::find(disk, Access::ReadWrite)?;
+fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<(SuperblockFile, bool)> {
+    let disk = dirs.disk();
+    let mut found = SuperblockFile::find(dirs, Access::ReadWrite)?;
     if options.gives_up_standby {
         found.without_standby();
     }
@@ -273,7 +271,7 @@ fn find_superblock(
     low.copy_from_slice(&random().to_le_bytes());
     high.copy_from_slice(&random().to_le_bytes());
     let content = Superblock { owner: options.owner, ..Superblock::of_new_log(LogUuid(uuid)) };
-    Ok((SuperblockFile::create(disk, content)?, true))
+    Ok((SuperblockFile::create(dirs, content)?, true))
 }
 
 /// Whoever opens a log without its codec would write plain text into it.
@@ -285,9 +283,9 @@ fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Resu
 }
 
 /// The format that the log goes on in.
-fn version_of(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> u32 {
+fn version_of(dirs: &Dirs, options: &Checked, sb: &Superblock) -> u32 {
     // An earlier one has no place for the name of a standby.
-    if options.newest_format || Pair::of(disk).is_some() { VERSION } else { sb.version }
+    if options.newest_format || dirs.pair().is_some() { VERSION } else { sb.version }
 }
 
 /// Removes what an interrupted open left unfinished: the names may be needed again.
@@ -304,13 +302,8 @@ fn remove_files(disk: &Arc<dyn Disk>, names: &[String]) -> Result<()> {
 
 impl Tail {
     /// Ends the segment and copies its unproven part.
-    fn copy(
-        self,
-        disk: &Arc<dyn Disk>,
-        options: &Checked,
-        random: Random<'_>,
-        opened: &mut Opened,
-    ) -> Result<()> {
+    fn copy(self, dirs: &Dirs, options: &Checked, random: Random<'_>, opened: &mut Opened) -> Result<()> {
+        let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
         let Some((start, previous)) = unproven else {
             mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
@@ -331,7 +324,7 @@ impl Tail {
             id: opened.next_id,
             salt: random(),
             mmap: options.mmap,
-            version: version_of(disk, options, opened.superblock.content()),
+            version: version_of(dirs, options, opened.superblock.content()),
         };
         // An interrupted open may have left one.
         let (left, others) = opened.temporaries.drain(..).partition(|name| *name == rewrite.temporary());
@@ -340,9 +333,9 @@ impl Tail {
         let copied = match rewrite.run(SpacePool::Ordinary) {
             // Only room that holds nothing is given up before anybody could refuse the log.
             Err(e) if e.is_full() => {
-                opened.make_ready_for_changes(disk)?;
+                opened.make_ready_for_changes(dirs)?;
                 // One of them is the segment that was ready: the next open must not miss it.
-                with_room(disk, &mut opened.superblock, |superblock| {
+                with_room(dirs, &mut opened.superblock, |superblock| {
                     superblock.update(|sb| sb.ready = None)
                 })?;
                 remove_files(disk, &std::mem::take(&mut opened.excluded))?;

@@ -9,7 +9,7 @@ use crate::format::TEMPORARY;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, OtherDirectory, Superblock};
 use crate::io::{
-    Access, Disk, Failover, Lock, Pair, SecondDirectory, Side, copy_first, create_in_place, leads_to,
+    Access, Dirs, Disk, Failover, Lock, Pair, Side, StandbyDir, copy_first, create_in_place, leads_to,
     make_directory, names, open_directory, sync_names,
 };
 use crate::wal::options::WantedStandby;
@@ -98,17 +98,18 @@ fn is_named_by_another(standby: &Arc<dyn Disk>, first: &Arc<dyn Disk>, uuid: Log
 }
 
 /// Takes the lock of the log in this directory, and in its standby.
-pub(crate) fn take_lock(disk: &Arc<dyn Disk>) -> Result<Box<dyn Lock>> {
+pub(crate) fn take_lock(dirs: &Dirs) -> Result<Box<dyn Lock>> {
+    let disk = dirs.disk();
     let lock = disk.lock(LOCK).map_err(|e| not_locked(disk.path(), e))?;
-    lock_named_standby(disk)?;
+    lock_named_standby(dirs)?;
     Ok(lock)
 }
 
 /// Whoever had the log's lock before may have given it another standby. With the lock of its own directory, that stays; so now the standby is locked, too.
-fn lock_named_standby(disk: &Arc<dyn Disk>) -> Result<()> {
-    let Some(pair) = Pair::perhaps(disk).filter(|pair| pair.is_as_named()) else { return Ok(()) };
-    let first = pair.at(Side::First);
-    let known = Pair::of(disk).map(|pair| pair.at(Side::Second));
+fn lock_named_standby(dirs: &Dirs) -> Result<()> {
+    let Some(pair) = dirs.attachable().filter(|pair| pair.is_as_named()) else { return Ok(()) };
+    let first = pair.at(Side::Primary);
+    let known = dirs.standby();
     let superblock = superblock_of(&first);
     // One that cannot be read says nothing.
     if let Some(superblock) = &superblock {
@@ -120,7 +121,7 @@ fn lock_named_standby(disk: &Arc<dyn Disk>) -> Result<()> {
             }
         }
     }
-    let Some(standby) = Pair::of(disk).map(|pair| pair.at(Side::Second)) else { return Ok(()) };
+    let Some(standby) = dirs.standby() else { return Ok(()) };
     let is_unused = superblock.and_then(|superblock| superblock.other).is_some_and(|other| other.is_unused);
     match pair.lock_second(LOCK) {
         // Its disk may have failed, and the log needs nothing there.
@@ -134,7 +135,7 @@ fn lock_named_standby(disk: &Arc<dyn Disk>) -> Result<()> {
 #[doc(hidden)]
 #[must_use]
 pub fn standby_of(disk: &Arc<dyn Disk>) -> Option<(PathBuf, bool)> {
-    let first = Pair::perhaps(disk).map_or_else(|| Arc::clone(disk), |pair| pair.at(Side::First));
+    let first = Dirs::of(disk).at(Side::Primary);
     let other = superblock_of(&first)?.other.filter(|other| other.is_standby)?;
     Some((other.path.path().to_owned(), other.is_unused))
 }
@@ -147,7 +148,7 @@ pub fn standby_of(disk: &Arc<dyn Disk>) -> Option<(PathBuf, bool)> {
 pub fn forget_standby(dir: &Path) -> Result<()> {
     let disk = open_directory(dir)?;
     let _lock = disk.lock(LOCK).map_err(|e| not_locked(disk.path(), e))?;
-    match SuperblockFile::find(&disk, Access::ReadWrite)? {
+    match SuperblockFile::find(&Dirs::single(&disk), Access::ReadWrite)? {
         FoundSuperblock::Some(mut superblock) => superblock.part(),
         FoundSuperblock::None | FoundSuperblock::Damaged(_) => Ok(()),
     }
@@ -159,7 +160,7 @@ pub(super) struct Home {
     /// Whether it was there, so that they are in the log's own directory now.
     pub(super) is_there: bool,
     /// The standby, if it is this log's and has to be cleared.
-    pub(super) left: Option<SecondDirectory>,
+    pub(super) left: Option<StandbyDir>,
 }
 
 /// Copies the segments that the log has in its standby into its own directory, if the standby is there. Until the superblock says that it has none, they
@@ -171,7 +172,7 @@ pub(super) fn bring_home(first: &Arc<dyn Disk>) -> Result<Home> {
     let Some(standby) = open_standby(&named)? else { return Ok(Home::default()) };
     // That of another log is read, and stays as it is.
     let is_ours = !is_of_another(&standby, first, found.uuid);
-    let pair: Arc<dyn Disk> = Arc::new(Pair::new(Arc::clone(first), Arc::clone(&standby), Failover::NEVER));
+    let pair = Dirs::from(Pair::new(Arc::clone(first), Arc::clone(&standby), Failover::NEVER));
     let superblock = match SuperblockFile::find(&pair, Access::ReadWrite) {
         Ok(FoundSuperblock::Some(superblock)) if superblock.has_both() => *superblock.content(),
         // It may hold what was written last.
@@ -180,14 +181,14 @@ pub(super) fn bring_home(first: &Arc<dyn Disk>) -> Result<Home> {
         Ok(_) | Err(Error::Standby { .. }) => return Ok(Home::default()),
         Err(e) => return Err(e),
     };
-    let lock = take_lock(&standby)?;
+    let lock = take_lock(&Dirs::single(&standby))?;
     let here = segments_from(superblock.oldest, first)?;
     for name in segments_from(superblock.oldest, &standby)?.iter().filter(|name| !here.contains(name)) {
         copy_durably(&standby, first, name)?;
     }
     sync_names(&**first)?;
     SuperblockFile::bring_to_first(&pair)?;
-    Ok(Home { is_there: true, left: is_ours.then(|| SecondDirectory::left(standby, lock)) })
+    Ok(Home { is_there: true, left: is_ours.then(|| StandbyDir::left(standby, lock)) })
 }
 
 fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<()> {
@@ -208,7 +209,7 @@ fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<
 }
 
 /// Removes the files of the log from a directory that was its standby, the superblock last: without it the rest would be taken for a damaged log.
-pub(crate) fn clear_standby(mut left: SecondDirectory) -> Result<()> {
+pub(crate) fn clear_standby(mut left: StandbyDir) -> Result<()> {
     let (disk, lock) = (Arc::clone(left.disk()), left.lock.take());
     let (last, segments): (Vec<_>, Vec<_>) = names(&*disk)?
         .into_iter()
@@ -216,7 +217,7 @@ pub(crate) fn clear_standby(mut left: SecondDirectory) -> Result<()> {
         .partition(|name| name == FILE_NAME);
     let highest = segments.iter().filter_map(|name| parse_file_name(name)).map(|(id, _)| id).max();
     if let (Some(highest), FoundSuperblock::Some(mut superblock)) =
-        (highest, SuperblockFile::find(&disk, Access::ReadWrite)?)
+        (highest, SuperblockFile::find(&Dirs::single(&disk), Access::ReadWrite)?)
     {
         // If this is interrupted, whoever uses the directory next knows that none of them counts.
         superblock.update(|sb| (sb.oldest, sb.newest, sb.ready) = (highest.next(), None, None))?;
@@ -240,7 +241,7 @@ fn both(first: Arc<dyn Disk>, second: Arc<dyn Disk>, failover: Failover) -> Arc<
 }
 
 fn superblock_of(directory: &Arc<dyn Disk>) -> Option<Superblock> {
-    match SuperblockFile::find(directory, Access::Read) {
+    match SuperblockFile::find(&Dirs::single(directory), Access::Read) {
         Ok(FoundSuperblock::Some(superblock)) => Some(*superblock.content()),
         // What is wrong with it is said where the log is read.
         Ok(FoundSuperblock::None | FoundSuperblock::Damaged(_)) | Err(_) => None,

@@ -71,7 +71,7 @@ pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
 pub(crate) use seal::{SealInput, clear_footer, load_footer, seal};
-pub(crate) use source::Supply;
+pub(crate) use source::SegmentSource;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
 pub(crate) use walk::Blocks;
 pub use walk::{SegmentReader, Summarizer};

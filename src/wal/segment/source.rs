@@ -25,20 +25,20 @@ use crate::lsn::Lsn;
 use crate::util::sync::MutexGuard;
 
 /// The segment manager, as the commit path sees it.
-pub(crate) trait Supply: fmt::Debug + Send + Sync {
-    /// Requests the segment that begins at `first_lsn`, from this pool of space; [`Supply::work`] hands it over.
-    fn want(&self, first_lsn: Lsn, pool: SpacePool);
+pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
+    /// Requests the segment that begins at `first_lsn`, from this pool of space; [`SegmentSource::work`] hands it over.
+    fn request(&self, first_lsn: Lsn, pool: SpacePool);
 
     /// The first block of `segment` is durable, and with it the end of its predecessor. Called before this becomes
     /// visible to anyone.
     fn started(&self, segment: &Arc<Segment>, predecessor: Tip);
 
     /// No segment is made while this is held, so that none takes the room that is made for a block. Waits for the one that is being made.
-    fn hold_room(&self) -> MutexGuard<'_, ()>;
+    fn pause_preallocation(&self) -> MutexGuard<'_, ()>;
 
     /// A write to a segment found the disk full, although its space had been prepared. Gives up what the log keeps beside
     /// its records. Returns whether there was anything: then the write may succeed now.
-    fn make_room(&self) -> bool;
+    fn reclaim_space(&self) -> bool;
 
     /// A segment in the other directory, if the log has one: for what was to go into `left` from `first_lsn` on.
     fn fail_over(&self, left: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {
@@ -46,27 +46,27 @@ pub(crate) trait Supply: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Whether one of two directories is not well: then they are [checked](Supply::check) also while nothing is written.
-    fn is_unwell(&self) -> bool {
+    /// Whether one of two directories is not well: then they are [checked](SegmentSource::request_file_check) also while nothing is written.
+    fn is_degraded(&self) -> bool {
         false
     }
 
     /// Whether the log has returned to its first directory since this was last asked: no other block is to go into the segments at hand.
-    fn take_return(&self) -> bool {
+    fn take_failback(&self) -> bool {
         false
     }
 
     /// Takes back a segment that was handed over and has no block.
-    fn take_back(&self, segment: Arc<Segment>);
+    fn discard(&self, segment: Arc<Segment>);
 
     /// The same for several, newest first, before the next segment is made. Only notes it, so it may be called under the commit lock.
-    fn give_up(&self, segments: Vec<Arc<Segment>>);
+    fn discard_later(&self, segments: Vec<Arc<Segment>>);
 
-    /// Announces work: a thread in [`Supply::rest`] must notice if that work hangs.
-    fn watch(&self);
+    /// Announces work: a thread in [`SegmentSource::wait_for_work`] must notice if that work hangs.
+    fn watch_for_stalls(&self);
 
     /// Has it checked, when there is time, that the log's files are in their places.
-    fn check(&self);
+    fn request_file_check(&self);
 
     /// Whether there is something to do.
     fn has_work(&self) -> bool;
@@ -80,7 +80,7 @@ pub(crate) trait Supply: fmt::Debug + Send + Sync {
 
     /// Sleeps until there is something to do, or until a hanging call may have to be reported. `false` when
     /// everything is done and nothing more will come.
-    fn rest(&self) -> bool;
+    fn wait_for_work(&self) -> bool;
 
     /// No more work will come. What was already requested is done at full speed.
     fn stop(&self);

@@ -28,12 +28,12 @@ use device::{Device, Extent, ModelFile};
 use super::{Batch, Flush, Pipeline, PipelineParts, SubmitOptions, Submitter, Submitting, Ticket, Wait};
 use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::Generation;
-use crate::io::{Calls as DiskCalls, File, Hurry, Opener};
+use crate::io::{File, Opener, TimedCalls, UrgencyCheck};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::{Condvar, Mutex, MutexGuard};
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Options;
-use crate::wal::segment::{Progress, Segment, SpacePool, Supply, Tip};
+use crate::wal::segment::{Progress, Segment, SegmentSource, SpacePool, Tip};
 use crate::wal::stall_detector::Monitor;
 
 const SEGMENT: u64 = 16 << 10;
@@ -47,7 +47,7 @@ struct Manager {
     room: Mutex<()>,
     capacity: u64,
     /// Those on the first disk, while the log is there and they can be given up.
-    calls: Mutex<Option<Arc<DiskCalls>>>,
+    calls: Mutex<Option<Arc<TimedCalls>>>,
 }
 
 #[derive(Debug, Default)]
@@ -57,8 +57,8 @@ struct Asked {
     stop: bool,
 }
 
-impl Supply for Manager {
-    fn want(&self, first_lsn: Lsn, _: SpacePool) {
+impl SegmentSource for Manager {
+    fn request(&self, first_lsn: Lsn, _: SpacePool) {
         self.asked.lock().first = Some(first_lsn);
         self.changed.notify_all();
     }
@@ -68,11 +68,11 @@ impl Supply for Manager {
         assert!(predecessor.end <= segment.first_lsn());
     }
 
-    fn hold_room(&self) -> MutexGuard<'_, ()> {
+    fn pause_preallocation(&self) -> MutexGuard<'_, ()> {
         self.room.lock()
     }
 
-    fn make_room(&self) -> bool {
+    fn reclaim_space(&self) -> bool {
         true
     }
 
@@ -80,19 +80,19 @@ impl Supply for Manager {
         self.device.standby.then(|| self.fail_over_from(left, first_lsn))
     }
 
-    fn take_back(&self, segment: Arc<Segment>) {
+    fn discard(&self, segment: Arc<Segment>) {
         let extents = self.device.extents.lock().unwrap();
         let first = segment.first_lsn();
         assert!(extents.iter().any(|e| e.first == first && e.written == first), "it has a block");
     }
 
-    fn give_up(&self, segments: Vec<Arc<Segment>>) {
-        segments.into_iter().for_each(|segment| self.take_back(segment));
+    fn discard_later(&self, segments: Vec<Arc<Segment>>) {
+        segments.into_iter().for_each(|segment| self.discard(segment));
     }
 
-    fn watch(&self) {}
+    fn watch_for_stalls(&self) {}
 
-    fn check(&self) {}
+    fn request_file_check(&self) {}
 
     fn has_work(&self) -> bool {
         self.asked.lock().first.is_some()
@@ -109,7 +109,7 @@ impl Supply for Manager {
         Ok(())
     }
 
-    fn rest(&self) -> bool {
+    fn wait_for_work(&self) -> bool {
         let mut asked = self.asked.lock();
         while asked.first.is_none() && !asked.stop {
             self.changed.wait(&mut asked);
@@ -156,15 +156,15 @@ struct Log {
     pipeline: Arc<Pipeline>,
     device: Arc<Device>,
     /// Those on the first disk, if they can be given up.
-    calls: Option<Arc<DiskCalls>>,
+    calls: Option<Arc<TimedCalls>>,
 }
 
 impl Log {
     fn open(options: &Options, device: Device) -> Self {
         let options = options.clone().segment_size(SEGMENT).block_align(512).check().unwrap();
         let calls = device.hangs.then(|| {
-            let calls = Arc::new(DiskCalls::new(Duration::from_secs(3600)));
-            calls.begin(&(Arc::new(|| true) as Hurry));
+            let calls = Arc::new(TimedCalls::new(Duration::from_secs(3600)));
+            calls.begin(&(Arc::new(|| true) as UrgencyCheck));
             calls
         });
         let device = Arc::new(device);
@@ -189,7 +189,7 @@ impl Log {
             current: None,
         }));
         pipeline.start_manager().unwrap();
-        segments.want(Lsn::ZERO, SpacePool::Ordinary);
+        segments.request(Lsn::ZERO, SpacePool::Ordinary);
         Log { pipeline, device, calls }
     }
 

@@ -22,7 +22,7 @@ use std::time::Instant;
 
 use super::segment_manager::SegmentManager;
 use crate::error::{Error, Result, StandbyProblem};
-use crate::io::{Disk, Pair, SecondDirectory, Side, allow_for_slowness};
+use crate::io::{Disk, Pair, Side, StandbyDir, extend_timeouts};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::trace::event;
 use crate::wal::segment::{Plan, Segment};
@@ -30,7 +30,7 @@ use crate::wal::segment::{Plan, Segment};
 impl SegmentManager {
     /// The two directories of the log, if it has a standby.
     pub(super) fn pair(&self) -> Option<&Pair> {
-        Pair::of(&self.disk)
+        self.dirs.pair()
     }
 
     /// Names a second directory, which has no log, in the superblock of this one, which has no other.
@@ -48,13 +48,13 @@ impl SegmentManager {
     ///
     /// # Errors
     /// [`Error::Standby`] if the log needs what is in the other one. Then both stay.
-    pub(crate) fn remove_standby(&self, pair: &Pair) -> Result<Option<SecondDirectory>> {
+    pub(crate) fn remove_standby(&self, pair: &Pair) -> Result<Option<StandbyDir>> {
         // No segment is being made there now, and none is named before this is done.
         let _room = self.room.lock();
         let mut superblock = self.superblock.lock();
         let left = match self.pair() {
             Some(_) => {
-                let is_needed = self.is_in(pair, Side::Second);
+                let is_needed = self.is_in(pair, Side::Standby);
                 let left = if is_needed { None } else { pair.take_second() };
                 Some(left.ok_or_else(|| pair.refuse(StandbyProblem::InUse))?)
             }
@@ -94,8 +94,8 @@ impl SegmentManager {
     pub(super) fn reserve_here(&self) -> (Arc<dyn Disk>, &AtomicU64) {
         let [first, second] = &self.reserves;
         match self.pair().map(|pair| (pair, pair.here())) {
-            Some((pair, Side::Second)) => (pair.at(Side::Second), second),
-            Some((pair, Side::First)) => (pair.at(Side::First), first),
+            Some((pair, Side::Standby)) => (pair.at(Side::Standby), second),
+            Some((pair, Side::Primary)) => (pair.at(Side::Primary), first),
             None => (Arc::clone(&self.disk), first),
         }
     }
@@ -181,7 +181,7 @@ impl SegmentManager {
 
     /// Whether the standby has no segment of the log.
     pub(super) fn standby_is_unused(&self) -> bool {
-        self.pair().is_some_and(|pair| pair.here() == Side::First && !self.is_in(pair, Side::Second))
+        self.pair().is_some_and(|pair| pair.here() == Side::Primary && !self.is_in(pair, Side::Standby))
     }
 
     /// Makes a segment, in the other directory if it cannot be done in this one. Waits while both disks hang, and with [`Patience`]
@@ -195,7 +195,7 @@ impl SegmentManager {
         let hangs = |e: &Error| e.io_kind() == Some(ErrorKind::TimedOut);
         loop {
             // Somebody else may go to the other directory meanwhile.
-            let here = self.pair().map_or(Side::First, Pair::here);
+            let here = self.dirs.active();
             let begun = Instant::now();
             let made = make(id);
             let (Err(why), Some(pair)) = (&made, self.pair()) else { return made };
@@ -224,7 +224,7 @@ impl SegmentManager {
             }
             // Otherwise no call was made: both disks still hang in earlier ones.
             if begun.elapsed() >= pair.limit() {
-                allow_for_slowness();
+                extend_timeouts();
             }
             pair.wait();
             // Each attempt may have left a file.

@@ -39,7 +39,7 @@ impl SegmentManager {
 
     /// Why the standby would not take over, if it was tried and failed.
     pub(crate) fn standby_failed(&self) -> Option<Error> {
-        let is_idle = self.pair().is_some_and(|pair| pair.here() == Side::First);
+        let is_idle = self.pair().is_some_and(|pair| pair.here() == Side::Primary);
         if is_idle { self.idle_standby.lock().failed.clone() } else { None }
     }
 
@@ -47,7 +47,7 @@ impl SegmentManager {
         let Some(pair) = self.pair().filter(|_| self.tries_directories()) else { return };
         let here = pair.here();
         {
-            let every = if here == Side::First { pair.back_after() } else { SECOND };
+            let every = if here == Side::Primary { pair.back_after() } else { SECOND };
             let mut known = self.idle_standby.lock();
             if known.tried.is_some_and(|tried| tried.elapsed() < every) {
                 return;
@@ -55,8 +55,8 @@ impl SegmentManager {
             known.tried = Some(Instant::now());
         }
         match here {
-            Side::First => self.try_standby(pair),
-            Side::Second => match self.write_a_little(&*pair.at(Side::First)) {
+            Side::Primary => self.try_standby(pair),
+            Side::Standby => match self.write_a_little(&*pair.at(Side::Primary)) {
                 Ok(()) if self.try_return() => {
                     self.forget_idle_standby();
                     self.has_returned.store(true, Ordering::Relaxed);
@@ -73,7 +73,7 @@ impl SegmentManager {
     }
 
     fn try_standby(&self, pair: &Pair) {
-        let outcome = self.write_a_little(&*pair.at(Side::Second));
+        let outcome = self.write_a_little(&*pair.at(Side::Standby));
         let failed = outcome.as_ref().err().cloned();
         let before = std::mem::replace(&mut self.idle_standby.lock().failed, failed);
         if before.is_none() {

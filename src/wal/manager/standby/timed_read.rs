@@ -21,7 +21,7 @@ impl SegmentManager {
             return true;
         };
         let [first, second] = &self.readers;
-        let is_busy = Arc::clone(if pair.side_of(&segment.path) == Side::First { first } else { second });
+        let is_busy = Arc::clone(if pair.side_of(&segment.path) == Side::Primary { first } else { second });
         if is_busy.swap(true, Ordering::Relaxed) {
             return false;
         }

@@ -22,7 +22,7 @@ use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, LONGEST_PATH, OtherDirectory, PathText, Superblock};
 use crate::format::{Invalid, PAGE, TEMPORARY, UNDO, VERSION};
 use crate::io::{
-    Access, Disk, File, Pair, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
+    Access, Dirs, Disk, File, Pair, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
@@ -199,10 +199,10 @@ fn read_pages(file: &dyn File) -> std::io::Result<[Vec<u8>; 2]> {
 
 impl SuperblockFile {
     /// Reads the superblock.
-    pub(crate) fn find(disk: &Arc<dyn Disk>, access: Access) -> Result<FoundSuperblock> {
-        match Pair::of(disk) {
+    pub(crate) fn find(dirs: &Dirs, access: Access) -> Result<FoundSuperblock> {
+        match dirs.pair() {
             Some(pair) => Self::find_in_both(pair, access),
-            None => Self::find_in(&**disk, Side::First, access),
+            None => Self::find_in(&**dirs.disk(), Side::Primary, access),
         }
     }
 
@@ -243,14 +243,14 @@ impl SuperblockFile {
     /// The newest content of two directories, if they belong together.
     fn find_in_both(pair: &Pair, access: Access) -> Result<FoundSuperblock> {
         let find = |side| Self::find_in(&*pair.at(side), side, access);
-        let (mut first, mut second) = match (find(Side::First)?, find(Side::Second)?) {
+        let (mut first, mut second) = match (find(Side::Primary)?, find(Side::Standby)?) {
             (FoundSuperblock::Some(first), FoundSuperblock::Some(second)) => (first, second),
             // A standby that is new, or that nothing was in.
             (FoundSuperblock::Some(first), FoundSuperblock::None) => return Ok(FoundSuperblock::Some(first)),
             // One that was about to become it when the power failed.
             (FoundSuperblock::Some(first), FoundSuperblock::Damaged(_))
                 if first.content.other.is_none_or(|other| other.is_unused)
-                    && segments_from(SegmentId::default(), &pair.at(Side::Second))?.is_empty() =>
+                    && segments_from(SegmentId::default(), &pair.at(Side::Standby))?.is_empty() =>
             {
                 return Ok(FoundSuperblock::Some(first));
             }
@@ -270,7 +270,7 @@ impl SuperblockFile {
         // what this one says of it may be old.
         if first.content.other.is_none() {
             // What it gave up must not come back, and what was acknowledged there must not be lost unnoticed.
-            return match segments_from(second.content.oldest, &pair.at(Side::Second))?.is_empty() {
+            return match segments_from(second.content.oldest, &pair.at(Side::Standby))?.is_empty() {
                 true => Ok(FoundSuperblock::Some(first)),
                 false => Err(pair.refuse(StandbyProblem::AnotherLog)),
             };
@@ -303,15 +303,14 @@ impl SuperblockFile {
 
     /// The content of a log's superblock, for read-only use.
     pub(crate) fn read(disk: &Arc<dyn Disk>) -> Result<Superblock> {
-        let found = SuperblockFile::find(disk, Access::Read)?.in_directory(disk)?;
+        let found = SuperblockFile::find(&Dirs::of(disk), Access::Read)?.in_directory(disk)?;
         let none = || Error::io(crate::error::FIND_LOG, disk.path(), std::io::ErrorKind::NotFound.into());
         found.map(|file| file.content).ok_or_else(none)
     }
 
     /// Writes the first superblock of a log. An earlier, unfinished one is overwritten.
-    pub(crate) fn create(disk: &Arc<dyn Disk>, content: Superblock) -> Result<Self> {
-        let first = Pair::of(disk).map_or_else(|| Arc::clone(disk), |pair| pair.at(Side::First));
-        Self::create_as(FILE_NAME, &first, content)
+    pub(crate) fn create(dirs: &Dirs, content: Superblock) -> Result<Self> {
+        Self::create_as(FILE_NAME, &dirs.at(Side::Primary), content)
     }
 
     /// The same under another name, which does not make it a log yet.
@@ -333,7 +332,8 @@ impl SuperblockFile {
             }
         }
         let durable = content.sequence;
-        let here = SlotFile { file, path, side: Side::First, content, durable, pending: &[], is_half: false };
+        let here =
+            SlotFile { file, path, side: Side::Primary, content, durable, pending: &[], is_half: false };
         let this = Self::of(here, content);
         sync_names(&**disk)?;
         // Whoever made the directory may not have made its name durable.
@@ -352,14 +352,14 @@ impl SuperblockFile {
         if self.there.is_none() || self.content.other.is_none() {
             let content = Superblock { other: Some(of(first, false)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
-            self.there = Some(SlotFile { side: Side::Second, ..joined.here });
+            self.there = Some(SlotFile { side: Side::Standby, ..joined.here });
         }
         let other = of(second, true)?;
         self.update(|sb| {
             sb.other = Some(sb.other.map_or(other, |sb| OtherDirectory { is_unused: false, ..sb }))
         })?;
         // Either may have been moved, or be a copy; and neither may go on saying that the log can do without the other.
-        for side in [Side::Second, Side::First] {
+        for side in [Side::Standby, Side::Primary] {
             self.go_to(side);
             let there = self.there.as_ref().and_then(|there| PathText::of(there.directory()));
             let known = self.here.content.other;
@@ -372,7 +372,7 @@ impl SuperblockFile {
 
     /// Gives up the standby: also after an error, which leaves the log's own directory naming it until the next change.
     pub(crate) fn part(&mut self) -> Result<()> {
-        self.go_to(Side::First);
+        self.go_to(Side::Primary);
         self.there = None;
         // The newest content may be in the standby, and says there which directory the log is known by.
         self.content.other = None;
@@ -384,11 +384,11 @@ impl SuperblockFile {
     }
 
     /// Brings the newest content to the directory that the log is known by. A repair copies that file.
-    pub(crate) fn bring_to_first(disk: &Arc<dyn Disk>) -> Result<()> {
-        let Some(pair) = Pair::of(disk) else { return Ok(()) };
+    pub(crate) fn bring_to_first(dirs: &Dirs) -> Result<()> {
+        let Some(pair) = dirs.pair() else { return Ok(()) };
         match Self::find_in_both(pair, Access::ReadWrite)? {
-            FoundSuperblock::Some(mut newest) if newest.side() == Side::Second => {
-                newest.go_to(Side::First);
+            FoundSuperblock::Some(mut newest) if newest.side() == Side::Standby => {
+                newest.go_to(Side::Primary);
                 newest.write_newer(newest.content)
             }
             _ => Ok(()),
@@ -396,11 +396,11 @@ impl SuperblockFile {
     }
 
     /// The content in the directory that the log is known by counts, whatever the other one says: an undo has brought it back.
-    pub(crate) fn believe_first(disk: &Arc<dyn Disk>) -> Result<()> {
-        let Some(pair) = Pair::of(disk) else { return Ok(()) };
+    pub(crate) fn believe_first(dirs: &Dirs) -> Result<()> {
+        let Some(pair) = dirs.pair() else { return Ok(()) };
         let find = |side| Self::find_in(&*pair.at(side), side, Access::ReadWrite);
         let (FoundSuperblock::Some(mut first), FoundSuperblock::Some(second)) =
-            (find(Side::First)?, find(Side::Second)?)
+            (find(Side::Primary)?, find(Side::Standby)?)
         else {
             return Ok(());
         };
@@ -415,7 +415,7 @@ impl SuperblockFile {
 
     /// The open file of the directory that the log is known by.
     pub(crate) fn file(&self) -> &Arc<dyn File> {
-        let first = self.there.as_ref().filter(|there| there.side == Side::First);
+        let first = self.there.as_ref().filter(|there| there.side == Side::Primary);
         &first.unwrap_or(&self.here).file
     }
 
@@ -477,11 +477,11 @@ impl SuperblockFile {
 
     /// Puts the superblock into a file that is written in place, if the present one is not and another one would be: an
     /// earlier release made it. Otherwise each change would need new space.
-    pub(crate) fn move_in_place(&mut self, disk: &Arc<dyn Disk>) -> Result<()> {
+    pub(crate) fn move_in_place(&mut self, dirs: &Dirs) -> Result<()> {
         if self.here.file.write_in_place().unwrap_or(true) {
             return Ok(());
         }
-        let disk = &Pair::of(disk).map_or_else(|| Arc::clone(disk), |pair| pair.at(self.here.side));
+        let disk = &dirs.at(self.here.side);
         // An interrupted open leaves a file that the next one removes.
         let temporary = format!("{FILE_NAME}{UNDO}{TEMPORARY}");
         let path = disk.path().join(&temporary);
@@ -522,7 +522,7 @@ impl SuperblockFile {
         if let (Some(there), Some(other)) = (&self.there, &mut content.other) {
             let path = PathText::of(there.directory()).unwrap_or(other.path);
             *other = OtherDirectory {
-                is_standby: there.side == Side::Second,
+                is_standby: there.side == Side::Standby,
                 sequence: there.durable,
                 path,
                 ..*other

@@ -26,7 +26,7 @@ fn as_disk(disk: &SimDisk) -> Arc<dyn Disk> {
 
 fn new_log(disk: &SimDisk) -> SuperblockFile {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    SuperblockFile::create(&disk, Superblock::of_new_log(LogUuid([7; 16]))).unwrap()
+    SuperblockFile::create(&Dirs::single(&disk), Superblock::of_new_log(LogUuid([7; 16]))).unwrap()
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_half_written_change_is_written_whole_in_the_other_directory() {
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
     half_written(&mut superblock, &first);
-    superblock.go_to(Side::Second);
+    superblock.go_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     assert_eq!(slots_with_the_end(&second), 2);
 }
@@ -60,7 +60,7 @@ fn a_repaired_slot_is_not_relied_on_before_its_sync() {
         torn[PAGE..].fill(7);
         disk.put(FILE_NAME, torn);
         let settle = |disk: &SimDisk, trigger, fault| {
-            let found = SuperblockFile::find(&as_disk(disk), Access::ReadWrite).unwrap();
+            let found = SuperblockFile::find(&Dirs::single(&as_disk(disk)), Access::ReadWrite).unwrap();
             let FoundSuperblock::Some(mut superblock) = found else { panic!("there is one") };
             disk.plan(FaultPlan::none().with(trigger, fault));
             superblock.settle().unwrap_err();
@@ -99,7 +99,7 @@ fn what_the_other_directory_relies_on_is_not_written_over() {
     superblock.join(&disks[0], &disks[1]).unwrap();
     let older = first.contents(FILE_NAME).unwrap();
     superblock.update(|sb| sb.durable = END).unwrap();
-    superblock.go_to(Side::Second);
+    superblock.go_to(Side::Standby);
     superblock.update(|sb| sb.owner = Some(1)).unwrap();
     // The slot written last was in the cache only.
     let mut found = first.contents(FILE_NAME).unwrap();
@@ -107,12 +107,12 @@ fn what_the_other_directory_relies_on_is_not_written_over() {
     first.put(FILE_NAME, found);
 
     let [one, other] = disks;
-    let pair: Arc<dyn Disk> = Arc::new(Pair::new(one, other, crate::io::Failover::NEVER));
+    let pair = Dirs::from(Pair::new(one, other, crate::io::Failover::NEVER));
     let FoundSuperblock::Some(mut superblock) = SuperblockFile::find(&pair, Access::ReadWrite).unwrap()
     else {
         panic!("there is one");
     };
-    superblock.go_to(Side::First);
+    superblock.go_to(Side::Primary);
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::PowerOff));
     superblock.settle().unwrap_err();
     let written = first.trace().into_iter().rfind(|call| call.contains(" write ")).unwrap();
@@ -125,7 +125,7 @@ fn a_directory_whose_standby_could_not_be_given_up_is_no_standby() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
-    superblock.go_to(Side::Second);
+    superblock.go_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::Os(5)));
     superblock.part().unwrap_err();
@@ -144,7 +144,7 @@ fn a_standby_that_could_not_be_added_is_not_in_the_way_of_another() {
     superblock.part().unwrap();
     superblock.join(&as_disk(&first), &as_disk(&third)).unwrap();
     assert_eq!(third.files(), [FILE_NAME]);
-    superblock.go_to(Side::Second);
+    superblock.go_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     assert_eq!(slots_with_the_end(&third), 2);
 }
