@@ -51,7 +51,7 @@ impl fmt::Display for GroupVerifyReport {
 /// changes nothing.
 ///
 /// # Errors
-/// As [`crate::inspect::verify`].
+/// As [`crate::verify`].
 pub fn verify(dir: impl AsRef<Path>) -> Result<GroupVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &Options::new(), |_| {})
 }

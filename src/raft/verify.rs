@@ -61,7 +61,7 @@ impl fmt::Display for RaftVerifyReport {
 /// nothing.
 ///
 /// # Errors
-/// As [`crate::inspect::verify`].
+/// As [`crate::verify`].
 pub fn verify(dir: impl AsRef<Path>) -> Result<RaftVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &RaftOptions::new(), |_| {})
 }
