@@ -17,7 +17,7 @@ fn every_error_is_in_the_guide() {
     let page = include_str!("../../docs/guide/errors.md");
     let (log, raft) = page.split_once("## Raft errors").unwrap();
     for (source, name, page) in [
-        (include_str!("../../src/error.rs"), "Error", log),
+        (include_str!("../../src/error/mod.rs"), "Error", log),
         (include_str!("../../src/error/corruption.rs"), "CorruptionReason", log),
         (include_str!("../../src/error/repair_problem.rs"), "RepairProblem", log),
         (include_str!("../../src/raft/error.rs"), "Error", raft),
