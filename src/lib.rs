@@ -1,6 +1,7 @@
-//! Seawall is a write-ahead log storage engine: a segmented, append-only log of checksummed records that acknowledges
-//! nothing before it is durable, and a store for [tikv/raft](https://docs.rs/raft) (`raft` 0.7) that keeps the entries,
-//! HardState, ConfState and snapshots of any number of groups on one such log, with one fsync for all of them.
+//! Seawall is a write-ahead log storage engine: a segmented, append-only log of checksummed records
+//! that acknowledges nothing before it is durable, and a store for
+//! [tikv/raft](https://docs.rs/raft) (`raft` 0.7) that keeps the entries, HardState, ConfState and
+//! snapshots of any number of groups on one such log, with one fsync for all of them.
 //!
 //! # The log
 //!
@@ -14,10 +15,10 @@
 //! let lsn = wal.append(b"hello")?; // durable when it returns
 //! assert_eq!(wal.read(lsn)?.payload(), b"hello");
 //!
-//! let mut batch = wal.batch(); // all of it, or nothing
+//! let mut batch = wal.batch(); // atomic
 //! batch.push(b"one");
 //! batch.push(b"two");
-//! let ticket = wal.submit(batch)?; // in order and readable; the ticket says when it is durable
+//! let ticket = wal.submit(batch)?; // readable now; durable when the ticket completes
 //! ticket.wait()?; // or .await it
 //!
 //! for record in wal.iter() {
@@ -30,9 +31,10 @@
 //!
 //! # Many logs in one
 //!
-//! [`groups::GroupLog`] keeps any number of logs in one. Each has entries by index, a small state, truncation and
-//! purging, and suits any protocol or none. One sync makes whatever was appended to any of them durable.
-//! [`streams::Streams`] is the same for partitions and outboxes, which need no terms.
+//! [`groups::GroupLog`] multiplexes any number of logs (groups) onto one. Each group has indexed
+//! entries and a small state, can be truncated and purged, and is not tied to a consensus protocol.
+//! One fsync covers the appends of all groups. [`streams::Streams`] offers the same without terms,
+//! for partitions and outboxes.
 //!
 //! # Raft
 //!
@@ -49,13 +51,14 @@
 //!
 //! # Guarantees
 //!
-//! What was acknowledged survives any crash, a batch is there whole or not at all, and damage is named and never skipped. The
-//! chapter on [durability](guide::durability) has the promises in full. They assume a device that keeps what it has
-//! acknowledged as synced.
+//! Acknowledged data survives any crash, batches are atomic, and corruption is reported and never
+//! skipped. The chapter on [durability](guide::durability) lists the guarantees in full. They
+//! assume a device that honours fsync.
 //!
-//! The [`guide`] has chapters on usage, durability, Raft, operation and testing. In the repository they are in `docs/guide`.
+//! The [`guide`] has chapters on usage, durability, Raft, operation and testing. In the repository
+//! they are in `docs/guide`.
 //!
-//! The command-line tool `seawall` is a package of its own, `seawall-cli`.
+//! The `seawall` command-line tool is in a separate package, `seawall-cli`.
 //!
 //! # Features
 //!
@@ -67,7 +70,8 @@
 //! | `tracing`, `metrics` | spans, events and counters through those facades; [`Options::observer`] needs neither |
 //! | `serde` | statistics and reports implement `serde::Serialize` |
 //!
-//! Without default features there are the log and its groups, and fewer dependencies.
+//! With default features disabled, the crate provides the log, groups and streams, with fewer
+//! dependencies.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
@@ -111,7 +115,7 @@ pub use wal::reader::{Follow, Iter, Reader};
 pub use wal::segment::{Record, RecordHead, SegmentReader};
 pub use wal::{SegmentInfo, Wal};
 
-// For the layers and packages of this repository: what the documentation hides may change in any release.
+// Hidden items are for the other packages of this repository, and may change in any release.
 #[doc(hidden)]
 pub use wal::backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]

@@ -1,26 +1,27 @@
-//! Addresses in the log.
+//! Log sequence numbers (LSNs), segment ids and record labels.
 //!
-//! The log is one endless sequence of bytes; an [`Lsn`] is an address in it. Segment files are windows on that
-//! sequence: a segment that begins at LSN `b` keeps the byte at LSN `l` at a fixed distance from `l - b` in its file,
-//! so an LSN finds its bytes without an index. LSNs only rise; there may be unused addresses between two segments.
+//! The log is one unbounded sequence of bytes, and an [`Lsn`] is an address in it. Each segment
+//! file covers a range of that sequence. A segment that begins at LSN `b` stores the byte at LSN
+//! `l` at file offset `l - b` plus a constant, so no index is needed to find a record. LSNs only
+//! increase; there may be unused LSNs between two segments.
 
 use std::fmt;
 
 /// A log sequence number: the byte address of a record, a block or the end of the log.
 ///
-/// LSNs order records as they were committed. They are addresses, not counts: neighbouring records differ by the size
-/// of the first one.
+/// LSNs follow commit order. They are not consecutive: the LSNs of adjacent records differ by the
+/// stored size of the first record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Lsn(u64);
 
 impl Lsn {
-    /// The first address of every log.
+    /// The first LSN of every log.
     pub const ZERO: Lsn = Lsn(0);
-    /// An address that no log reaches.
+    /// An LSN that no log reaches.
     pub const MAX: Lsn = Lsn(u64::MAX);
 
-    /// The address with this raw value, as returned by [`Lsn::get`].
+    /// The LSN with this raw value, as returned by [`Lsn::get`].
     #[must_use]
     pub const fn new(raw: u64) -> Self {
         Lsn(raw)
@@ -32,7 +33,7 @@ impl Lsn {
         self.0
     }
 
-    /// The address `bytes` further on; stays at [`Lsn::MAX`] instead of wrapping.
+    /// Adds `bytes`, saturating at [`Lsn::MAX`].
     #[must_use]
     pub const fn plus(self, bytes: u64) -> Self {
         Lsn(self.0.saturating_add(bytes))
@@ -64,25 +65,26 @@ impl fmt::Debug for Lsn {
     }
 }
 
-/// The number of a segment. It rises by at least one with each segment of a log and is never reused.
+/// The id of a segment. Ids increase with each segment of a log, possibly with gaps, and are never
+/// reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct SegmentId(u64);
 
 impl SegmentId {
-    /// The segment with this number.
+    /// The id with this raw value.
     #[must_use]
     pub const fn new(raw: u64) -> Self {
         SegmentId(raw)
     }
 
-    /// The number.
+    /// The raw value.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The number after this one.
+    /// The next higher id.
     #[must_use]
     pub const fn next(self) -> Self {
         SegmentId(self.0.saturating_add(1))
@@ -95,24 +97,25 @@ impl fmt::Display for SegmentId {
     }
 }
 
-/// What a program attaches to a record besides its payload: a kind and three numbers with a meaning of its own.
+/// Application-defined metadata of a record: a kind and three numbers.
 ///
-/// The label is part of the record's header and protected by the header's checksum, separate from the payload's. A
-/// record with a damaged payload still says what it was, and errors name it.
+/// The label is stored in the record header, which has its own checksum. A record with a corrupt
+/// payload can therefore still be identified, and errors report its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Label {
     /// The kind of record, in the writer's own numbering.
     pub kind: u8,
-    /// Which of the logical logs sharing this log it belongs to.
+    /// The logical log that the record belongs to. The layers above store their group id here.
     pub stream: u64,
-    /// Its number in that stream.
+    /// The record's sequence number within that stream.
     pub sequence: u64,
     /// Another number, opaque to the log.
     pub extra: u64,
 }
 
-/// The range of sequence numbers of one stream affected by damage, as far as surviving record headers tell.
+/// The sequence numbers of one stream that corruption affects, as far as intact record headers show
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]

@@ -1,12 +1,12 @@
-//! What an error number of the system means, where advice can be given for it and [`std::io::ErrorKind`] does not tell.
+//! Classification of OS error codes that have a hint but no [`std::io::ErrorKind`] of their own.
 
 /// The cause of a failed system call.
-#[allow(dead_code)] // each system tells some of them
+#[allow(dead_code)] // each platform reports only some of them
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     /// The process has too many files open.
     OwnFiles,
-    /// All processes together have.
+    /// The system-wide limit on open files is reached.
     AllFiles,
     NoLocks,
     DeviceFailed,

@@ -1,4 +1,4 @@
-//! Damage to what was durable, and the evidence that it was.
+//! [`Corruption`]: the location of corrupt data, and the evidence that it had been durable.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,28 +7,29 @@ use std::path::{Path, PathBuf};
 use super::shell::quoted;
 use crate::lsn::{Lsn, SegmentId, StreamRange};
 
-/// Damage to bytes that are proven to have been durable.
+/// Corruption of data that is proven to have been durable, as opposed to a torn tail.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Corruption {
-    /// The damaged file. If a segment is missing: the file that names it. If a file of a higher layer is missing:
-    /// that file.
+    /// The corrupt file. For a missing segment, this is the file that refers to it. For a missing
+    /// side file of a higher layer, it is the missing file itself.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: PathBuf,
-    /// Offset of the first byte that does not verify, or of the name of what is missing.
+    /// The offset of the first byte that fails verification, or of the reference to the missing
+    /// item.
     pub offset: u64,
-    /// The LSNs that may be affected; the empty range at zero if the file is not one of the log's own.
+    /// The LSNs that may be affected. For a side file, this is the empty range at zero.
     pub lsns: Range<Lsn>,
-    /// What is wrong there.
+    /// The check that failed.
     pub reason: CorruptionReason,
-    /// The evidence that this was durable.
+    /// The evidence that the data had been durable.
     pub witness: Option<Witness>,
-    /// The streams and sequence numbers affected, as far as surviving headers tell.
+    /// The affected streams and sequence numbers, as far as intact record headers show them.
     pub hit: Vec<StreamRange>,
-    /// The missing segment, if its number is known.
+    /// The missing segment, if its id is known.
     pub missing: Option<SegmentId>,
-    /// Whether the file is not one of the log's own.
+    /// Whether the file is a side file of a higher layer, rather than a segment or the superblock.
     #[cfg_attr(feature = "serde", serde(skip))]
     beside: bool,
 }
@@ -52,7 +53,7 @@ impl Corruption {
         }
     }
 
-    /// A segment named by this file is missing.
+    /// Corruption for a segment that the file `named_by` refers to and that does not exist.
     pub(crate) fn missing_segment(id: SegmentId, named_by: impl AsRef<Path>, offset: u64, lsn: Lsn) -> Self {
         let reason = CorruptionReason::MissingSegment;
         Corruption { missing: Some(id), ..Corruption::new(named_by, offset, lsn..lsn, reason) }
@@ -68,13 +69,13 @@ impl Corruption {
         self
     }
 
-    /// Whether the file lies beside the log and is not one of its own.
+    /// Whether the file is a side file, such as a snapshot.
     pub(crate) fn is_beside_the_log(&self) -> bool {
         self.beside
     }
 
-    /// The file is not one of the log's own: a record names it, it has no addresses, and a repair of the log leaves
-    /// it alone.
+    /// Corruption in a side file. A record refers to such a file, but it has no LSNs, and repairing
+    /// the log does not touch it.
     #[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost-only")), allow(dead_code))] // for a layer above
     pub(crate) fn beside_the_log(file: impl AsRef<Path>, offset: u64, reason: CorruptionReason) -> Self {
         Corruption { beside: true, ..Corruption::new(file, offset, Range::default(), reason) }
@@ -112,7 +113,7 @@ impl fmt::Display for Corruption {
     }
 }
 
-/// What does not verify.
+/// The structure or check that failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
@@ -125,7 +126,7 @@ pub enum CorruptionReason {
     SegmentHeader,
     /// The header of a block.
     BlockHeader,
-    /// A block's chain to the one before it.
+    /// The chain checksum that links a block to its predecessor.
     BlockChain,
     /// The header of a record.
     RecordHeader,
@@ -135,17 +136,17 @@ pub enum CorruptionReason {
     Padding,
     /// A footer, or the summary in it.
     Footer,
-    /// A segment that this file says must exist does not: [`Corruption::missing`] is its number, if known.
+    /// A segment that this file refers to is missing. [`Corruption::missing`] is its id, if known.
     MissingSegment,
-    /// Two segments claim the same addresses, or neighbours disagree about where one ends.
+    /// Two segments claim the same LSNs, or adjacent segments disagree about their boundary.
     SegmentChain,
-    /// The log ends before an address that is proven durable.
+    /// The log ends before an LSN that is proven durable.
     MissingTail,
     /// A file is shorter than its contents require.
     ShortFile,
-    /// The content of a higher layer contradicts itself.
+    /// The data of a higher layer is inconsistent.
     Content,
-    /// A file that a record refers to is not there.
+    /// A file that a record refers to is missing.
     MissingFile,
 }
 
@@ -171,19 +172,20 @@ impl fmt::Display for CorruptionReason {
     }
 }
 
-/// The evidence that an address was durable.
+/// Durability evidence: stored proof that the log had been synced up to some LSN. It distinguishes
+/// corruption from a torn tail. Unrelated to a Raft witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Witness {
-    /// Its source.
+    /// Where the evidence is stored.
     pub source: WitnessSource,
-    /// Everything below this address was on the device.
+    /// All data below this LSN had been synced.
     pub durable: Lsn,
 }
 
 impl Witness {
-    /// The other one, if there is one and this one does not prove more.
+    /// The stronger of the two pieces of evidence; `other` wins a tie.
     pub(crate) fn better(self, other: Option<Self>) -> Self {
         other.filter(|other| other.durable >= self.durable).unwrap_or(self)
     }
@@ -201,14 +203,14 @@ impl fmt::Display for Witness {
     }
 }
 
-/// Source of the evidence that an address was durable.
+/// The place where durability evidence ([`Witness`]) is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum WitnessSource {
-    /// A later block, at this address.
+    /// A later block, at this LSN.
     Block(Lsn),
-    /// The footer of the segment or of the one before it, or the length that its file got for a footer.
+    /// The footer of this segment or the previous one, or a file length that was set for a footer.
     Footer,
     /// The header of the following segment.
     Successor,

@@ -1,24 +1,24 @@
-//! Advice for the person on call about system failures with a usual cause. It reaches people who never saw the
-//! program's code, so it names no function.
+//! Hints that are appended to I/O errors with a common cause. Their readers are operators who have
+//! not seen the application's code, so they name no functions.
 
 use std::io;
 
 use super::cause::Cause;
 
-/// The operation that found no log.
+/// The operation name for a directory that holds no log.
 pub(crate) const FIND_LOG: &str = "find a log in";
-/// The operation that failed to open the directory.
+/// The operation name for opening the log's directory.
 pub(crate) const OPEN_DIRECTORY: &str = "open directory";
-/// The operation that failed to make the directory.
+/// The operation name for creating the log's directory.
 pub(crate) const CREATE_DIRECTORY: &str = "create directory";
-/// The operation that did not find a file of an open log again.
+/// The operation name for a file that disappeared while the log was open.
 pub(crate) const FIND_AGAIN: &str = "find";
-/// The operation that failed to make names durable.
+/// The operation name for syncing a directory.
 pub(crate) const SYNC_NAMES: &str = "fsync directory";
-/// The operation that failed to make the name of the log's directory durable.
+/// The operation name for syncing the ancestors of the log's directory.
 pub(crate) const SYNC_PATH: &str = "fsync the directories above";
 
-/// Text to append to the system's message; empty if there is nothing to add.
+/// The hint to append to the OS error message; empty if there is none.
 pub(super) fn of(op: &str, e: &io::Error) -> &'static str {
     match e.raw_os_error().and_then(Cause::of) {
         Some(Cause::OwnFiles) => {
@@ -47,7 +47,7 @@ pub(super) fn of(op: &str, e: &io::Error) -> &'static str {
     of_kind(op, e)
 }
 
-/// What to do about a log that acknowledges nothing more since this operation failed.
+/// The advice for a log that was poisoned by a failure of `op`.
 pub(super) fn of_poison(op: &str, kind: io::ErrorKind) -> &'static str {
     match kind {
         _ if op == FIND_AGAIN => GONE,

@@ -1,4 +1,4 @@
-//! Errors, worded so that the person on call knows where to look and what to do.
+//! The crate's error types. Each message tells an operator where to look and what to do.
 
 mod cause;
 mod corruption;
@@ -24,10 +24,10 @@ pub use repair_problem::RepairProblem;
 pub use shell::quoted;
 pub use standby_problem::StandbyProblem;
 
-/// The result of everything in this crate that can fail.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Everything that can go wrong with a log. `{:?}` says the same as `{}`.
+/// An error of a log. `Debug` prints the same message as `Display`.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -41,8 +41,7 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// The handle belongs to the process that opened it, and this is another one: a child made by `fork`. Nothing was
-    /// done.
+    /// The handle was used in a forked child of the process that opened it. The call had no effect.
     #[error(
         "{dir}: this handle belongs to the process that opened it, and this is a child of that process. Nothing was done. \
          A program that daemonizes must open the log afterwards; a child that needs the log must open it itself, after \
@@ -53,8 +52,8 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// The call was made in a callback, a waker or an [`Observer`](crate::Observer), on a thread that the log itself waits for,
-    /// and would have to wait for the log: it would never return.
+    /// A callback, a waker or an [`Observer`](crate::Observer) made a re-entrant call that would
+    /// deadlock: the call has to wait for the log, and the log is waiting for the calling thread.
     #[error(
         "{dir}: a callback, a waker or an observer of this log made a call that would have to wait for the log, on a thread \
          that the log waits for. Make it on another thread", dir = dir.display()
@@ -64,19 +63,19 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// The operating system refused an operation.
+    /// A system call failed.
     #[error("{op} {path}: {source}{hint}", path = path.display(), hint = hint::of(op, source))]
     Io {
         /// The operation: "write", "fdatasync", "open", ...
         op: &'static str,
         /// The file or directory it was applied to.
         path: PathBuf,
-        /// What the system said.
+        /// The OS error.
         #[source]
         source: Arc<io::Error>,
     },
 
-    /// Bytes that are proven to have been durable are damaged or missing. Nothing was changed.
+    /// Data that is proven to have been durable is corrupt or missing. Nothing was changed.
     #[error("{0}")]
     Corruption(Box<Corruption>),
 
@@ -88,13 +87,14 @@ pub enum Error {
     UnsupportedVersion {
         /// The file.
         path: PathBuf,
-        /// The version it carries.
+        /// The file's format version.
         found: u32,
         /// The newest version that this build reads.
         supported: u32,
     },
 
-    /// The log was written before the first release, in bytes that this version does not read. It may be perfectly intact.
+    /// The log uses the legacy format that preceded format version 1, which this build cannot open.
+    /// It may be perfectly intact; `seawall upgrade` converts it.
     #[error(
         "{log} was written before the first release, in bytes that this version does not read. Nothing was changed: \
          `seawall upgrade {dir} NEW` converts it to a log in the directory NEW", log = dir.display(), dir = quoted(dir)
@@ -104,7 +104,7 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// A file of another log lies in this log's directory.
+    /// The directory contains a file that belongs to another log.
     #[error(
         "{path} belongs to log {found}, this directory to log {expected}. \
          Move the file to where it belongs", path = path.display()
@@ -114,7 +114,7 @@ pub enum Error {
         path: PathBuf,
         /// The log that the directory belongs to.
         expected: LogUuid,
-        /// The log that the file says it belongs to.
+        /// The log that the file belongs to.
         found: LogUuid,
     },
 
@@ -132,22 +132,23 @@ pub enum Error {
         found: u64,
     },
 
-    /// The log has a standby directory, and one of the two is not what it should be. Nothing was changed.
+    /// The log's primary or standby directory is not in the expected state. Nothing was changed.
     #[error("{}", problem.describe(dir, standby))]
     Standby {
         /// The log's directory.
         dir: PathBuf,
-        /// Its standby.
+        /// The standby directory.
         standby: PathBuf,
-        /// What is wrong, and what to do.
+        /// The problem.
         problem: StandbyProblem,
     },
 
-    /// An earlier write or sync of this handle failed, so it can acknowledge nothing any more.
+    /// An earlier write or sync failed, so the log acknowledges no more writes until it is
+    /// reopened.
     ///
-    /// What was acknowledged before is safe. What was submitted but not acknowledged may or may not be there after
-    /// reopening, as after a crash. The exception is a log whose files were removed while it was open: the message says so,
-    /// and `kind` is [`io::ErrorKind::NotFound`].
+    /// Acknowledged data is safe. Batches that were submitted but not acknowledged may or may not
+    /// exist after reopening, as after a crash. The exception is a log whose files were removed
+    /// while it was open: the message says so, and `kind` is [`io::ErrorKind::NotFound`].
     #[error(
         "the log is poisoned: {op} {path} failed earlier ({message}){advice}",
         path = path.display(), advice = hint::of_poison(op, *kind)
@@ -159,11 +160,11 @@ pub enum Error {
         path: PathBuf,
         /// The kind of failure.
         kind: io::ErrorKind,
-        /// The system's message.
+        /// The OS error message.
         message: Arc<str>,
     },
 
-    /// The log has run out of addresses or segment numbers. Ordinary use of a log never gets there.
+    /// The log has run out of LSNs or segment ids. This does not happen in ordinary use.
     #[error(
         "{dir}: no addresses or segment numbers remain after LSN {lsn} and segment {id}. \
          Write what is needed into a new log", dir = dir.display()
@@ -173,18 +174,18 @@ pub enum Error {
         dir: PathBuf,
         /// Where the next segment would begin.
         lsn: Lsn,
-        /// The number it would have.
+        /// The id that it would have.
         id: SegmentId,
     },
 
-    /// An internal invariant was violated: a defect in this crate. If it could affect what is durable, the handle
-    /// acknowledges nothing any more.
+    /// An internal invariant was violated, which is a bug in this crate. If durability could be
+    /// affected, the log is poisoned.
     #[error(
         "{what}. This is a defect of seawall and says nothing about the files: please report it, with this message. What was \
          acknowledged is safe; close the log and open it again"
     )]
     Internal {
-        /// What was violated, and where.
+        /// The violated invariant and its location.
         what: Arc<str>,
     },
 
@@ -192,7 +193,7 @@ pub enum Error {
     #[error("the log is closed; open it again")]
     Closed,
 
-    /// A record exceeds the log's limit. A larger one could not be read back.
+    /// A record exceeds the log's size limit, above which it could not be read back.
     #[error(
         "a record of {size} bytes exceeds the limit of {max} (`Options::max_record_size`). Nothing was submitted: \
          raise the limit, or split the record"
@@ -204,7 +205,7 @@ pub enum Error {
         max: u64,
     },
 
-    /// A payload was encoded by a codec that this handle does not have, or the log encodes what it is given by such a one.
+    /// A payload, or the log as a whole, uses a codec that is not registered with this handle.
     #[error(
         "{file}: the records at LSN {lsn} need codec {id}, which this handle does not have{hint}. \
          The log is intact: pass the codec to `Options::codec` or `Options::decode_with`, \
@@ -213,9 +214,9 @@ pub enum Error {
     UnknownCodec {
         /// The segment's file, or the superblock.
         file: PathBuf,
-        /// The record's address, or that of the next one.
+        /// The LSN of the record, or of the next record.
         lsn: Lsn,
-        /// The codec's number.
+        /// The codec's id.
         id: NonZeroU16,
     },
     /// A payload's stored bytes are intact, but its codec cannot decode them.
@@ -229,9 +230,9 @@ pub enum Error {
         file: PathBuf,
         /// Offset of the record in the file.
         offset: u64,
-        /// The record's address.
+        /// The record's LSN.
         lsn: Lsn,
-        /// The codec's number.
+        /// The codec's id.
         id: NonZeroU16,
         /// The codec's message.
         #[source]
@@ -243,9 +244,10 @@ pub enum Error {
          make batches for this log with `Wal::batch`", log = codec_name(*log), batch = codec_name(*batch)
     )]
     CodecMismatch {
-        /// The number of the log's codec, if it has one.
+        /// The id of the log's codec, if it has one.
         log: Option<NonZeroU16>,
-        /// The number of the batch's codec, if it has one. If it is the same, the codec itself is a different one.
+        /// The id of the batch's codec, if it has one. If both ids are equal, the codec instances
+        /// differ.
         batch: Option<NonZeroU16>,
     },
     /// A batch does not fit into one block.
@@ -260,22 +262,22 @@ pub enum Error {
         max: u64,
     },
 
-    /// The records at this address were released.
+    /// The record at this LSN was released.
     #[error("record {lsn} was released: the log starts at {first}. Read from there")]
     Released {
-        /// The address asked for.
+        /// The requested LSN.
         lsn: Lsn,
-        /// The first address that is kept.
+        /// The first LSN that the log retains.
         first: Lsn,
     },
 
-    /// No record starts at this address.
+    /// No record starts at this LSN.
     #[error(
         "no record starts at {lsn}: the log ends at {next}. Use addresses from appending, from tickets, or from \
          reading; they cannot be guessed"
     )]
     NotFound {
-        /// The address asked for.
+        /// The requested LSN.
         lsn: Lsn,
         /// Where the log ends.
         next: Lsn,
@@ -286,19 +288,19 @@ pub enum Error {
     Repair {
         /// The log's directory, or the file that prevents it.
         path: PathBuf,
-        /// Why not, and what to do.
+        /// The reason.
         problem: RepairProblem,
     },
 
     /// An option or a combination of options is invalid.
     #[error("invalid options: {what}")]
     InvalidOptions {
-        /// Which one, and what would be valid.
+        /// The invalid option and its valid values.
         what: String,
     },
 }
 
-/// A program whose `main` returns an error prints it with `Debug`, and so does `unwrap`: both must say where to look and what to do.
+/// Prints the full message, because `unwrap` and an error returned from `main` both use `Debug`.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -311,12 +313,12 @@ impl Error {
         Error::Io { op, path: path.into(), source: Arc::new(source) }
     }
 
-    /// The same for `map_err`.
+    /// Like [`Error::io`], as a closure for `map_err`.
     pub(crate) fn at(op: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         move |source| Error::io(op, path, source)
     }
 
-    /// A file of an open log is not in its place any more.
+    /// The error for a file that was removed, renamed or replaced while the log was open.
     pub(crate) fn gone(path: &Path) -> Self {
         let what = "it was removed, renamed or replaced while the log was open";
         Error::io(hint::FIND_AGAIN, path, io::Error::new(io::ErrorKind::NotFound, what))
@@ -326,7 +328,7 @@ impl Error {
         Error::Internal { what: what.into() }
     }
 
-    /// The error returned to every caller after `self` has made a handle on the log in `dir` unusable.
+    /// The error that all later calls return after `self` has poisoned the log in `dir`.
     pub(crate) fn poison(&self, dir: &Path) -> Self {
         match self {
             Error::Io { op, path, source } => Error::Poisoned {
@@ -345,9 +347,11 @@ impl Error {
         }
     }
 
-    /// Whether the disk or a quota is full: nothing was submitted, and the call may be retried once there is space.
+    /// Whether the disk or a quota is full: nothing was submitted, and the call may be retried once
+    /// there is space.
     ///
-    /// Never true for [`Error::Poisoned`], whatever its cause: space does not help a log that must be reopened.
+    /// Never true for [`Error::Poisoned`], whatever its cause, because a poisoned log must be
+    /// reopened.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let full =
@@ -410,7 +414,8 @@ pub enum DecodeError {
     Invalid(String),
 }
 
-/// The identity of a log: random, drawn at its creation, and part of each of its files.
+/// The identity of a log. It is generated randomly when the log is created, and stored in each of
+/// its files.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LogUuid(pub(crate) [u8; 16]);
 

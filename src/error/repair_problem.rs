@@ -1,4 +1,4 @@
-//! Why a damaged log cannot be repaired in the chosen way, and what else can be done.
+//! [`RepairProblem`]: the reasons why a repair or its undo is refused.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use super::shell::quoted;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RepairProblem {
-    /// No segment is intact before the first damage.
+    /// No segment is intact before the first corruption.
     #[error(
         "nothing is intact before the first damage, so a cut would leave nothing. \
          Restore this node from a replica or a backup, or start with an empty directory"
@@ -26,12 +26,12 @@ pub enum RepairProblem {
          changed anything. There is nothing to undo"
     )]
     NoManifest,
-    /// The manifest is damaged.
+    /// The manifest is corrupt.
     #[error(
         "the manifest does not verify, so it cannot be used to restore anything; the copies beside it can be restored by hand"
     )]
     Manifest,
-    /// A copy is damaged.
+    /// A saved copy of a file is missing or corrupt.
     #[error("the copy is missing or differs from the manifest; recover it, or restore the others by hand")]
     CopyDamaged,
     /// A file that was not copied has changed.
@@ -40,45 +40,45 @@ pub enum RepairProblem {
          The copies can be restored by hand"
     )]
     ChangedSince,
-    /// Single streams cannot be dropped: damage in a segment without a good footer.
+    /// Individual streams cannot be dropped, because the corrupt segment has no valid footer.
     #[error(
         "it is damaged, and has no good footer to tell whose records it holds: single streams (groups) cannot be \
          dropped. Restore this node from a replica or a backup, or give up everything from here on"
     )]
     NoFooter,
-    /// Single streams cannot be dropped: damage in the newest segment.
+    /// Individual streams cannot be dropped, because the corruption is in the newest segment.
     #[error(
         "it is damaged, and as the newest segment it has no footer yet to tell whose records it holds: \
          single streams (groups) cannot be dropped. Restore this node from a replica or a backup, or give up everything from \
          here on"
     )]
     NewestSegment,
-    /// Single streams cannot be dropped before the damaged footer is removed.
+    /// Individual streams cannot be dropped until the corrupt footer is rebuilt.
     #[error(
         "its footer is damaged, but its records are not: have the footer rewritten, then make a new plan"
     )]
     DamagedFooter,
-    /// Single streams cannot be dropped: a segment is missing, or cannot be recognised as one.
+    /// Individual streams cannot be dropped, because a segment is missing or unrecognizable.
     #[error(
         "the chain of segments is broken here, and what is missing may belong to any stream: single streams (groups) cannot be dropped. \
          Recover the file, restore this node from a replica or a backup, or give up everything from here on"
     )]
     BrokenChain,
-    /// No superblock can be built: no segment is intact enough to say which log it belongs to.
+    /// The superblock cannot be rebuilt, because no segment is intact enough to identify the log.
     #[error(
         "no segment says which log it belongs to, so no superblock can be built. If the log has a standby, they may be \
          there: name it (`--standby`). Otherwise restore this node from a replica or a backup. A log that never held \
          anything can be started again in an empty directory"
     )]
     NoSegment,
-    /// No superblock can be built: it is unknown where the log begins.
+    /// The superblock cannot be rebuilt, because the log's first segment is unknown.
     #[error(
         "it is a segment of this log, and a segment between it and the newer ones is missing: either the log had released both, \
          or a needed one is lost, and nothing left tells which. Recover the missing one; or, if the log is known to \
          begin later, say with which segment (`--oldest`)"
     )]
     OlderSegments,
-    /// No superblock can be built: the chain of segments cannot be followed.
+    /// The superblock cannot be rebuilt, because the chain of segments is broken.
     #[error(
         "what comes before it is unknown, because its first pages are damaged, it is missing, or it contradicts another \
          segment: no superblock can be built from a broken chain. Recover the file, restore this node from a replica \
@@ -88,8 +88,8 @@ pub enum RepairProblem {
 }
 
 impl RepairProblem {
-    /// The command for what the text advises, if there is one, to be added to that text. `file` is the one that prevents the
-    /// chosen repair, in the log's directory.
+    /// The CLI command to append to the message, or an empty string. `file` is the file in the
+    /// log's directory that prevents the chosen repair.
     pub(super) fn command(self, file: &Path) -> String {
         let choice = match self {
             RepairProblem::NoFooter | RepairProblem::NewestSegment | RepairProblem::BrokenChain => "--cut",

@@ -1,17 +1,17 @@
-//! Paths in the commands that messages print: a shell takes each as one word, whatever the path is.
+//! Shell quoting for the paths in commands that error messages suggest.
 
 use std::path::Path;
 
-/// The path as a word of a command, for any POSIX shell.
+/// Quotes `path` as a single word for any POSIX shell.
 ///
 /// ```text
-///  letters, digits, /._-+:@%            as they are
-///  other text, also line breaks         'in quotes'
-///  control characters, and no UTF-8     "$(printf '\033')", so that a terminal shows the name and can take it
-///  a dash at the beginning              ./-log, which is no option
+///  letters, digits, /._-+:@%            unchanged
+///  other text, even line breaks         'in quotes'
+///  control characters, invalid UTF-8    "$(printf '\033')", which is safe to print and paste
+///  a leading dash                       ./-log, so that it is not an option
 /// ```
 ///
-/// Windows has other shells. Double quotes are what all of them take, and no path there contains one.
+/// On Windows this uses double quotes, which all shells there accept and no path can contain.
 #[must_use]
 pub fn quoted(path: &Path) -> String {
     let bytes = path.as_os_str().as_encoded_bytes();
@@ -43,7 +43,7 @@ pub fn quoted(path: &Path) -> String {
     word
 }
 
-/// Bytes between two quoted pieces of a word.
+/// Appends `bytes` as octal escapes, closing and reopening the surrounding single quotes.
 fn by_number(word: &mut String, bytes: &[u8]) {
     for byte in bytes {
         word.push_str(&format!(r#"'"$(printf '\{byte:03o}')"'"#));

@@ -1,22 +1,22 @@
-//! What can be wrong with the two directories of a log that has a standby.
+//! [`StandbyProblem`]: mismatches between a log's primary and standby directories.
 
 use std::path::Path;
 
-/// What is wrong with a log's directory or its standby.
+/// A problem with a log's primary or standby directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StandbyProblem {
     /// The standby is missing or empty, and may have held acknowledged records.
     Missing,
-    /// The log's own directory is missing or empty, and the standby is not.
+    /// The primary directory is missing or empty, but the standby is not.
     FirstMissing,
     /// The two directories do not belong to the same log.
     AnotherLog,
-    /// One of the directories is an older state of itself.
+    /// One of the two directories is a stale copy.
     Outdated,
     /// The standby was opened without the log that it belongs to.
     OpenedAlone,
-    /// The standby holds segments of the open log, or is where it writes.
+    /// The log is writing to the standby, or still has segments there.
     InUse,
 }
 

@@ -1,17 +1,18 @@
 //! Memory mappings of segment files; contains `unsafe` code.
 //!
-//! A mapping is shared and read-only, made from an open file that this process writes only with `pwrite`; on the
-//! supported platforms the two are coherent. It hands out [`Bytes`] that keep the mapping alive, so a record may
-//! outlive the log it was read from.
+//! A mapping is shared and read-only, made from an open file that this process writes only with
+//! `pwrite`; on the supported platforms the two are coherent. It hands out [`Bytes`] that keep the
+//! mapping alive, so a record may outlive the log it was read from.
 //!
 //! Three things could make handed-out bytes change or vanish. Each is prevented at its source:
 //!
-//! * *rewriting*: within one generation of a file no address is written twice, and readers ask only for addresses
-//!   that were completely written before;
-//! * *truncation*: a file is shortened only after its last block and footer, where nothing is handed out;
-//! * *recycling*: a file starts another generation only when [`Watch::unused`] shows that no one holds a byte of any
-//!   of its mappings, the footer's included, or could make another one. Otherwise it is unlinked, and the inode
-//!   remains for those who hold bytes of it.
+//! * *rewriting*: within one generation of a file no address is written twice, and readers ask only
+//!   for addresses that were completely written before;
+//! * *truncation*: a file is shortened only after its last block and footer, where nothing is
+//!   handed out;
+//! * *recycling*: a file starts another generation only when [`Watch::unused`] shows that no one
+//!   holds a byte of any of its mappings, the footer's included, or could make another one.
+//!   Otherwise it is unlinked, and the inode remains for those who hold bytes of it.
 
 #![allow(unsafe_code)]
 
@@ -47,7 +48,7 @@ impl UseCount {
 pub(crate) struct Watch(Weak<()>);
 
 impl Watch {
-    /// For a file that no one has opened.
+    /// A watch for a file that was never opened, and so has no users.
     pub(crate) fn nobody() -> Self {
         Watch(Weak::new())
     }
@@ -64,8 +65,8 @@ struct Owner {
     _counted: Counted,
 }
 
-/// Counts one mapping against the limit per process. The rest of the process needs some too: stacks, memory,
-/// libraries.
+/// Counts one mapping against the per-process limit. The log leaves headroom, because stacks, the
+/// heap and libraries need mappings too.
 struct Counted;
 
 /// Current number of mappings.
@@ -107,18 +108,19 @@ impl Mapping {
     /// Maps `len` bytes of `file` at `offset`, which must be within the file.
     ///
     /// # Errors
-    /// Any error of the system; a file that is too short; [`io::ErrorKind::OutOfMemory`] before the process has used
-    /// up its mappings. A file that cannot be mapped can still be read.
+    /// Any OS error; a file that is too short; [`io::ErrorKind::OutOfMemory`] before the process
+    /// has used up its mappings. A file that cannot be mapped can still be read.
     pub(crate) fn new(file: &File, offset: u64, len: usize, generation: &UseCount) -> io::Result<Self> {
         let end = offset.checked_add(len as u64).ok_or(io::ErrorKind::InvalidInput)?;
         if file.metadata()?.len() < end {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let counted = Counted::one()?;
-        // SAFETY: the range lies within the file, as just checked. The file is private to the log's directory, which
-        // is locked; its bytes change under the mapping only where the module's three rules guarantee that no one
-        // reads them. Another process that writes to or truncates the files of a locked log breaks those rules; that
-        // is documented as out of scope, as with every mapped file.
+        // SAFETY: the range lies within the file, as just checked. The file is private to the log's
+        // directory, which is locked; its bytes change under the mapping only where the module's
+        // three rules guarantee that no one reads them. Another process that writes to or truncates
+        // the files of a locked log breaks those rules; that is documented as out of scope, as with
+        // every mapped file.
         let map = unsafe { MmapOptions::new().offset(offset).len(len).map(file)? };
         Ok(Mapping {
             bytes: Bytes::from_owner(Owner {
@@ -135,22 +137,23 @@ impl Mapping {
         self.bytes.get(start..end)
     }
 
-    /// The bytes from `start` to `end`, which keep the mapping alive; `None` unless all of them are mapped.
+    /// The bytes from `start` to `end`, which keep the mapping alive; `None` unless all of them are
+    /// mapped.
     #[inline]
     pub(crate) fn slice(&self, start: usize, end: usize) -> Option<Bytes> {
         (start <= end && end <= self.bytes.len()).then(|| self.bytes.slice(start..end))
     }
 
-    /// Lets the processor fetch these bytes in the background. Bytes that are not mapped or not in memory are not
-    /// fetched.
+    /// Asks the CPU to prefetch these bytes. Does nothing for bytes that are not mapped or not
+    /// resident.
     #[inline]
     pub(crate) fn prefetch(&self, start: usize, end: usize) {
         #[cfg(all(target_arch = "x86_64", not(miri)))]
         if let Some(bytes) = self.get(start, end) {
             use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
             for line in bytes.chunks(CACHE_LINE) {
-                // SAFETY: the instruction is a hint. It faults on no address, and here the address lies within a live
-                // slice. It belongs to SSE, which every x86_64 has.
+                // SAFETY: the instruction is a hint. It faults on no address, and here the address
+                // lies within a live slice. It belongs to SSE, which every x86_64 has.
                 unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
             }
         }
@@ -158,7 +161,7 @@ impl Mapping {
         let _ = (start, end);
     }
 
-    /// All of it.
+    /// The whole mapping.
     pub(crate) fn all(&self) -> Bytes {
         self.bytes.clone()
     }

@@ -1,19 +1,20 @@
-//! The file system, as far as a log needs it.
+//! The file system abstraction: the [`Disk`] and [`File`] traits and their implementations.
 //!
-//! Everything that decides durability goes through two small traits: [`Disk`], one directory, and [`File`], one file
-//! in it. The real disk ([`RealDisk`]) maps them to system calls. With the feature `sim`, a simulated disk takes
-//! their place and produces every state that a crash may leave.
+//! All I/O that affects durability goes through two small traits: [`Disk`], a directory, and
+//! [`File`], a file in it. [`RealDisk`] maps them to system calls. The feature `sim` adds a
+//! simulated disk that can produce every state that a crash may leave.
 //!
-//! The rules are those of POSIX, read as weakly as possible:
+//! The log assumes only the weakest reading of POSIX:
 //!
-//! * bytes passed to [`File::write_at`] are durable when a later [`File::sync_data`] of that file has returned `Ok`;
-//!   until then any subset of their sectors may survive a crash;
-//! * a file's size is durable after [`File::sync_all`] (`sync_data` covers it where it is needed to read the bytes);
-//! * a name that was created, renamed or removed is durable when a later [`Disk::sync`] of its directory has returned
-//!   `Ok`;
+//! * bytes passed to [`File::write_at`] are durable when a later [`File::sync_data`] of that file
+//!   has returned `Ok`; until then any subset of their sectors may survive a crash;
+//! * a file's size is durable after [`File::sync_all`] (`sync_data` covers it where it is needed to
+//!   read the bytes);
+//! * a name that was created, renamed or removed is durable when a later [`Disk::sync`] of its
+//!   directory has returned `Ok`;
 //! * a failed sync says nothing about what is on the device, and neither does retrying it.
 //!
-//! This module does not know the format.
+//! This module is independent of the on-disk format.
 
 pub(crate) mod mapping;
 pub(crate) mod process;
@@ -53,26 +54,27 @@ pub enum Access {
     ReadWrite,
 }
 
-/// One directory: names, and the durability of names.
+/// A directory: creates, opens, renames and removes files, and syncs its entries.
 ///
 /// Names are single path components. Implementations are shared between threads.
 ///
-/// # To be correct
+/// # Requirements for implementations
 ///
 /// * All calls apply to the directory that was opened, even if its path leads elsewhere by now.
-/// * A call interrupted by a signal is retried. The log treats [`io::ErrorKind::Interrupted`] as a failure, except
-///   from [`File::read_at`] and [`File::write_at`], which it retries itself.
-/// * [`Disk::open`] refuses anything that is not a regular file; it neither follows it nor waits for it.
+/// * A call interrupted by a signal is retried. The log treats [`io::ErrorKind::Interrupted`] as a
+///   failure, except from [`File::read_at`] and [`File::write_at`], which it retries itself.
+/// * [`Disk::open`] refuses anything that is not a regular file; it neither follows it nor waits
+///   for it.
 pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The directory's absolute path at the time it was opened, for messages.
     fn path(&self) -> &Path;
 
-    /// Where the file with this name is, for messages.
+    /// The path of the file `name`, for messages.
     fn path_of(&self, name: &str) -> PathBuf {
         self.path().join(name)
     }
 
-    /// The disk itself, if the log has to know what it is.
+    /// Lets the log downcast to the concrete type.
     #[doc(hidden)]
     fn as_any(&self) -> Option<&dyn Any> {
         None
@@ -81,73 +83,73 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Creates a new, empty file, open for reading and writing.
     ///
     /// # Errors
-    /// [`io::ErrorKind::AlreadyExists`] when the name is taken; any error of the system.
+    /// [`io::ErrorKind::AlreadyExists`] when the file exists; any other OS error.
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>>;
 
     /// Opens an existing file.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] when it does not exist; [`io::ErrorKind::IsADirectory`] and
-    /// [`io::ErrorKind::InvalidInput`] when it is not a regular file; any error of the system.
+    /// [`io::ErrorKind::InvalidInput`] when it is not a regular file; any OS error.
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>>;
 
     /// Renames a file, atomically replacing a file that has the new name.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a name.
+    /// Removes (unlinks) a file.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] when it does not exist; any error of the system.
+    /// [`io::ErrorKind::NotFound`] when it does not exist; any OS error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// The names of the files in this directory, in no particular order, without subdirectories.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes all names created, renamed and removed in this directory so far durable.
+    /// Syncs the directory, which makes all earlier creations, renames and removals in it durable.
     ///
     /// # Errors
-    /// Any error of the system; after an error the state is unknown.
+    /// Any OS error; after an error the state is unknown.
     fn sync(&self) -> io::Result<()>;
 
-    /// Makes the name of this directory itself durable, and those of the directories above it. Called when a log is made
-    /// here. Does nothing unless implemented.
+    /// Syncs the ancestors of this directory, so that its own path is durable. Called when a log is
+    /// created here. The default implementation does nothing.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn sync_path(&self) -> io::Result<()> {
         Ok(())
     }
 
-    /// The subdirectory with this name. If missing, it is created and its name made durable.
+    /// Opens the subdirectory `name`. If it is missing, creates it and syncs this directory.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>>;
 
-    /// The subdirectory with this name; it is not created.
+    /// Opens the existing subdirectory `name`.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] when it does not exist; any error of the system.
+    /// [`io::ErrorKind::NotFound`] when it does not exist; any OS error.
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>>;
 
-    /// Takes the exclusive lock with this name. It ends when the returned value is dropped, or with the process that
-    /// took it, even if other processes inherited a descriptor. It does not end when a file with this name is removed,
-    /// renamed or replaced.
+    /// Takes the exclusive lock `name`. The lock is released when the returned value is dropped or
+    /// the process that took it exits, even if other processes inherited a descriptor. Removing,
+    /// renaming or replacing a file with this name does not release it.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] when it is already held; any error of the system.
+    /// [`io::ErrorKind::WouldBlock`] when it is already held; any OS error.
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>>;
 
     /// Bytes that this process may still allocate on the file system.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn free_space(&self) -> io::Result<u64>;
 }
 
@@ -156,38 +158,38 @@ pub trait Lock: fmt::Debug + Send + Sync {
     /// Releases the lock now. Does nothing in a process that did not take it.
     ///
     /// # Errors
-    /// Any error of the system. Then the lock ends with the process at the latest.
+    /// Any OS error. The lock is then released when the process exits, at the latest.
     fn release(&mut self) -> io::Result<()>;
 }
 
 /// The result of [`File::allocate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allocated {
-    /// The space is reserved: the first write of each byte cannot fail because the disk is full, and if the file is
-    /// written in place ([`File::write_in_place`]), no later one can.
+    /// The space is reserved: the first write of each byte cannot fail because the disk is full,
+    /// and if the file is written in place ([`File::write_in_place`]), no later one can.
     Reserved,
     /// The file has the size, but this file system cannot reserve space.
     SizeOnly,
 }
 
-/// One open file: positioned reads and writes, and the durability of bytes.
+/// An open file, with positional reads and writes.
 pub trait File: fmt::Debug + Send + Sync + 'static {
-    /// Reads up to `buf.len()` bytes at `offset`; fewer only at the end of the file or if the system returned fewer.
+    /// Reads up to `buf.len()` bytes at `offset`, and returns how many. Short reads are allowed.
     ///
     /// # Errors
-    /// Any error of the system. `EIO` is an error, never the end of the file.
+    /// Any OS error. `EIO` is an error, never the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// Writes up to `buf.len()` bytes at `offset`; returns how many.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize>;
 
     /// Makes written bytes, and the size needed to read them, durable (`fdatasync`).
     ///
     /// # Errors
-    /// Any error of the system; after an error the state of the bytes written before is unknown.
+    /// Any OS error. After an error, the state of previously written data is unknown.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Makes bytes and all metadata durable (`fsync`).
@@ -199,7 +201,7 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
     /// The file's size in bytes.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn len(&self) -> io::Result<u64>;
 
     /// Whether the file is empty.
@@ -213,29 +215,32 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
     /// Truncates the file or extends it with zeros.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves space for the first `len` bytes, if the file system can, and extends the file to at least that size.
+    /// Reserves space for the first `len` bytes, if the file system can, and extends the file to at
+    /// least that size.
     ///
     /// # Errors
-    /// [`io::ErrorKind::StorageFull`] when there is not enough space; any other error of the system. It is not an
-    /// error if the file system cannot reserve space.
+    /// [`io::ErrorKind::StorageFull`] when there is not enough space; any other OS error. It is not
+    /// an error if the file system cannot reserve space.
     fn allocate(&self, len: u64) -> io::Result<Allocated>;
 
-    /// Has this file, which must be empty, written in place from now on: bytes that are written again take no new space.
-    /// Returns whether that is so. For a file with content it only says whether it is.
+    /// Disables copy-on-write for this file, which must be empty, so that overwrites need no new
+    /// disk space. Returns whether the file is now overwritten in place. For a non-empty file it
+    /// only reports the current state.
     ///
-    /// Most file systems always do this, and so does a `File` that does not implement it. Those that copy on write do it for
-    /// files that were marked while they were empty (btrfs), or never.
+    /// Most file systems always overwrite in place, which the default implementation assumes.
+    /// Copy-on-write file systems do so only for files that were flagged while empty (btrfs), or
+    /// never.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn write_in_place(&self) -> io::Result<bool> {
         Ok(true)
     }
 
-    /// Whether its calls return in time, so that a log can go on without them.
+    /// Whether calls on this file have a timeout, so that the log can abandon a stalled call.
     #[doc(hidden)]
     fn is_limited(&self) -> bool {
         false
@@ -244,20 +249,21 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
     /// The operating system's file, if it can be mapped into memory.
     fn as_std(&self) -> Option<&std::fs::File>;
 
-    /// A number that no other file on the same volume has, if [`File::as_std`] has nothing that could be asked. It shows a log
-    /// that another file took the place of one of its own.
+    /// An id that is unique among the files of the volume, for implementations whose
+    /// [`File::as_std`] returns `None`. The log uses it to detect that one of its files was
+    /// replaced.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     fn identity(&self) -> io::Result<Option<u64>> {
         Ok(None)
     }
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory.
 ///
 /// # Errors
-/// [`Error::Io`] with the name of this call.
+/// [`Error::Io`].
 #[doc(hidden)]
 pub fn sync_names(disk: &dyn Disk) -> crate::error::Result<()> {
     disk.sync().map_err(Error::at(SYNC_NAMES, disk.path()))
@@ -270,17 +276,19 @@ pub(crate) fn names(disk: &dyn Disk) -> crate::error::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Creates a file whose bytes will be written more than once. Whoever writes it again must still expect a full disk: not
-/// every file system writes in place, and none does where a copy shares the bytes.
+/// Creates a file that will be overwritten, with copy-on-write disabled. Overwrites can still hit a
+/// full disk: some file systems always copy on write, and all do for extents shared with a reflink
+/// copy.
 pub(crate) fn create_in_place(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn File>> {
     let file = disk.create(name)?;
-    // A file that cannot be marked serves too.
+    // The file is usable even if copy-on-write cannot be disabled.
     mutant!(drop(file.write_in_place()), InPlace => ());
     Ok(file)
 }
 
-/// Opens a file for new content. If its file system would copy what is written again, a new file takes its name and its
-/// room. Also returns whether it is the old one.
+/// Opens an existing file for overwriting. If the file is copy-on-write, it is removed and
+/// recreated, which frees its space for the new content. Also returns whether the existing file was
+/// kept.
 pub(crate) fn reuse_in_place(disk: &dyn Disk, name: &str) -> io::Result<(Arc<dyn File>, bool)> {
     let file = disk.open(name, Access::ReadWrite)?;
     if file.write_in_place()? {
@@ -294,18 +302,18 @@ pub(crate) fn reuse_in_place(disk: &dyn Disk, name: &str) -> io::Result<(Arc<dyn
 /// Reads exactly `buf.len()` bytes at `offset`, continuing after short and interrupted reads.
 ///
 /// # Errors
-/// [`io::ErrorKind::UnexpectedEof`] when the file ends first; any error of the system.
+/// [`io::ErrorKind::UnexpectedEof`] when the file ends first; any OS error.
 #[doc(hidden)]
 pub fn read_exact_at(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<()> {
     let got = read_full_at(file, buf, offset)?;
     if got == buf.len() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }
 
-/// Reads until `buf` is full or the file ends, continuing after short and interrupted reads; returns the number of
-/// bytes.
+/// Reads until `buf` is full or the file ends, continuing after short and interrupted reads;
+/// returns the number of bytes.
 ///
 /// # Errors
-/// Any error of the system.
+/// Any OS error.
 #[doc(hidden)]
 pub fn read_full_at(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut done = 0;
@@ -321,7 +329,7 @@ pub fn read_full_at(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<
     Ok(done)
 }
 
-/// The error for a faulty implementation of [`File`]; what it read or wrote is unknown.
+/// The error for a [`File`] implementation that reports more bytes than were requested.
 fn too_much() -> io::Error {
     io::Error::other("the file reported more bytes read or written than requested")
 }
@@ -329,7 +337,7 @@ fn too_much() -> io::Error {
 /// Writes all of `buf` at `offset`, continuing after short and interrupted writes.
 ///
 /// # Errors
-/// [`io::ErrorKind::WriteZero`] when the system accepts no more bytes; any error of the system.
+/// [`io::ErrorKind::WriteZero`] when the system accepts no more bytes; any OS error.
 #[doc(hidden)]
 pub fn write_all_at(file: &dyn File, buf: &[u8], offset: u64) -> io::Result<()> {
     let mut done = 0;
@@ -348,16 +356,16 @@ pub fn write_all_at(file: &dyn File, buf: &[u8], offset: u64) -> io::Result<()> 
 /// Size of a single read or write in large transfers.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// Copies the first `len` bytes of one file to another, piece by piece.
+/// Copies the first `len` bytes of one file to another, in chunks.
 ///
 /// # Errors
-/// [`io::ErrorKind::UnexpectedEof`] when the source ends first; any error of the system.
+/// [`io::ErrorKind::UnexpectedEof`] when the source ends first; any OS error.
 #[doc(hidden)]
 pub fn copy_first(from: &dyn File, to: &dyn File, len: u64) -> io::Result<()> {
     copy_changed(from, to, len, |_, _| {})
 }
 
-/// Like [`copy_first`]; `change` gets each piece before it is written, and where it lies.
+/// Like [`copy_first`], but passes each chunk and its offset to `change` before writing it.
 pub(crate) fn copy_changed(
     from: &dyn File,
     to: &dyn File,

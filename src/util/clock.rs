@@ -1,10 +1,10 @@
-//! The time that blocks carry.
+//! The clock for block timestamps.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Tells the time: the system's, or another one for tests.
+/// A wall clock: the system clock, or a substitute for tests.
 #[derive(Clone, Default)]
 pub(crate) struct Clock(Option<Arc<dyn Fn() -> SystemTime + Send + Sync>>);
 
@@ -23,19 +23,20 @@ impl Clock {
         Clock(Some(Arc::new(now)))
     }
 
-    /// Now, as blocks say it.
+    /// The current time as a block timestamp.
     pub(crate) fn now(&self) -> u32 {
         seconds(self.0.as_ref().map_or_else(SystemTime::now, |now| now()))
     }
 }
 
-/// Seconds since 1970. Earlier times are 0, which means that the time is not known; later ones than can be said are the last.
+/// Converts a time to a block timestamp: seconds since 1970, saturating at `u32::MAX`. Earlier
+/// times become 0, which means "unknown".
 pub(crate) fn seconds(time: SystemTime) -> u32 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u32::try_from(since.as_secs()).unwrap_or(u32::MAX)
 }
 
-/// The time that a block says; `None` if it is not known.
+/// Converts a block timestamp to a time; `None` if it is unknown.
 pub(crate) fn time_of(seconds: u32) -> Option<SystemTime> {
     (seconds != 0).then(|| UNIX_EPOCH + Duration::from_secs(seconds.into()))
 }

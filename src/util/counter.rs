@@ -1,8 +1,8 @@
-//! A counter.
+//! An atomic counter that is mirrored to the `metrics` facade.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A counter that several threads raise. With the feature `metrics` it is also a counter of that facade.
+/// A counter that several threads increment. The feature `metrics` also exports it under its name.
 #[derive(Debug)]
 pub(crate) struct Counter {
     value: AtomicU64,
@@ -12,7 +12,8 @@ pub(crate) struct Counter {
 
 impl Counter {
     pub(crate) fn named(name: &'static str) -> Self {
-        // An alert on a first failure needs the zero before it.
+        // Export the initial zero, so that an alert on the counter's increase sees the first
+        // failure.
         #[cfg(feature = "metrics")]
         metrics::counter!(name).increment(0);
         Counter { value: AtomicU64::new(0), name }

@@ -1,20 +1,32 @@
-//! Deliberate faults, to check that the tests detect them.
+//! The `mutant!` macro: hooks for mutation testing, which checks that the tests detect bugs.
 //!
-//! Most syncs can be suppressed from outside, by a disk that does not pass them on (`tests/support/src/common/forgetful.rs`). A
-//! fault that only the code itself can make is written beside the correct code:
+//! Most syncs can be suppressed from outside, by a test disk that drops them. A bug that can only
+//! be injected in the code itself is written next to the correct code, as a mutant. **An ordinary
+//! build compiles only the correct code.** A build with `--cfg mutation` runs the code after an
+//! arrow if the environment variable `SEAWALL_MUTATION` is set to the name before that arrow.
+//!
+//! The first form *replaces* an expression. The correct code comes first, followed by one or more
+//! mutants:
 //!
 //! ```text
 //! let durable = mutant!(durable, DurableInBlock => Lsn::ZERO);
 //! ```
 //!
-//! This is `durable`. A build with `--cfg mutation` takes the code after the arrow instead if the environment
-//! variable `SEAWALL_MUTATION` has the fault's name; an ordinary build compiles only the correct code. If a fault
-//! consists of an additional action, there is no correct code: `mutant!(Name => more)`.
+//! In an ordinary build this is `let durable = durable;`.
 //!
-//! `cargo run -p seawall-checks --bin mutations` makes such a build of the tests, runs for each fault the tests that should detect
-//! it, and prints a table of them. The faults are listed in `tests/checks/src/mutants.rs`.
+//! The second form *adds* a wrong action, and has no correct code:
+//!
+//! ```text
+//! mutant!(Name => publish_too_early());
+//! ```
+//!
+//! In an ordinary build this expands to nothing, so skip such a line when you read the code.
+//!
+//! `cargo run -p seawall-checks --bin mutations` builds the tests with `--cfg mutation`, runs the
+//! tests that should detect each mutant, and prints a table of the results. That binary lists all
+//! mutants.
 
-/// The correct code, or that of a deliberate fault if the fault is chosen.
+/// Expands to the correct code, or to a mutant's code if that mutant is selected.
 #[cfg(not(mutation))]
 macro_rules! mutant {
     ($name:ident => $more:expr) => {};
@@ -23,7 +35,7 @@ macro_rules! mutant {
     };
 }
 
-/// The correct code, or that of a deliberate fault if the fault is chosen.
+/// Expands to the correct code, or to a mutant's code if that mutant is selected.
 #[cfg(mutation)]
 macro_rules! mutant {
     ($name:ident => $more:expr) => {
@@ -38,7 +50,7 @@ macro_rules! mutant {
 
 pub(crate) use mutant;
 
-/// Whether `SEAWALL_MUTATION` has this fault's name.
+/// Whether `SEAWALL_MUTATION` selects this mutant.
 #[cfg(mutation)]
 pub(crate) fn is_chosen(fault: &str) -> bool {
     chosen().is_some_and(|name| name == fault)
@@ -50,14 +62,16 @@ fn chosen() -> Option<&'static String> {
     CHOSEN.get_or_init(|| std::env::var("SEAWALL_MUTATION").ok()).as_ref()
 }
 
-/// The bytes covered by a header's checksum; one field is left out if `SEAWALL_MUTATION` is `codec:from..to`.
+/// The bytes covered by a header's checksum; one field is left out if `SEAWALL_MUTATION` is
+/// `codec:from..to`.
 #[cfg(mutation)]
 pub(crate) fn covered(codec: &str, bytes: &[u8]) -> Vec<u8> {
     let mut covered = bytes.to_vec();
     let range = chosen()
         .and_then(|name| name.strip_prefix(codec)?.strip_prefix(':')?.split_once(".."))
         .and_then(|(from, to)| Some(from.parse::<usize>().ok()?..to.parse::<usize>().ok()?));
-    // Ranges are those of the diagrams; the checksum's own four bytes are not covered.
+    // The ranges are offsets as in the format diagrams, which include the four checksum bytes that
+    // `bytes` omits.
     if let Some(field) = range.and_then(|r| covered.get_mut(r.start - 4..r.end - 4)) {
         field.fill(0);
     }

@@ -1,4 +1,4 @@
-//! How the feature `serde` writes what has no form of its own there: paths and errors as text, times in nanoseconds.
+//! `serde` helpers that serialize paths and errors as text, and durations as nanoseconds.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub(crate) fn texts<T: Display, S: Serializer>(values: &[T], serializer: S) -> R
     serializer.collect_seq(values.iter().map(ToString::to_string))
 }
 
-/// A path need not be UTF-8, and a report about it must not fail for that.
+/// Serializes a path lossily, so that a non-UTF-8 path does not make a report fail.
 pub(crate) fn path<P: AsRef<Path>, S: Serializer>(path: &P, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&path.as_ref().display())
 }

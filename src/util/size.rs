@@ -1,6 +1,6 @@
 //! Byte counts: conversions between a file (`u64`), memory (`usize`) and a header field (`u32`).
 //!
-//! All conversions are here, so that none of them silently yields a plausible value.
+//! All such conversions go through this module, so that none of them truncates silently.
 
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!(
@@ -15,7 +15,7 @@ pub(crate) const fn in_memory(bytes: u64) -> usize {
     bytes
 }
 
-/// At most `most` of the remaining bytes.
+/// The smaller of `most` and `left`.
 #[inline]
 pub(crate) fn at_most(most: usize, left: u64) -> usize {
     in_memory(left.min(most as u64))

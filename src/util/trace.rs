@@ -2,8 +2,8 @@
 //!
 //! Spans: `open` with `recovery` in it, `rotation`, `prepare`, `seal`, `release`, `purge`, `close`.
 //!
-//! Targets: `seawall` for the log, `seawall::groups` for the thread that purges, `seawall::node` for the Raft driver,
-//! `seawall::raft` for raft's own lines.
+//! Targets: `seawall` for the log, `seawall::groups` for the purge thread, `seawall::node` for the
+//! Raft driver, and `seawall::raft` for the raft crate's own log output.
 
 /// `event!(level, target: "...", key = value, ..., "message")`.
 #[cfg(feature = "tracing")]
@@ -40,7 +40,7 @@ macro_rules! span {
     }};
 }
 
-/// Stands for a span without the feature.
+/// The placeholder for a span when the feature is disabled.
 #[cfg(not(feature = "tracing"))]
 pub(crate) struct NoSpan;
 

@@ -1,23 +1,24 @@
-//! Long work beside commits.
+//! Cooperative yielding for CPU-bound background work.
 //!
-//! The system lets a thread that computes go on until its next tick, for milliseconds, although a disk has answered another thread's commit meanwhile.
-//! So work off the commit path gives up the processor between its steps.
+//! The OS scheduler lets a busy thread run for its whole time slice, which lasts milliseconds, even
+//! if another thread's fsync has completed meanwhile. Work off the commit path therefore yields the
+//! CPU regularly, to keep commit latency low.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// Others need not wait longer.
+/// The time between yields.
 const MOST: Duration = Duration::from_micros(100);
 
-/// Steps from one look at the clock to the next.
+/// The number of items between clock reads.
 const STEPS: u32 = 16;
 
 thread_local! {
-    /// When this thread last gave way. Loops within loops share it.
+    /// When this thread last yielded. Nested loops share it.
     static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// The same items. Every now and then the next one comes after other threads have had the processor.
+/// Wraps an iterator so that it periodically yields the CPU to other threads.
 pub(crate) fn giving_way<I: IntoIterator>(items: I) -> impl Iterator<Item = I::Item> {
     let mut left = 1;
     items.into_iter().inspect(move |_| {
@@ -31,7 +32,7 @@ pub(crate) fn giving_way<I: IntoIterator>(items: I) -> impl Iterator<Item = I::I
 
 fn give_way() {
     let now = Instant::now();
-    // At the end of a thread there is nothing to remember.
+    // Thread-locals are unavailable while a thread exits; do not yield then.
     let last = LAST.try_with(|last| last.replace(last.get().or(Some(now)))).ok().flatten();
     if last.is_some_and(|last| now.duration_since(last) >= MOST) {
         std::thread::yield_now();

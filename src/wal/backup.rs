@@ -1,24 +1,26 @@
-//! A consistent copy of a running log.
+//! Online backup: a consistent copy of an open log.
 //!
 //! ```text
-//!  capture   an empty batch ── durable: the copy ends here, D ── the segments up to D, held
-//!  copy      each segment: every record verified, the blocks up to D copied, synced
-//!  finish    the directory synced ── superblock: a log that ends at D
+//!  capture   commit an empty batch ── read the durable LSN, D ── pin the segments up to D
+//!  copy      for each segment: verify every record, copy the blocks up to D, sync
+//!  finish    sync the directory ── write the superblock of a log that ends at D
 //! ```
 //!
-//! **Invariants.** What the copy holds does not change in the original while it is copied. Blocks below D are not
-//! rewritten, and a held segment is not recycled; it is read through its open file, so it may lose its name. No
-//! segment is released between reading D and listing the segments, so they reach up to D. A directory with segments
-//! but no superblock is refused, so an interrupted copy is never taken for a log.
+//! **Invariants.** The data being copied does not change in the original during the copy. Blocks
+//! below D are never rewritten, and a captured segment is not recycled; it is read through its open
+//! file, so it may be unlinked meanwhile. No segment is released between reading D and listing the
+//! segments, so the listed segments reach up to D. Opening refuses a directory that has segments
+//! but no superblock, so an interrupted backup is never mistaken for a log.
 //!
-//! A copy that fails is removed. One that was interrupted is known by the temporary name of its superblock, which is the
-//! first file made and the last one finished or removed: the next backup into the directory removes it.
+//! A failed backup is removed. An interrupted backup is recognized by the temporary name of its
+//! superblock, which is the first file created and the last one renamed or removed. The next backup
+//! into that directory removes the leftovers.
 //!
-//! Files are copied and never linked, because they change in place: the newest segment is appended to, an ended one
-//! gets its footer, and a released one starts another generation.
+//! Files are copied and never hard-linked, because they change in place: the active segment is
+//! appended to, a sealed segment gets its footer, and a released segment is recycled.
 //!
-//! The copy is the same log up to D, with the same identity. If both continue, two logs claim to be the same one:
-//! restore a copy in place of the original, not beside it.
+//! The backup is the same log up to D, with the same UUID. If both were appended to, two diverging
+//! logs would share one identity, so restore a backup in place of the original, never alongside it.
 
 use std::fmt;
 use std::ops::Range;
@@ -42,14 +44,14 @@ use crate::wal::commit::{Batch, Flush, SubmitOptions};
 use crate::wal::recovery::LOCK;
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
-/// What a backup holds.
+/// A summary of a completed backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct BackupReport {
-    /// The first address in the backup.
+    /// The first LSN in the backup.
     pub first_lsn: Lsn,
-    /// Where it ends: everything below is in it, nothing above.
+    /// The end of the backup (exclusive).
     pub end_lsn: Lsn,
     /// Number of segments.
     pub segments: usize,
@@ -59,7 +61,7 @@ pub struct BackupReport {
     pub bytes: u64,
 }
 
-/// The log at one moment: what was durable then, held until it is copied.
+/// A point-in-time view of the durable part of a log. Its segments are pinned until it is dropped.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Capture {
@@ -70,13 +72,14 @@ pub struct Capture {
     beside: Option<Beside>,
 }
 
-/// A log of which an archive saves one moment after the other.
+/// A log from which an archive takes successive restore points.
 #[doc(hidden)]
 pub trait Source: fmt::Debug + Send + Sync {
-    /// The log below.
+    /// The underlying log.
     fn wal(&self) -> &Wal;
 
-    /// As [`Wal::capture`], with the files beside the log that belong to the same moment.
+    /// Like [`Wal::capture`], and also returns the side files that belong to the same restore
+    /// point.
     ///
     /// # Errors
     /// As [`Wal::capture`].
@@ -93,48 +96,50 @@ impl Source for Wal {
     }
 }
 
-/// Files beside a log that never change. None that a record has named is removed while this exists.
+/// Immutable side files of a log, such as Raft snapshots. While this value exists, no file that a
+/// record has referred to is removed.
 #[doc(hidden)]
 pub trait FilesBeside: fmt::Debug + Send + Sync {
-    /// Their directory in that of the log.
+    /// The name of their subdirectory in the log's directory.
     fn directory(&self) -> &'static str;
 
-    /// Those that the log needs at this moment.
+    /// The files that the log needs at this restore point.
     fn names(&self) -> &[String];
 
-    /// Others that it needed earlier, and that are still there.
+    /// Files that the log needed earlier and that still exist.
     fn earlier(&self) -> &[String];
 
-    /// Opens one of them, whose beginning is verified; returns its length too.
+    /// Opens one of the files and verifies its header. Also returns the file's length.
     ///
     /// # Errors
     /// [`Error::Corruption`], also when it is missing; [`Error::Io`].
     fn open(&self, name: &str) -> Result<(Arc<dyn File>, u64)>;
 
-    /// Reads one of them to its end.
+    /// Reads and verifies one of the files in full.
     ///
     /// # Errors
     /// As [`FilesBeside::open`].
     fn verify(&self, name: &str) -> Result<()>;
 
-    /// Removes the earlier ones, unless somebody else keeps them.
+    /// Removes the [earlier](FilesBeside::earlier) files, unless another holder retains them.
     fn let_go_of_earlier(&self);
 
-    /// Size of what is only there because it is kept.
+    /// The size of the files that exist only because they are retained.
     fn kept_bytes(&self) -> u64;
 }
 
-/// A directory in that of the copy, for files that belong to it, which are known by their names.
+/// A subdirectory of the backup for side files, and a predicate that recognizes their names.
 #[derive(Clone, Copy, Debug)]
 struct Beside {
     directory: &'static str,
     is_of_copy: fn(&str) -> bool,
 }
 
-/// The name of the copy's superblock until the copy is finished.
+/// The name of the backup's superblock until the backup is finished.
 const UNFINISHED: &str = "superblock.tmp";
 
-/// A copy without a superblock. No open accepts it as a log. Unless it is finished, its files are removed on drop.
+/// A backup that has no superblock yet, so it cannot be opened as a log. Dropping it without
+/// calling `finish` removes its files.
 #[derive(Debug)]
 #[must_use = "without `finish` the copy is removed"]
 #[doc(hidden)]
@@ -143,30 +148,32 @@ pub struct UnfinishedBackup {
     disk: Arc<dyn Disk>,
     superblock: Superblock,
     report: BackupReport,
-    /// The directories, each with the files that were there before.
+    /// The backup's directories, each with the files that existed before the backup began.
     places: Vec<(Arc<dyn Disk>, Vec<String>)>,
     lock: Box<dyn Lock>,
 }
 
 impl Wal {
-    /// Copies everything that is durable now into this directory, which must be empty or missing. Afterwards the
-    /// directory holds a separate log, closed at [`BackupReport::end_lsn`]; every record was verified on the way.
-    /// Appends, reads and releases continue meanwhile.
+    /// Copies all data that is durable now into `dir`, which must be empty or missing. Afterwards
+    /// `dir` holds a separate log that ends at [`BackupReport::end_lsn`]. Every record is verified
+    /// during the copy. Appends, reads and releases continue meanwhile.
     ///
-    /// The copy has the identity of this log: it is meant to take its place. A replica restored from a backup has
-    /// forgotten what it promised since: read [what to do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
+    /// The backup has the same UUID as this log, because it is meant to replace it. A Raft member
+    /// restored from a backup has lost the entries and votes that it acknowledged since: read [what
+    /// to do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
     ///
     /// # Errors
-    /// [`Error::Io`], with `AlreadyExists` when the directory is not empty; [`Error::Corruption`] when a record of
-    /// this log does not verify; [`Error::Poisoned`], [`Error::Closed`]. What was copied so far is removed then, and what an
-    /// interrupted backup left is removed by the next one.
+    /// [`Error::Io`], with `AlreadyExists` when the directory is not empty; [`Error::Corruption`]
+    /// when a record of this log fails its checksum; [`Error::Poisoned`], [`Error::Closed`]. The
+    /// partial copy is removed on error. The leftovers of an interrupted backup are removed by the
+    /// next backup.
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.opener().check()?;
         self.capture()?.copy_to(make_directory(dir.as_ref())?)?.finish()
     }
 
-    /// Makes everything submitted so far durable and holds what is durable then, so that it can be copied later.
-    /// Segments released meanwhile keep their space until then.
+    /// Syncs all submitted batches and pins the durable part of the log, so that it can be copied
+    /// later. Segments released meanwhile keep their disk space until the capture is dropped.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Closed`], [`Error::Io`].
@@ -186,20 +193,20 @@ impl Wal {
 }
 
 impl Capture {
-    /// Where the copy will end.
+    /// The LSN at which the backup will end.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.end
     }
 
-    /// The copy will have files in this directory ([`UnfinishedBackup::subdir`]), which are known by their names: those that an
-    /// interrupted backup left are removed.
+    /// Declares that the backup has side files in `directory` ([`UnfinishedBackup::subdir`]). Files
+    /// there that match `is_of_copy` are removed if an interrupted backup left them.
     #[must_use]
     pub fn with_files_in(self, directory: &'static str, is_of_copy: fn(&str) -> bool) -> Self {
         Capture { beside: Some(Beside { directory, is_of_copy }), ..self }
     }
 
-    /// The superblock of a copy.
+    /// The superblock for a backup of this capture.
     #[must_use]
     pub fn superblock(&self) -> Superblock {
         Superblock {
@@ -208,18 +215,18 @@ impl Capture {
             newest: self.segments.last().map(|s| s.id()),
             durable: self.end,
             ready: None,
-            // All of it is in one directory.
+            // A backup has no standby: all segments are in one directory.
             other: None,
             ..self.superblock
         }
     }
 
-    /// What the copy will have of each segment, for a copy that is made elsewhere.
+    /// The captured part of each segment, for a caller that does the copying itself.
     pub fn segments(&self) -> impl Iterator<Item = CapturedSegment<'_>> {
         self.segments.iter().map(|segment| CapturedSegment { capture: self, segment })
     }
 
-    /// Its first segment is not needed any more.
+    /// Unpins the first segment and removes it from the capture.
     pub fn let_go_of_first(&mut self) {
         if !self.segments.is_empty() {
             self.segments.remove(0);
@@ -257,7 +264,8 @@ impl Capture {
             let path = disk.path().join(&segment.name);
             let to = create_in_place(disk, &segment.name).map_err(Error::at("create", &path))?;
             if report.segments == 0 {
-                // From here on a crash leaves a directory that is refused, rather than one that looks unused.
+                // From here on, a crash leaves a directory that opening refuses, rather than one
+                // that looks unused.
                 sync_names(disk)?;
             }
             report.records += self.verify(segment)?;
@@ -270,7 +278,7 @@ impl Capture {
         Ok(())
     }
 
-    /// Reads every record of a segment up to the end of the copy.
+    /// Verifies every record of a segment up to the end of the capture, and returns their number.
     fn verify(&self, segment: &Arc<Segment>) -> Result<u64> {
         // Verifying does not need decoding; records are copied as stored.
         let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new(0));
@@ -286,8 +294,9 @@ impl Capture {
         segment.end().map_or(self.end, |end| end.min(self.end))
     }
 
-    /// How much of a segment is copied. The newest segment of the copy gets no footer, which would promise a
-    /// successor, and gets its full length, as an unsealed file has.
+    /// Computes how much of a segment is copied. The backup's last segment is copied without its
+    /// footer, which would imply a successor, and is extended to the full length of an active
+    /// segment.
     fn extent(&self, segment: &Segment, is_newest: bool) -> Extent {
         let blocks = segment.offset(self.end_in(segment));
         let footer = segment.footer().filter(|_| !is_newest).map_or(0, |f| f.footer.total_len());
@@ -306,32 +315,33 @@ pub struct CapturedSegment<'a> {
 }
 
 impl CapturedSegment<'_> {
-    /// The name of its file.
+    /// The segment's file name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.segment.name
     }
 
-    /// The salt of its checksums, which no other file has had: a log that was restored may use a name again.
+    /// The salt of the segment's checksums. Unlike the file name, which a restored log may reuse,
+    /// it is unique.
     #[must_use]
     pub fn salt(&self) -> u64 {
         self.segment.generation.salt
     }
 
-    /// How much of the file belongs to the copy: the pages before the blocks, and the blocks.
+    /// The length of the captured part of the file: the header pages and the blocks.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.segment.offset(self.capture.end_in(self.segment))
     }
 
-    /// Whether it has no block.
+    /// Whether the captured part has no blocks.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == DATA_START
     }
 
-    /// The bytes of the file from `from`, where a block begins or which is 0, up to about `most` bytes later and the end of a block. Every record
-    /// in them was verified.
+    /// Reads about `most` bytes of the file, rounded up to the end of a block, and verifies every
+    /// record in them. `from` must be 0 or the offset of a block.
     ///
     /// # Errors
     /// [`Error::Corruption`], [`Error::Io`].
@@ -356,7 +366,7 @@ impl CapturedSegment<'_> {
     }
 }
 
-/// How much of a file is copied, and the length of the copy.
+/// The number of bytes to copy from a file, and the length of the new file.
 struct Extent {
     copied: u64,
     len: u64,
@@ -370,7 +380,8 @@ impl Extent {
     }
 }
 
-/// Clears what lies in the gaps of a file; `bytes` are those at `from`. A copy has nothing of records that were released before.
+/// Zeroes the parts of `bytes`, read at offset `from`, that lie in `gaps`. In a recycled file the
+/// gaps may hold released records, which must not leak into a backup.
 fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
     let end = from + bytes.len() as u64;
     for gap in gaps.iter().filter(|gap| gap.start < end && from < gap.end) {
@@ -380,7 +391,7 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
     }
 }
 
-/// Takes the lock of a directory that is to hold a copy, and removes an unfinished one.
+/// Locks the target directory of a backup, and removes an unfinished backup from it.
 fn claim(disk: &Arc<dyn Disk>, beside: Option<Beside>) -> Result<Box<dyn Lock>> {
     let occupied = || Error::io("back up into", disk.path(), std::io::ErrorKind::AlreadyExists.into());
     let is_unfinished = |names: &[String]| {
@@ -389,14 +400,14 @@ fn claim(disk: &Arc<dyn Disk>, beside: Option<Beside>) -> Result<Box<dyn Lock>> 
                 .iter()
                 .all(|name| parse_file_name(name).is_some() || [LOCK, UNFINISHED].contains(&&**name))
     };
-    // Whoever was killed while it held the lock has left its file.
+    // A process that was killed while it held the lock leaves the lock file behind.
     let is_vacant = |names: &[String]| names.iter().all(|name| name == LOCK);
     let found = names(&**disk)?;
     if !is_vacant(&found) && !is_unfinished(&found) {
         return Err(occupied());
     }
     let lock = disk.lock(LOCK).map_err(Error::at("lock", disk.path()))?;
-    // Looked at again, because another backup may have finished meanwhile.
+    // List again under the lock: another backup may have finished meanwhile.
     let found = names(&**disk)?;
     if is_unfinished(&found) {
         beside.map_or(Ok(()), |beside| beside.remove_from(&**disk))?;
@@ -408,7 +419,7 @@ fn claim(disk: &Arc<dyn Disk>, beside: Option<Beside>) -> Result<Box<dyn Lock>> 
     Ok(lock)
 }
 
-/// Removes these of the files found in a directory, durably.
+/// Removes the files in `found` that match `which`, and syncs the directory.
 fn remove_those(disk: &dyn Disk, found: &[String], which: impl Fn(&str) -> bool) -> Result<()> {
     for name in found.iter().filter(|name| which(name)) {
         disk.remove(name).map_err(Error::at("remove", disk.path().join(name)))?;
@@ -417,7 +428,7 @@ fn remove_those(disk: &dyn Disk, found: &[String], which: impl Fn(&str) -> bool)
 }
 
 impl Beside {
-    /// Removes the files that an interrupted copy left.
+    /// Removes the side files that an interrupted backup left.
     fn remove_from(self, copy: &dyn Disk) -> Result<()> {
         let path = copy.path().join(self.directory);
         let there = match copy.open_dir(self.directory) {
@@ -429,7 +440,8 @@ impl Beside {
 }
 
 impl UnfinishedBackup {
-    /// Begins a copy from elsewhere in an empty directory: the caller writes and syncs the segments, and then finishes it as the log with this superblock.
+    /// Begins a backup in an empty directory, for a caller that supplies the segments itself. The
+    /// caller writes and syncs them, then calls `finish`, which writes `superblock`.
     ///
     /// # Errors
     /// As [`Wal::backup`].
@@ -442,19 +454,19 @@ impl UnfinishedBackup {
         Ok(UnfinishedBackup { opener, disk, superblock, report, places, lock })
     }
 
-    /// Says where the copy ends after all.
+    /// Replaces the superblock that `finish` will write, for example to move the end of the log.
     pub fn set_superblock(&mut self, superblock: Superblock) {
         self.superblock = superblock;
     }
 
-    /// The directory of the copy.
+    /// The backup's directory.
     #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// A directory in that of the copy, for files that belong beside the log. They must be durable before the copy is
-    /// finished.
+    /// Opens or creates a subdirectory of the backup for side files. The caller must sync those
+    /// files before it calls `finish`.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -465,15 +477,16 @@ impl UnfinishedBackup {
         Ok(beside)
     }
 
-    /// Turns the copy into a log.
+    /// Writes the superblock, which turns the backup into a log that can be opened.
     ///
     /// # Errors
-    /// [`Error::Io`]: the copy is removed.
+    /// [`Error::Io`]. The backup is then removed.
     pub fn finish(mut self) -> Result<BackupReport> {
         self.opener.check()?;
         sync_names(&*self.disk)?;
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
-        // From here on it may be the log, also if the rest fails.
+        // From here on the directory may be a valid log even if a later step fails, so `drop` must
+        // keep it.
         self.places.clear();
         self.disk
             .rename(UNFINISHED, FILE_NAME)
@@ -488,18 +501,19 @@ impl Drop for UnfinishedBackup {
         if !self.opener.is_here() || self.places.is_empty() {
             return;
         }
-        // The copy's own directory comes last.
+        // Clean up subdirectories first, and the backup's own directory last.
         for (disk, before) in self.places.iter().rev() {
             let made = disk.list().unwrap_or_default().into_iter();
             let made = made.filter(|name| !before.contains(name) && name != LOCK);
-            // The name that tells an unfinished copy goes last. What cannot be removed is left to the next backup.
+            // Remove the file that marks an unfinished backup last. The next backup removes any
+            // leftovers.
             let (last, first): (Vec<_>, Vec<_>) = made.partition(|name| name == UNFINISHED);
             first.iter().for_each(|name| drop(disk.remove(name)));
             drop(disk.sync());
             last.iter().for_each(|name| drop(disk.remove(name)));
         }
-        // Not every system removes the file of a lock that is held. If another backup takes the lock now, it keeps it without
-        // the file.
+        // Unlock first, because some platforms cannot remove a locked file. If another backup takes
+        // the lock in between, its lock stays valid without the file.
         drop(self.lock.release());
         drop(self.disk.remove(LOCK));
     }

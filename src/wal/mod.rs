@@ -1,4 +1,4 @@
-//! The log: opening, appending, reading, releasing, closing.
+//! [`Wal`], the public handle of a log: append, read, release and close.
 
 pub(crate) mod backup;
 mod by_time;
@@ -37,16 +37,38 @@ use crate::wal::observe::stats::Stats;
 use crate::wal::reader::{Follow, Iter, Reader};
 use crate::wal::segment::{Record, Segment, SegmentReader, Summary};
 
-/// A write-ahead log, open for writing. Clones are handles on the same log; dropping the last one closes it.
+/// A write-ahead log: an append-only sequence of checksummed records in a directory.
 ///
-/// See the crate's documentation for what is guaranteed.
+/// Use a `Wal` to make changes durable before you apply them, and to replay them after a crash.
+/// Each record is addressed by its [`Lsn`]. Concurrent writers share fsyncs (group commit), a batch
+/// is atomic, and [`Wal::release`] frees the records that are no longer needed. For many
+/// independent logs in one, see [`GroupLog`](crate::groups::GroupLog) and
+/// [`Streams`](crate::streams::Streams).
+///
+/// Open a log with [`Wal::open`] or [`Options::open`](crate::Options::open). Clones are handles to
+/// the same log and can be used from any thread; dropping the last handle closes the log.
+///
+/// The guarantees are in the guide's chapter on [durability](crate::guide::durability).
+///
+/// # Ways to append
+///
+/// | method | blocks? | durable on return? | use it for |
+/// |---|---|---|---|
+/// | [`append`](Wal::append) | until synced | yes | one record |
+/// | [`commit`](Wal::commit) | until synced | yes | an atomic batch |
+/// | [`submit`](Wal::submit) | under backpressure | no: wait on the [`Ticket`] | pipelining: doing other work during the sync |
+/// | [`write`](Wal::write) | until it is in the page cache | survives a process crash, but not yet a power failure | data whose newest part may be lost |
+/// | [`try_submit`](Wal::try_submit) | never: returns the batch instead | no: wait on the ticket | event loops |
+/// | [`submit_async`](Wal::submit_async) | never: the future waits | no: await the ticket | async tasks, on any executor |
+/// | [`submit_from_reserve`](Wal::submit_from_reserve) | like `submit` | no: wait on the ticket | records that let you free space on a full disk |
 ///
 /// # Processes
 ///
-/// A handle belongs to the process that opened the log. In a child made by `fork`, every call that can fail returns
-/// [`Error::OtherProcess`]. Calls that cannot fail answer as an empty log would, ending at what was durable at the
-/// time of the fork. Dropping a handle does nothing. A program that daemonizes must open the log afterwards. A child
-/// made by a raw `clone` system call that shares its parent's memory is not detected.
+/// A handle belongs to the process that opened the log. In a child created by `fork`, every
+/// fallible call returns [`Error::OtherProcess`]. Infallible calls answer as for an empty log that
+/// ends at the durable LSN of the time of the fork. Dropping a handle does nothing there. An
+/// application that daemonizes must open the log afterwards. A child that shares its parent's
+/// memory, created by a raw `clone` system call, is not detected.
 #[derive(Clone)]
 pub struct Wal {
     log: Arc<Log>,
@@ -58,27 +80,33 @@ impl fmt::Debug for Wal {
     }
 }
 
-/// A segment of the log.
+/// A description of one segment of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct SegmentInfo {
-    /// Its number.
+    /// The segment's id.
     pub id: SegmentId,
-    /// The address of its first byte.
+    /// The LSN of its first byte.
     pub first_lsn: Lsn,
-    /// The address after its last durable block.
+    /// The LSN after its last durable block.
     pub end_lsn: Lsn,
-    /// Whether it is complete: nothing is appended to it any more. Its footer may still be missing.
+    /// Whether the segment is closed to appends, because the log has rotated to the next one.
+    ///
+    /// This does not imply a footer. The footer is written later, in the background; until then
+    /// `footer_bytes` is 0. In contrast, [`Stats::segments_sealed`] and
+    /// [`Observer::sealed`](crate::Observer::sealed) report that a footer was written.
     pub sealed: bool,
     /// The size of its file in bytes.
     pub file_bytes: u64,
-    /// Bytes of the footer within the file: the index that speeds up opening.
+    /// The size of the footer, which is the index that speeds up opening; 0 if there is none.
+    /// Included in `file_bytes`.
     pub footer_bytes: u64,
 }
 
 impl Wal {
-    /// An empty batch for this log. Payloads pushed to it pass through the log's codec, if it has one.
+    /// An empty batch for this log. Payloads pushed to it pass through the log's codec, if it has
+    /// one.
     #[must_use]
     pub fn batch(&self) -> Batch {
         self.log.pipeline.batch()
@@ -87,26 +115,28 @@ impl Wal {
     /// Appends one record; it is durable when this returns.
     ///
     /// # Errors
-    /// [`Error::RecordTooLarge`]; [`Error::Poisoned`] when this or an earlier write failed; [`Error::Closed`];
-    /// [`Error::Io`] when the next segment cannot be made: then nothing was written and the call may be retried.
+    /// [`Error::RecordTooLarge`]; [`Error::Poisoned`] when this or an earlier write failed;
+    /// [`Error::Closed`]; [`Error::Io`] when the next segment cannot be created, in which case
+    /// nothing was written and the call may be retried.
     pub fn append(&self, payload: impl AsRef<[u8]>) -> Result<Lsn> {
         let mut batch = self.batch();
         batch.push(payload);
         self.commit(&batch)
     }
 
-    /// Appends the records of a batch; all are durable when this returns. Returns the address of the first one.
+    /// Appends a batch atomically; it is durable when this returns. Returns the LSN of the first
+    /// record.
     ///
     /// # Errors
-    /// As [`Wal::append`]; [`Error::BatchTooLarge`]; [`Error::CodecMismatch`] when the log has a codec and the batch was not
-    /// made by [`Wal::batch`].
+    /// As [`Wal::append`]; [`Error::BatchTooLarge`]; [`Error::CodecMismatch`] when the log has a
+    /// codec and the batch was not created by [`Wal::batch`].
     pub fn commit(&self, batch: impl AsRef<Batch>) -> Result<Lsn> {
         self.log.pipeline.commit(batch.as_ref())
     }
 
-    /// Appends the records of a batch. When this returns they are ordered and readable; they are durable when the
-    /// ticket says so. Waits while too much is staged
-    /// ([`Options::max_staged_size`](crate::Options::max_staged_size)).
+    /// Appends a batch without waiting for the sync. On return its records have their LSNs and can
+    /// be read; the ticket completes when they are durable. Blocks under backpressure, that is,
+    /// while the staged data exceeds [`Options::max_staged_size`](crate::Options::max_staged_size).
     ///
     /// # Errors
     /// As [`Wal::commit`].
@@ -114,13 +144,15 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new())
     }
 
-    /// Appends the records of a batch without waiting for the device: when this returns, the system has them, so they survive the end of the
-    /// process, however it ends. They are synced after [`Options::sync_every`](crate::Options::sync_every) at the latest, and with
-    /// any commit; a power failure before that loses them, the newest first, and never a batch in part.
+    /// Appends a batch to the page cache without syncing it. On return the batch survives any crash
+    /// of the process. It is synced by the next commit, or after
+    /// [`Options::sync_every`](crate::Options::sync_every) at the latest. A power failure before
+    /// that can lose the newest batches, but never part of a batch.
     ///
-    /// For data of which the newest may be missing after a power failure, such as the messages of a broker that acknowledges before the disk
-    /// does. The ticket says when the batch is durable. Whoever waits for it has the batch synced at once; an empty batch that is
-    /// committed does the same for all before it.
+    /// Use this when losing the newest data in a power failure is acceptable, as in a broker that
+    /// acknowledges messages before they are synced. The ticket completes when the batch is
+    /// durable, and waiting on it triggers an immediate sync. Committing an empty batch likewise
+    /// syncs all earlier batches.
     ///
     /// ```
     /// # fn main() -> seawall::Result<()> {
@@ -139,14 +171,17 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().flush(Flush::Soon))
     }
 
-    /// Like [`Wal::submit`], but never waits: neither for room nor for the disk. A batch that would have to wait is given
-    /// back. The batch may be passed by value or by reference.
+    /// Like [`Wal::submit`], but never blocks, neither on backpressure nor on I/O. A batch that
+    /// would have to wait is returned in the error. The batch may be passed by value or by
+    /// reference.
     ///
-    /// The log's own thread makes the batch durable. Room comes when that thread has written what is staged, or the
-    /// next segment is ready; [`Wal::submit_async`] waits for it, and tasks that do so are served first. A full disk is
-    /// reported when an attempt to make a segment has failed since the batch, or one before it, was refused.
+    /// The log's background thread syncs the batch. Backpressure ends when that thread has written
+    /// the staged data, or when the next segment is ready. [`Wal::submit_async`] waits for this,
+    /// and tasks waiting there are served first. A full disk is reported once an attempt to create
+    /// a segment has failed since this batch, or an earlier one, was refused.
     ///
-    /// In a log without threads nothing happens between calls: after a refusal only a call that waits makes room.
+    /// A log without background threads makes no progress between calls. After a refusal, only a
+    /// blocking call ends the backpressure.
     ///
     /// # Errors
     /// [`TrySubmitError::WouldBlock`]; otherwise as [`Wal::commit`].
@@ -156,20 +191,21 @@ impl Wal {
         TrySubmitError::or_batch(outcome, batch)
     }
 
-    /// Like [`Wal::submit`], for a task: the future waits for room, without blocking the thread that polls it, and is
-    /// then ready with the ticket, which can be awaited in turn. Works in any executor.
+    /// The async version of [`Wal::submit`]. The future waits out backpressure without blocking the
+    /// polling thread, and resolves to the ticket, which can be awaited in turn. Works with any
+    /// executor.
     ///
     /// ```
     /// # async fn put(wal: &seawall::Wal) -> seawall::Result<()> {
     /// let mut batch = wal.batch();
     /// batch.push(b"hello");
-    /// let lsn = wal.submit_async(batch).await?.await?; // there was room; it is durable
+    /// let lsn = wal.submit_async(batch).await?.await?; // submitted, then durable
     /// # drop(lsn); Ok(()) }
     /// ```
     ///
-    /// Tasks that wait are served in order; blocking calls are not in their queue. If the future is dropped before it
-    /// is ready, nothing was submitted. One that is kept, and not polled although it was woken, can delay the others
-    /// until the log writes something.
+    /// Waiting tasks are served in FIFO order; blocking calls bypass their queue. If the future is
+    /// dropped before it resolves, nothing was submitted. A future that is woken but then neither
+    /// polled nor dropped can delay the other tasks until the log's next write.
     ///
     /// # Errors
     /// When polled: as [`Wal::commit`].
@@ -177,22 +213,23 @@ impl Wal {
         self.submitting(batch)
     }
 
-    /// For a layer with batches of its own: see `Submitting::poll_with`.
+    /// For a layer with its own batch type: see `Submitting::poll_with`.
     #[doc(hidden)]
     pub fn submitting<B>(&self, batch: B) -> Submitting<B> {
         Submitting::new(&self.log.pipeline, batch)
     }
 
-    /// For a layer that writes a future of its own.
+    /// For a layer that implements its own future.
     #[must_use]
     #[doc(hidden)]
     pub fn submitter(&self) -> Submitter {
         Submitter::new(&self.log.pipeline)
     }
 
-    /// Like [`Wal::submit`], for operations that free space: they do not wait behind what fills the log, and on a full disk
-    /// the batch may use the reserve, a file that the log keeps for this. If it is used for anything else, the reserve will be missing when it is needed;
-    /// it is made again as soon as there is space.
+    /// Like [`Wal::submit`], for batches that let the caller free space. They do not queue behind
+    /// ordinary writes, and on a full disk they may use the reserve, a file that the log sets aside
+    /// for this purpose. Do not use it for other writes, or the reserve will be gone when it is
+    /// needed. The log recreates the reserve as soon as there is disk space.
     ///
     /// # Errors
     /// As [`Wal::commit`].
@@ -202,15 +239,16 @@ impl Wal {
 
     /// Like [`Wal::submit`], for a layer that keeps its own index in log order.
     ///
-    /// `admit` is called right before the batch gets its place, and `place` right after, with that place. No other
-    /// batch gets a place in between, so the layer's index changes in the order in which a reader of the log would
-    /// change it. If `admit` refuses, nothing is submitted. It is called at most once.
+    /// `admit` is called just before the batch is assigned its LSN, and `place` just after, with
+    /// the result. No other batch is assigned an LSN in between, so the layer updates its index in
+    /// the same order as a replay of the log would. `admit` is called at most once; if it fails,
+    /// nothing is submitted.
     ///
-    /// Both run under the lock that orders batches. They should be short and must not use the log: that would
-    /// deadlock.
+    /// Both callbacks run under the lock that orders batches. They should be short, and must not
+    /// call into the log, which would deadlock.
     ///
     /// # Errors
-    /// What `admit` returned; as [`Wal::commit`].
+    /// The error of `admit`; otherwise as [`Wal::commit`].
     #[doc(hidden)]
     pub fn submit_with<E: From<Error>>(
         &self,
@@ -222,8 +260,9 @@ impl Wal {
         Wait::block(|wait| self.submit_waiting(batch, options, wait, admit, place))
     }
 
-    /// Like [`Wal::submit_with`], with a choice of how to wait for room. `None` if there is none, and this thread does not wait for it: then
-    /// `admit` was not called. Only a caller that blocks flushes: for others, [`Flush::ByCaller`](crate::Flush) has the same meaning as
+    /// Like [`Wal::submit_with`], with a choice of how to handle backpressure. Returns `None`,
+    /// without calling `admit`, if the batch would have to wait and `wait` does not block. Only a
+    /// blocking caller flushes by itself; for the others, [`Flush::ByCaller`](crate::Flush) means
     /// [`Flush::Now`](crate::Flush).
     ///
     /// # Errors
@@ -240,16 +279,17 @@ impl Wal {
         self.log.pipeline.submit_waiting(batch.as_ref(), options, wait, admit, place)
     }
 
-    /// The record at `lsn`, verified. It may be submitted and not yet durable.
+    /// Reads and verifies the record at `lsn`. A submitted record can be read before it is durable.
     ///
     /// # Errors
-    /// [`Error::Released`], [`Error::NotFound`]; [`Error::Corruption`] when it does not verify; [`Error::UnknownCodec`] and
-    /// [`Error::Undecodable`] when it cannot be decoded; [`Error::Io`].
+    /// [`Error::Released`], [`Error::NotFound`]; [`Error::Corruption`] when the record fails its
+    /// checksum; [`Error::UnknownCodec`] and [`Error::Undecodable`] when it cannot be decoded;
+    /// [`Error::Io`].
     pub fn read(&self, lsn: Lsn) -> Result<Record> {
         self.log.read(lsn)
     }
 
-    /// A reader that remembers its segment, for reading many records in any order.
+    /// A reader for many random reads. It caches the segment of the last read.
     #[must_use]
     pub fn reader(&self) -> Reader {
         Reader::new(Arc::clone(&self.log))
@@ -267,20 +307,22 @@ impl Wal {
         Iter::new(Arc::clone(&self.log), lsn)
     }
 
-    /// Like [`Wal::iter_from`], but waits for more at the end. Ends when the log is closed.
+    /// Like [`Wal::iter_from`], but blocks at the end until more records are durable. Ends when the
+    /// log is closed.
     #[must_use]
     pub fn follow(&self, lsn: Lsn) -> Follow {
         Follow::new(Arc::clone(&self.log), lsn)
     }
 
-    /// The address at which the log begins: no record below it is kept.
+    /// The LSN at which the log begins. All records below it have been freed.
     #[must_use]
     pub fn first_lsn(&self) -> Lsn {
         self.log.first_lsn()
     }
 
-    /// Maximum payload size of a record in bytes: [`Options::max_record_size`](crate::Options::max_record_size), or
-    /// what fits into a segment.
+    /// The maximum payload size of a record in bytes:
+    /// [`Options::max_record_size`](crate::Options::max_record_size), or less if that does not fit
+    /// into a segment.
     #[must_use]
     pub fn max_record_size(&self) -> u64 {
         self.log.pipeline.max_record_size()
@@ -293,20 +335,21 @@ impl Wal {
         self.log.pipeline.max_batch_size()
     }
 
-    /// Records submitted from now on get this address or a higher one.
+    /// A lower bound for the LSNs of records submitted from now on.
     #[must_use]
     pub fn next_lsn(&self) -> Lsn {
         self.log.pipeline.end()
     }
 
-    /// Everything below this address is durable.
+    /// All records below this LSN are durable.
     #[must_use]
     pub fn durable_lsn(&self) -> Lsn {
         self.log.pipeline.durable()
     }
 
-    /// Declares records below `lsn` no longer needed. Whole segments are freed, oldest first, so [`Wal::first_lsn`]
-    /// rises to at most `lsn`. The newest segment always stays, and so do held records ([`Wal::hold`]).
+    /// Declares that the records below `lsn` are no longer needed. Only whole segments are freed,
+    /// oldest first, so [`Wal::first_lsn`] advances to at most `lsn`. The newest segment and held
+    /// records ([`Wal::hold`]) are never freed.
     ///
     /// # Errors
     /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`].
@@ -317,10 +360,11 @@ impl Wal {
         self.log.segments.release(lsn.min(self.durable_lsn()).min(held.lsn)).map(|_| ())
     }
 
-    /// Holds the records at and above `lsn`: they are kept, whatever is released meanwhile.
+    /// Retains the records at and above `lsn`, regardless of [`Wal::release`], while the hold
+    /// exists.
     ///
-    /// This is for several users of one log. Each holds what it needs, and [`Wal::release`] frees only what no hold
-    /// covers.
+    /// Use holds when several consumers share one log. Each consumer holds the records that it
+    /// still needs, and [`Wal::release`] frees only records that no hold covers.
     ///
     /// # Errors
     /// [`Error::Released`] when `lsn` lies in a segment that was released; [`Error::OtherProcess`].
@@ -332,7 +376,7 @@ impl Wal {
         })
     }
 
-    /// The lowest held address ([`Wal::hold`]), if any.
+    /// The lowest LSN of any hold ([`Wal::hold`]).
     #[must_use]
     pub fn lowest_hold(&self) -> Option<Lsn> {
         let lowest = self.opener().is_here().then(|| self.log.holds.lowest().lsn);
@@ -349,7 +393,7 @@ impl Wal {
         let info = |s: Arc<Segment>| SegmentInfo {
             id: s.id(),
             first_lsn: s.first_lsn(),
-            // Its first block may not have been published yet.
+            // The durable LSN may not have reached the segment's first block yet.
             end_lsn: s.end().unwrap_or(durable).max(s.first_lsn()),
             sealed: s.end().is_some(),
             file_bytes: s.file_bytes(),
@@ -358,10 +402,11 @@ impl Wal {
         self.log.segments.table.all().into_iter().map(info).collect()
     }
 
-    /// The segments that were released and whose files are gone, but not their space: somebody holds a record of them, or its
-    /// bytes ([`Record::into_bytes`]), a reader or an iterator. The space is free when that is dropped. Oldest first.
+    /// Released segments that are unlinked but still occupy disk space, oldest first. A segment
+    /// stays allocated while a record from it, that record's bytes ([`Record::into_bytes`]), a
+    /// reader or an iterator refers to it.
     ///
-    /// A record that is kept for long should be copied, or it keeps its whole segment.
+    /// Copy a payload that you keep for long; otherwise it pins its whole segment.
     #[must_use]
     pub fn unfreed_segments(&self) -> Vec<SegmentInfo> {
         if !self.log.opener.is_here() {
@@ -378,7 +423,8 @@ impl Wal {
         self.log.segments.unfreed().into_iter().map(info).collect()
     }
 
-    /// First addresses of the segments that are ready or in use and have no durable block yet, ascending.
+    /// The first LSNs of the preallocated or active segments that have no durable block yet, in
+    /// ascending order.
     #[must_use]
     #[doc(hidden)]
     pub fn segments_to_come(&self) -> Vec<Lsn> {
@@ -394,16 +440,17 @@ impl Wal {
         Ok(self.segment(id)?.footer().map(|f| f.summary.clone()))
     }
 
-    /// A reader for one segment: all of it if it has ended, otherwise the part that is durable now.
+    /// A reader for one segment: the whole segment if it is sealed, otherwise the part that is
+    /// durable now.
     ///
     /// # Errors
     /// [`Error::Released`] when the segment is not part of the log.
     #[doc(hidden)]
     pub fn segment_reader(&self, id: SegmentId) -> Result<SegmentReader> {
         let segment = self.segment(id)?;
-        // In this order: a segment has its end before anything behind it is durable.
+        // Read the durable LSN first: a segment's end is set before any later LSN becomes durable.
         let durable = self.durable_lsn();
-        // Its first block may not have been published yet.
+        // The durable LSN may not have reached the segment's first block yet.
         let end = segment.end().unwrap_or(durable).max(segment.first_lsn());
         Ok(SegmentReader::new(segment, end, self.log.decoder().clone()))
     }
@@ -422,7 +469,7 @@ impl Wal {
         found.map_or_else(|| self.log.dirs.disk().path().to_owned(), |segment| segment.path.clone())
     }
 
-    /// Blocks until something at or above `lsn` is durable. `false` if the log was closed first.
+    /// Blocks until the durable LSN exceeds `lsn`. Returns `false` if the log is closed first.
     ///
     /// # Errors
     /// [`Error::Poisoned`]; [`Error::OtherProcess`].
@@ -431,7 +478,8 @@ impl Wal {
         self.log.pipeline.wait_durable_beyond(lsn)
     }
 
-    /// Like [`Wal::wait_durable_beyond`], for a task: it is woken when this is worth asking again.
+    /// The polling version of [`Wal::wait_durable_beyond`]. `task` is woken when the result may
+    /// have changed.
     ///
     /// # Errors
     /// As [`Wal::wait_durable_beyond`].
@@ -443,7 +491,7 @@ impl Wal {
         }
     }
 
-    /// What opening the log found.
+    /// The report of the recovery that ran when the log was opened.
     #[must_use]
     pub fn recovery(&self) -> &Recovery {
         &self.log.recovery
@@ -469,36 +517,42 @@ impl Wal {
         stats
     }
 
-    /// Gives the log a standby ([`Options::standby`](crate::Options::standby)) while it is open.
+    /// Attaches a standby directory ([`Options::standby`](crate::Options::standby)) to the open
+    /// log.
     ///
     /// # Errors
-    /// [`Error::InvalidOptions`] if it has one, has an earlier format, or was opened by [`Options::open_on`](crate::Options::open_on);
-    /// [`Error::Locked`] and [`Error::Io`] for the directory. The log goes on as before then.
+    /// [`Error::InvalidOptions`] if the log already has a standby, uses an older format version, or
+    /// was opened by [`Options::open_on`](crate::Options::open_on); [`Error::Locked`] and
+    /// [`Error::Io`] for the directory. The log is unaffected by an error.
     pub fn add_standby(&self, dir: impl AsRef<Path>) -> Result<()> {
         self.log.add_standby(dir.as_ref())
     }
 
-    /// Takes the log's standby away while it is open, and removes the log's files there. Afterwards it can get another one. Without a standby
-    /// nothing happens.
+    /// Detaches the standby from the open log and removes the log's files from it. Another standby
+    /// can be attached afterwards. Does nothing if the log has no standby.
     ///
     /// # Errors
-    /// [`Error::Standby`] if the log is on its standby, or has segments there that were not released: the standby stays. [`Error::Io`] if the superblock could
-    /// not be written: the log uses the standby no more, but an open still needs it until this is called again.
+    /// [`Error::Standby`] if the log is writing to the standby or has unreleased segments there;
+    /// the standby stays attached. [`Error::Io`] if the superblock could not be written; the log
+    /// stops using the standby, but opening the log still requires it until this call is repeated
+    /// successfully.
     pub fn remove_standby(&self) -> Result<()> {
         self.log.remove_standby()
     }
 
-    /// The state of the log at this moment: whether writes get through, which disk call has not returned, whether the
-    /// log is poisoned or the disk full.
+    /// The log's current health: whether writes complete, which I/O call is stalled, and whether
+    /// the log is poisoned or the disk is full.
     ///
-    /// Cheap enough to call at every tick: it takes no lock that is held during a disk call, and makes no system call
-    /// except to read the clock while a call or a write is under way. It answers even while every thread of the log
-    /// hangs.
+    /// This is cheap enough to call on every tick. It takes no lock that is held during I/O, and
+    /// its only system call reads the clock while a call or a write is in flight. It returns even
+    /// if all of the log's threads are stalled.
     ///
-    /// A hanging call is also reported while it hangs ([`Observer::stalled`](crate::Observer::stalled),
-    /// [`Stats::stalls`], and the facades), by one of the log's two threads; each watches the other and the program's
-    /// threads. Where neither can report it, this call does: when both hang, as they may if the whole device does; in
-    /// a log without threads; before the first append; and while [`Wal::close`] stops them. Reads are not watched.
+    /// A stalled call is also reported while it is still stalled
+    /// ([`Observer::stalled`](crate::Observer::stalled), [`Stats::stalls`], `tracing` and
+    /// `metrics`). The log's two background threads do this: each monitors the other and the
+    /// application's threads. This method reports the stall when neither thread can: when both are
+    /// stalled, as on a hung device; in a log without threads; before the first append; and while
+    /// [`Wal::close`] stops the threads. Reads are not monitored.
     #[must_use]
     pub fn health(&self) -> Health {
         match self.log.opener.check() {
@@ -513,37 +567,41 @@ impl Wal {
         }
     }
 
-    /// Why nothing is acknowledged any more, if the log is poisoned: what [`Wal::health`] says first, for the price of one
-    /// atomic load. [`Error::OtherProcess`] in a process that did not open the log.
+    /// The error that poisoned the log, if any. A poisoned log acknowledges no more writes. This is
+    /// cheaper than [`Wal::health`]: one atomic load. Returns [`Error::OtherProcess`] in a process
+    /// that did not open the log.
     #[must_use]
     pub fn poisoned(&self) -> Option<Error> {
         self.log.opener.check().err().or_else(|| self.log.monitor.poisoned())
     }
 
-    /// Whether [`Wal::close`] was called, on any handle. `false` in a process that did not open the log.
+    /// Whether [`Wal::close`] was called, on any handle. `false` in a process that did not open the
+    /// log.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.log.opener.is_here() && self.log.is_closed.load(Ordering::Acquire)
     }
 
-    /// Whether a write is staged, or waits for a segment, and is not durable: whether [`Health::oldest_write`] has a value, at a
-    /// lower price. `false` in a process that did not open the log.
+    /// Whether any write is staged or waiting for a segment, and not yet durable. A cheaper way to
+    /// ask whether [`Health::oldest_write`] is `Some`. `false` in a process that did not open the
+    /// log.
     #[must_use]
     #[doc(hidden)]
     pub fn has_unfinished_write(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.has_unfinished_write()
     }
 
-    /// Whether a disk call of the log has not returned for [`Options::slow_sync`](crate::Options::slow_sync) or longer, as
-    /// [`Health::condition`] says, at a lower price. `false` in a process that did not open the log.
+    /// Whether an I/O call has been running for at least
+    /// [`Options::slow_sync`](crate::Options::slow_sync). Cheaper than reading
+    /// [`Health::condition`]. `false` in a process that did not open the log.
     #[must_use]
     #[doc(hidden)]
     pub fn is_busy(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.is_busy()
     }
 
-    /// The last failure off the commit path, if any: a spare segment, a footer, the superblock. It puts nothing
-    /// acknowledged at risk.
+    /// The last error of background work, if any, such as preallocating a segment or writing a
+    /// footer or the superblock. Such an error does not endanger acknowledged data.
     #[must_use]
     pub fn background_error(&self) -> Option<Error> {
         match self.log.opener.check() {
@@ -552,13 +610,13 @@ impl Wal {
         }
     }
 
-    /// The directory, for files kept beside the log.
+    /// The log's directory, for applications that keep their own files in it.
     #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         self.log.dirs.disk()
     }
 
-    /// The log's identity, drawn when it was created.
+    /// The log's UUID, generated when it was created.
     #[must_use]
     pub fn uuid(&self) -> LogUuid {
         self.log.segments.uuid()
@@ -570,16 +628,17 @@ impl Wal {
         self.log.segments.owner()
     }
 
-    /// Makes everything submitted durable, writes a final marker block, and releases the lock. All handles are closed
-    /// then.
+    /// Syncs all submitted batches, writes a final marker block, and releases the directory lock.
+    /// This closes all handles to the log.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] when what was submitted could not be made durable; the log is closed anyway.
+    /// [`Error::Poisoned`] when submitted batches could not be made durable. The log is closed
+    /// regardless.
     pub fn close(&self) -> Result<()> {
         self.log.close()
     }
 
-    /// The process that opened the log: for a layer above, whose own handles belong to the same one.
+    /// The process that opened the log. Higher layers use it for their own fork checks.
     #[must_use]
     #[doc(hidden)]
     pub fn opener(&self) -> &Opener {

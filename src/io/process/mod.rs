@@ -1,4 +1,4 @@
-//! Tells which process a handle belongs to.
+//! Fork detection: [`Opener`] records the process that opened a log.
 
 #[cfg(unix)]
 mod unix;
@@ -43,8 +43,8 @@ impl Opener {
         self.process.is_current()
     }
 
-    /// Refuses the use of a handle in another process. Must be called before a lock is taken: the thread that held it
-    /// at the time of the fork will not release it here.
+    /// Refuses the use of a handle in another process. Must be called before a lock is taken: the
+    /// thread that held it at the time of the fork will not release it here.
     ///
     /// # Errors
     /// [`Error::OtherProcess`].

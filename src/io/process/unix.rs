@@ -1,8 +1,9 @@
-//! Tells which process a handle belongs to.
+//! Fork detection on Unix, and lock descriptors that forked children do not inherit.
 //!
-//! A child made by `fork(2)` has its parent's memory and descriptors but none of its threads. An inherited handle
-//! must do nothing there: its blocks would overwrite those of the parent, its locks may be held by threads that do
-//! not exist, and the descriptor of the lock file keeps an `flock` alive after the parent is gone.
+//! A child made by `fork(2)` has its parent's memory and descriptors but none of its threads. An
+//! inherited handle must do nothing there: its blocks would overwrite those of the parent, its
+//! locks may be held by threads that do not exist, and the descriptor of the lock file keeps an
+//! `flock` alive after the parent is gone.
 //!
 //! ```text
 //!  parent   token 1 in a page ──fork──> child   the page is cleared: 0; the next token is 2
@@ -10,16 +11,17 @@
 //!  lock     descriptor        ──fork──> closed by a handler that runs in the child
 //! ```
 //!
-//! **Detection.** The kernel clears a page marked `MADV_WIPEONFORK` in the child, however the child was made, so the
-//! check costs a load and no system call. The child draws its own token at its first check: one higher than the last
-//! token of its ancestors, so no inherited handle has it. On a system that does not know this advice (macOS, Linux before
-//! 4.14), each check asks for the process id.
+//! **Detection.** The kernel zeroes a page marked `MADV_WIPEONFORK` in the child, however the child
+//! was created, so the check costs one load and no system call. The child takes its own token on
+//! first use. That token is higher than any token of its ancestors, so no inherited handle has it.
+//! Where this advice is unsupported (macOS, Linux before 4.14), each check calls `getpid`.
 //!
-//! **The lock.** An `flock` belongs to the open file that parent and child share. The opener releases it explicitly
-//! ([`Lock::release`](crate::io::Lock::release)). So that it also ends with an opener that is killed, a handler
-//! registered with `pthread_atfork(3)` closes the descriptor in each child made by `fork(3)`. A child made before the
-//! handler knows the descriptor would keep it: if there may be one, the file is opened again before it is locked. A
-//! child made by a raw `clone(2)` keeps it. The same holds for the lock on a byte of the directory.
+//! **The lock.** An `flock` belongs to the open file description, which parent and child share. The
+//! opener releases it explicitly ([`Lock::release`](crate::io::Lock::release)). To release it also
+//! when the opener is killed, a `pthread_atfork(3)` handler closes the descriptor in each child of
+//! `fork(3)`. A child forked before the descriptor is registered would keep it, so if a fork may
+//! have raced with the open, the file is reopened before it is locked. A child of a raw `clone(2)`
+//! keeps the descriptor. The same applies to the byte lock on the directory.
 
 #![allow(unsafe_code)]
 
@@ -69,7 +71,8 @@ impl Process {
 /// `None` on a system that cannot clear a page on `fork`.
 static PAGE: OnceLock<Option<Page>> = OnceLock::new();
 
-/// The last token drawn by this process or an ancestor. An ordinary word: a child inherits its value.
+/// The last token taken by this process or an ancestor. It is in ordinary memory, so a child
+/// inherits it.
 static LAST: AtomicU64 = AtomicU64::new(0);
 
 /// A page that reads as zeros in a child of the process that wrote it.
@@ -82,9 +85,9 @@ impl Page {
     }
 
     fn word(&self) -> &AtomicU64 {
-        // SAFETY: a mapping begins at a page boundary, so it is aligned for the word, and it is large enough; it
-        // lives as long as `self`; and it is only accessed through this atomic, or cleared by the kernel before the
-        // child has run.
+        // SAFETY: a mapping begins at a page boundary, so it is aligned for the word, and it is
+        // large enough; it lives as long as `self`; and it is only accessed through this atomic, or
+        // cleared by the kernel before the child has run.
         unsafe { AtomicU64::from_ptr(self.0.as_mut_ptr().cast()) }
     }
 
@@ -105,12 +108,12 @@ impl Page {
     }
 }
 
-/// Returns whether the system will do it.
+/// Asks the kernel to zero the page in forked children. Returns whether that is supported.
 #[cfg(target_os = "linux")]
 fn clear_in_children(map: &MmapRaw) -> bool {
     use rustix::mm::{Advice, madvise};
-    // SAFETY: the range is our own private, anonymous mapping, and nothing else refers to it. The advice changes what a
-    // child finds there to zeros, which are a valid `AtomicU64`.
+    // SAFETY: the range is our own private, anonymous mapping, and nothing else refers to it. The
+    // advice changes what a child finds there to zeros, which are a valid `AtomicU64`.
     unsafe { madvise(map.as_mut_ptr().cast(), map.len(), Advice::LinuxWipeOnFork) }.is_ok()
 }
 
@@ -127,20 +130,22 @@ pub(crate) struct NotInherited {
     process: Process,
 }
 
-/// The forks of this process: how many are under way, and `ONE_MORE` for each that has begun.
+/// Fork counters: the low half counts forks in progress, and the high half (`ONE_MORE`) forks ever
+/// begun.
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 const ONE_MORE: u64 = 1 << 32;
 
-/// So often a file is opened at most, if the program forks all the time.
+/// The maximum number of attempts to open a file in an application that forks constantly.
 const TRIES: usize = 1000;
 
 impl NotInherited {
-    /// Opens a file that no child has, and whose descriptor is closed in children forked from now on.
+    /// Opens a file that no existing child has inherited, and that future children close.
     pub(crate) fn open(open: impl Fn() -> io::Result<File>) -> io::Result<Self> {
         static HANDLERS: OnceLock<i32> = OnceLock::new();
-        // SAFETY: the handlers are functions without arguments that exist forever. The one for the child does only what
-        // POSIX allows in a child of a multi-threaded program: atomic operations and `close`.
+        // SAFETY: the handlers are functions without arguments that exist forever. The one for the
+        // child does only what POSIX allows in a child of a multi-threaded program: atomic
+        // operations and `close`.
         let failed = *HANDLERS.get_or_init(|| unsafe {
             libc::pthread_atfork(Some(before_fork), Some(after_fork), Some(close_in_child))
         });
@@ -167,11 +172,12 @@ impl NotInherited {
         self.process.is_current().then_some(&self.file)
     }
 
-    /// Locks a byte of the file, which may be a directory, against other open files. Returns whether it did.
+    /// Locks one byte of the file, which may be a directory, with an open file description lock.
+    /// Returns whether the lock was acquired.
     ///
-    /// A directory cannot be opened for writing, so its bytes can only be locked for reading, which others may do as
-    /// well. So each one locks the byte, and looks whether another one has. If two do this at the same time, both may
-    /// be refused, but never neither.
+    /// A directory cannot be opened for writing, so it supports only shared (read) locks. Each
+    /// contender therefore takes a shared lock and then checks whether anyone else holds one. Two
+    /// simultaneous contenders may both fail, but cannot both succeed.
     pub(crate) fn lock_byte(&self, at: i32) -> io::Result<bool> {
         self.record_lock(libc::F_OFD_SETLK, libc::F_RDLCK, at)?;
         let is_alone = self.record_lock(libc::F_OFD_GETLK, libc::F_WRLCK, at)? == kind_of(libc::F_UNLCK);
@@ -185,9 +191,10 @@ impl NotInherited {
         self.record_lock(libc::F_OFD_SETLK, libc::F_UNLCK, at).map(|_| ())
     }
 
-    /// Makes a call for a lock that belongs to the open file; returns the kind of lock in the answer.
+    /// Calls `fcntl` with an open file description lock command, and returns the resulting lock
+    /// type.
     fn record_lock(&self, command: i32, kind: impl Into<i32>, at: i32) -> io::Result<i16> {
-        // SAFETY: the structure consists of numbers.
+        // SAFETY: the structure has only integer fields, for which zero is valid.
         let mut lock: libc::flock = unsafe { std::mem::zeroed() };
         (lock.l_type, lock.l_start, lock.l_len) = (kind_of(kind), at.into(), 1);
         // SAFETY: these commands read and write one such structure, which is ours.
@@ -198,7 +205,8 @@ impl NotInherited {
     }
 }
 
-/// The constant as the structure has it. On some systems it has the same type.
+/// Converts a lock type constant to the type of `l_type`. On some platforms the two types are the
+/// same.
 #[allow(clippy::cast_possible_truncation)] // 0 to 3
 fn kind_of(lock: impl Into<i32>) -> i16 {
     lock.into() as i16
@@ -206,16 +214,18 @@ fn kind_of(lock: impl Into<i32>) -> i16 {
 
 impl Drop for NotInherited {
     fn drop(&mut self) {
-        // In a child the descriptor is already closed, and the number may belong to another file by now.
+        // In a child the descriptor is already closed, and the number may belong to another file by
+        // now.
         if self.process.is_current() {
             self.slot.fd.store(FREE, Ordering::SeqCst);
-            // SAFETY: not used again, because the value ends here.
+            // SAFETY: the file is not used again, because `self` is being dropped.
             unsafe { ManuallyDrop::drop(&mut self.file) };
         }
     }
 }
 
-/// A descriptor to close in children. Slots are never freed, so the handler can walk them without a lock.
+/// A descriptor to close in children. Slots are never freed, so the handler can walk them without a
+/// lock.
 #[derive(Debug)]
 struct Slot {
     fd: AtomicI32,
@@ -246,14 +256,14 @@ extern "C" fn after_fork() {
 }
 
 extern "C" fn close_in_child() {
-    // Those of other threads of the parent do not end here.
+    // Forks in progress on the parent's other threads never complete in the child.
     FORKS.store(0, Ordering::SeqCst);
     let mut slot = Some(&SLOTS);
     while let Some(here) = slot {
         let fd = here.fd.swap(FREE, Ordering::SeqCst);
         if fd != FREE {
-            // SAFETY: the descriptor is the child's own copy. Its owner, a `NotInherited` of the parent, neither uses
-            // nor closes it here.
+            // SAFETY: the descriptor is the child's own copy. Its owner, a `NotInherited` of the
+            // parent, neither uses nor closes it here.
             unsafe { libc::close(fd) };
         }
         slot = here.next.get().map(|next| &**next);
@@ -288,7 +298,7 @@ mod tests {
         assert!(file().file().is_some());
     }
 
-    /// A process that does nothing and ends by itself at some time.
+    /// Forks a child that idles, and exits by itself after 30 seconds.
     fn fork_idle_child() -> i32 {
         // SAFETY: the child only calls `alarm` and `pause`, which POSIX allows there.
         unsafe {

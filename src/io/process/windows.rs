@@ -1,5 +1,6 @@
-//! Windows makes no process with the memory of another one, and a new process gets no handle that is not marked for it. So
-//! a handle of a log is only ever used by the process that opened it.
+//! Fork detection on Windows, which is a no-op. Windows has no `fork`, and a new process inherits
+//! only handles that are marked for it, so a log's handle is only ever used by the process that
+//! opened it.
 
 /// Identifies a process.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,4 @@
-//! The operating system's file system behind the [`Disk`](super::Disk) and [`File`](super::File) traits, one file for
-//! each kind of system.
+//! [`RealDisk`]: the [`Disk`](super::Disk) and [`File`](super::File) traits on the OS's file system, with one submodule per platform.
 
 #[cfg(unix)]
 mod unix;
@@ -22,7 +21,7 @@ pub use windows::RealDisk;
 #[cfg(windows)]
 use windows::is_same_file;
 
-/// The directory at this path, as the disk that a log in it is kept on.
+/// Opens the existing directory `dir` as a [`Disk`].
 ///
 /// # Errors
 /// [`Error::Io`] when it is missing or cannot be opened.
@@ -32,14 +31,14 @@ pub fn open_directory(dir: &Path) -> crate::error::Result<Arc<dyn Disk>> {
     Ok(Arc::new(disk))
 }
 
-/// Like [`open_directory`], but makes what is missing.
+/// Like [`open_directory`], but creates the directory and its ancestors if they are missing.
 pub(crate) fn make_directory(dir: &Path) -> crate::error::Result<Arc<dyn Disk>> {
     let op = if dir.exists() { OPEN_DIRECTORY } else { CREATE_DIRECTORY };
     let disk = RealDisk::open_or_create(dir).map_err(Error::at(op, dir))?;
     Ok(Arc::new(disk))
 }
 
-/// Whether a name leads to this open file, as far as the disk says.
+/// Whether `name` still refers to the open `file`. Returns `true` if this cannot be determined.
 #[doc(hidden)]
 pub fn leads_to(disk: &dyn Disk, name: &str, file: &dyn File) -> bool {
     match disk.open(name, Access::Read) {
@@ -52,10 +51,11 @@ pub fn leads_to(disk: &dyn Disk, name: &str, file: &dyn File) -> bool {
 }
 
 impl RealDisk {
-    /// Opens a directory. It and missing parents are created, each name durable in its parent.
+    /// Opens a directory, creating it and any missing ancestors. Each new directory entry is
+    /// synced.
     ///
     /// # Errors
-    /// Any error of the system.
+    /// Any OS error.
     pub fn open_or_create(path: &Path) -> io::Result<Self> {
         make_durable_dir(path)?;
         Self::open(path)

@@ -1,14 +1,14 @@
-//! The file system of Windows.
+//! [`RealDisk`] for Windows.
 //!
-//! **The directory stays the one that was opened.** Its path is resolved once, and a handle is held that allows nobody to
-//! rename or remove the directory. Windows then refuses the same for every directory above it, so the path leads to the
-//! same place for as long as the handle is open.
+//! **The directory is pinned.** Its path is resolved once, and an open handle prevents anyone from
+//! renaming or removing it. Windows then also protects all of its ancestors, so the path refers to
+//! the same directory while the handle is open.
 //!
-//! **Others open files too.** Virus scanners and indexers read what was just written, and Windows refuses to rename, remove
-//! or open a file that they have open. Such a call is tried again for a moment.
+//! **Sharing violations are retried.** Virus scanners and indexers open freshly written files, and
+//! Windows then refuses to rename, remove or open them. Such calls are retried for a short time.
 //!
-//! **Files are not mapped.** A mapped file can be neither shortened nor replaced, so records are read with
-//! [`File::read_at`].
+//! **Files are not mapped.** A mapped file can be neither shortened nor replaced, so records are
+//! read with [`File::read_at`].
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom};
@@ -21,17 +21,17 @@ use crate::io::{Access, Allocated, Disk, File, Lock};
 
 /// Lets a directory be opened.
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
-/// The right to make a directory in a directory.
+/// The access right to create a subdirectory.
 const FILE_ADD_SUBDIRECTORY: u32 = 4;
 
-// What others may do with a file while it is open here.
+// Share modes: the access that other handles may have while a file is open here.
 const FILE_SHARE_READ: u32 = 1;
 const FILE_SHARE_WRITE: u32 = 2;
 
 const ERROR_ACCESS_DENIED: i32 = 5;
 const ERROR_SHARING_VIOLATION: i32 = 32;
 
-/// How long a call is tried again that is refused because another program has the file open.
+/// How long to retry a call that fails because another program has the file open.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A directory of the operating system.
@@ -39,9 +39,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub struct RealDisk {
     /// Absolute path as it was given; for messages.
     path: PathBuf,
-    /// The same place, without links.
+    /// The canonical path, with links resolved.
     place: PathBuf,
-    /// Holds the directory in its place.
+    /// Prevents the directory from being renamed or removed.
     _held: fs::File,
 }
 
@@ -49,7 +49,7 @@ impl RealDisk {
     /// Opens an existing directory.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::NotADirectory`], or any other error of the system.
+    /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::NotADirectory`], or any other OS error.
     pub fn open(path: &Path) -> io::Result<Self> {
         let place = fs::canonicalize(path)?;
         let found = fs::metadata(&place)?;
@@ -81,8 +81,8 @@ impl RealDisk {
     }
 }
 
-/// Repeats a call that changes a name while another program has the file open. Some of them then fail as if a right was
-/// missing.
+/// Retries a directory operation while another program has the file open. Some operations report
+/// this as "access denied" rather than as a sharing violation.
 fn patiently<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let begun = Instant::now();
     loop {
@@ -103,21 +103,22 @@ fn is_denied(e: &io::Error) -> bool {
     e.raw_os_error() == Some(ERROR_ACCESS_DENIED)
 }
 
-/// Whether the file was removed while somebody had it open. Until that ends, some file systems keep the name, and not even
-/// the file's attributes can be asked for.
+/// Whether the file is pending deletion: it was removed while still open. Until it is closed, some
+/// file systems keep the directory entry but refuse even to read its attributes.
 fn is_being_removed(path: &Path) -> bool {
     OpenOptions::new().access_mode(0).open(path).is_err_and(|e| is_denied(&e))
 }
 
-/// Whether two open files are the same one. Where the system does not say, they are.
+/// Whether two open files are the same file. Returns `true` if the OS cannot tell.
 pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
     let (Some(a), Some(b)) = (a.identity()?, b.identity()?) else { return Ok(true) };
     Ok(a == b)
 }
 
-/// `FlushFileBuffers` with a directory's handle makes the names in it durable: so the specification of the system's file
-/// systems says (MS-FSA, "Server Requests Flushing Cached Data"), and that NTFS does it. The handle needs one of the rights
-/// to add to the directory. Who has made a directory in this one has this right.
+/// Syncs a directory. According to MS-FSA ("Server Requests Flushing Cached Data"),
+/// `FlushFileBuffers` on a directory handle makes its entries durable, and NTFS implements this.
+/// The handle needs a right to add entries, which any process that created a subdirectory there
+/// has.
 fn sync_directory(place: &Path) -> io::Result<()> {
     OpenOptions::new()
         .access_mode(FILE_ADD_SUBDIRECTORY)
@@ -165,7 +166,7 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.place)? {
             let entry = entry?;
-            // A name that is not Unicode is not the log's.
+            // The log never creates names that are not Unicode.
             if let (false, Ok(name)) = (entry.file_type()?.is_dir(), entry.file_name().into_string()) {
                 names.push(name);
             }
@@ -177,8 +178,9 @@ impl Disk for RealDisk {
         sync_directory(&self.place)
     }
 
-    /// The program may have made any of the directories above just now, if it may make one there. The top directory is left out:
-    /// to sync it, Windows flushes every open file of the drive.
+    /// Syncs each ancestor that the process may write to, because the application may have just
+    /// created it. The root is skipped: syncing it makes Windows flush every open file on the
+    /// drive.
     fn sync_path(&self) -> io::Result<()> {
         for above in self.place.ancestors().skip(1).take_while(|above| above.parent().is_some()) {
             match sync_directory(above) {
@@ -200,12 +202,12 @@ impl Disk for RealDisk {
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         let place = self.place.join(name);
-        // A link in the place of the directory is refused, not followed.
+        // Refuse a link instead of following it.
         let found = fs::symlink_metadata(&place)?;
         Ok(Arc::new(Self::hold(self.path.join(name), place, &found)?))
     }
 
-    /// Nobody else can open the file for writing, remove or rename it while it is open here.
+    /// The share mode prevents others from writing, removing or renaming the file while it is open.
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).share_mode(FILE_SHARE_READ);
@@ -221,7 +223,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// A file that is open here alone. The system closes it when the process ends.
+/// An exclusively opened file. The OS closes it when the process exits.
 #[derive(Debug)]
 struct RealLock(Option<fs::File>);
 
@@ -252,8 +254,8 @@ impl File for RealFile {
         self.0.sync_all()
     }
 
-    /// Each read asks for this. `metadata` would take several calls, because it also says on which volume the file is. The
-    /// position in the file, which this changes, means nothing here.
+    /// Uses a seek, because every read calls this and `metadata` takes several system calls to also
+    /// identify the volume. Moving the file position is harmless: all I/O is positional.
     fn len(&self) -> io::Result<u64> {
         (&self.0).seek(SeekFrom::End(0))
     }
@@ -262,8 +264,8 @@ impl File for RealFile {
         self.0.set_len(len)
     }
 
-    /// NTFS gives a file its space with its size, which shows whether the disk has room. In a compressed directory it does
-    /// not, and nothing says so: who counts on the space must write to it.
+    /// NTFS allocates space when the size is set, which detects a full disk. In a compressed
+    /// directory it silently does not, so a caller that relies on the space must write to it.
     fn allocate(&self, len: u64) -> io::Result<Allocated> {
         if self.len()? < len {
             self.set_len(len)?;
@@ -275,8 +277,8 @@ impl File for RealFile {
         None
     }
 
-    /// The standard library has it only in an unstable method. The volume is not asked for: the files of a directory are on one,
-    /// and Wine does not know it any more when a file was renamed.
+    /// The standard library exposes the file index only in an unstable method. The volume is
+    /// ignored: all files of a directory are on one volume, and Wine forgets it after a rename.
     fn identity(&self) -> io::Result<Option<u64>> {
         Ok(Some(winapi_util::file::information(&self.0)?.file_index()))
     }

@@ -1,8 +1,8 @@
-//! The one place where files and directories get a descriptor.
+//! Opens file descriptors, making sure that none of them is 0, 1 or 2.
 //!
-//! The system gives out the lowest number that is free. In a process that was started with its standard input, output
-//! and error closed, or has closed them, that would be one of theirs, and what the process prints would land in the
-//! log. (A program written in Rust is safe until it closes them, because the runtime opens them at the start.)
+//! The OS hands out the lowest free descriptor. If stdin, stdout or stderr is closed, a log file
+//! would get that number, and anything that the process prints would be written into the log. (The
+//! Rust runtime opens all three at startup, so a Rust program is safe until it closes them.)
 
 use std::os::fd::{AsFd, AsRawFd as _, IntoRawFd as _, OwnedFd};
 
@@ -14,7 +14,7 @@ use rustix::stdio::{stderr, stdin, stdout};
 /// The highest standard descriptor.
 const STANDARD_ERROR: i32 = 2;
 
-/// Opens a path, relative to a directory. The descriptor is none of the standard ones, and no started program gets it.
+/// Opens `path` relative to `directory`. The descriptor is above 2 and close-on-exec.
 pub(super) fn open_at(
     directory: impl AsFd,
     path: impl Arg + Copy,
@@ -25,19 +25,19 @@ pub(super) fn open_at(
     retry_on_intr(|| openat(&directory, path, flags | OFlags::CLOEXEC, mode))
 }
 
-/// Another descriptor of a directory, with a position and locks of its own.
+/// Reopens a directory, to get a descriptor with its own position and locks.
 pub(super) fn open_again(directory: impl AsFd) -> Result<OwnedFd, Errno> {
     open_at(directory, ".", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())
 }
 
-/// The entries of a directory, from the first.
+/// Reads a directory's entries from the beginning.
 pub(super) fn entries_of(directory: impl AsFd) -> Result<Dir, Errno> {
     Dir::new(open_again(directory)?)
 }
 
-/// Puts a directory in the place of each standard descriptor that is closed, for as long as the process runs. It can be
-/// neither read nor written, like a closed one. (To open the file first and then to give it another descriptor would
-/// not do: a thread may print in between.)
+/// Permanently fills each closed standard descriptor with a directory, on which reads and writes
+/// fail as they do on a closed one. Opening the file first and moving its descriptor afterwards
+/// would be racy: another thread may print in between.
 fn occupy_standard_ones() -> Result<(), Errno> {
     let is_closed = |fd| fcntl_getfd(fd) == Err(Errno::BADF);
     if ![stdin(), stdout(), stderr()].into_iter().any(is_closed) {

@@ -1,17 +1,19 @@
-//! A lock on a name in a directory, which lasts whatever becomes of the file with that name.
+//! A named directory lock that survives the removal or replacement of its lock file.
 //!
 //! ```text
-//!  the file   flock   excludes everybody who opens the same file, also earlier releases, and other machines on NFS
-//!  directory  a byte  excludes everybody who finds another file there, because the first one was removed or replaced
+//!  the file   flock   excludes all who open the same file, even old builds and other NFS clients
+//!  directory  a byte  excludes those who open a new lock file after the old one was removed
 //! ```
 //!
-//! An empty file called `lock` looks like a leftover, and is removed by people and by scripts. The directory stays the same
-//! one: whoever opens it, by whatever path, gets the same bytes to lock. Which byte follows from the name, so the
-//! names in a directory are independent. An `flock` on the directory would be in the way of those who start a service with
+//! An empty file called `lock` looks like a leftover, so people and scripts remove it. The
+//! directory cannot be swapped like that: every process that opens it, by any path, locks the same
+//! byte range. The byte is derived from the lock's name, so different names are independent. An
+//! `flock` on the directory would conflict with services that are started with
 //! `flock DIRECTORY COMMAND`.
 //!
-//! The system drops both with the last descriptor, so a killed process leaves none behind. A living process releases
-//! them explicitly, because a child about to call `exec` may have the descriptors too.
+//! The OS releases both locks when the last descriptor closes, so a killed process leaves no stale
+//! lock. A running process releases them explicitly, because a child that has not yet called `exec`
+//! may share the descriptors.
 
 use std::fs::File;
 use std::io;
@@ -31,14 +33,15 @@ pub(super) struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    /// Takes the lock. `file` opens what has the name, and `directory` makes a descriptor that nothing else uses.
+    /// Takes the lock. `file` opens the lock file, and `directory` opens a private descriptor of
+    /// the directory.
     pub(super) fn take(
         name: &str,
         file: impl Fn() -> io::Result<File>,
         directory: impl Fn() -> io::Result<File>,
     ) -> io::Result<Box<dyn Lock>> {
         let (file, directory) = (NotInherited::open(file)?, NotInherited::open(directory)?);
-        // An offset must be positive, also where it has 32 bits.
+        // The offset must be positive, even on platforms where it has 32 bits.
         let byte = (crc32fast::hash(name.as_bytes()) >> 1).cast_signed();
         let lock = DirectoryLock { file, directory, byte };
         if lock.lock_file()? && mutant!(lock.lock_directory()?, LockedFile => true) {
@@ -59,7 +62,8 @@ impl DirectoryLock {
     }
 
     fn lock_directory(&self) -> io::Result<bool> {
-        // This system or file system has no such locks. On macOS, the second and the third are different numbers.
+        // These errors mean that the OS or file system has no such locks. On macOS, `OPNOTSUPP` and
+        // `NOTSUP` differ.
         let none = [Errno::INVAL, Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS];
         match self.directory.lock_byte(self.byte) {
             Err(e) if Errno::from_io_error(&e).is_some_and(|e| none.contains(&e)) => Ok(true),
@@ -71,7 +75,7 @@ impl DirectoryLock {
 impl Lock for DirectoryLock {
     fn release(&mut self) -> io::Result<()> {
         let Some(file) = self.file.file() else { return Ok(()) };
-        // Where there is no such lock, there is none to release.
+        // This fails where byte locks are unsupported, and then there is nothing to release.
         drop(self.directory.unlock_byte(self.byte));
         uninterrupted(|| fs2::FileExt::unlock(file))
     }
@@ -84,7 +88,7 @@ impl Drop for DirectoryLock {
     }
 }
 
-/// Makes a call again that a signal interrupted.
+/// Retries `call` on `EINTR`.
 fn uninterrupted(mut call: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     loop {
         match call() {

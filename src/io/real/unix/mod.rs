@@ -1,15 +1,15 @@
-//! The file system of Linux, macOS and their relatives.
+//! [`RealDisk`] for Linux, macOS and other Unix systems.
 //!
-//! A handle refers to the directory that was opened: every name in it is looked up relative to the handle
-//! (`openat(2)` and similar), so neither `chdir` nor renaming, replacing or mounting over the path redirects a call.
-//! Something with a name of the log that is not a regular file (a symbolic link, a FIFO, a socket) is refused, not
-//! followed and not waited for.
+//! A handle refers to the directory that was opened. Every name is resolved relative to its
+//! descriptor (`openat(2)` and similar), so neither `chdir` nor renaming, replacing or mounting
+//! over the path redirects a call. If a name that the log uses is not a regular file (a symbolic
+//! link, a FIFO, a socket), opening it fails without following it or blocking.
 //!
-//! Nobody who prints writes to a file opened here (`descriptor`), and files made by root can be used by the user that
-//! the others belong to (`owner`). Removing the file of a lock does not end the lock (`lock`).
+//! Files never get a standard descriptor (`descriptor`), files created by root get the owner of the
+//! existing files (`owner`), and removing a lock file does not release the lock (`lock`).
 //!
-//! A call interrupted by a signal is retried. Handles belong to the process that opened them: in a forked child
-//! nothing is changed through them.
+//! Calls are retried on `EINTR`. A handle belongs to the process that opened it, and refuses
+//! modifications in a forked child.
 
 mod descriptor;
 mod lock;
@@ -46,14 +46,14 @@ pub struct RealDisk {
 const NEW_FILE: Mode = Mode::from_raw_mode(0o666);
 const NEW_DIRECTORY: Mode = Mode::from_raw_mode(0o777);
 
-/// A name that was replaced by a link, a FIFO or a device must not lead elsewhere or block the caller.
+/// Open flags that prevent following a link, or blocking on a FIFO or a device.
 const CAREFUL: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK);
 
 impl RealDisk {
     /// Opens an existing directory.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::NotADirectory`], or any other error of the system.
+    /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::NotADirectory`], or any other OS error.
     pub fn open(path: &Path) -> io::Result<Self> {
         let handle = open_at(CWD, path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
         let handle = Arc::new(handle);
@@ -65,7 +65,8 @@ impl RealDisk {
     fn open_file(&self, name: &str, flags: OFlags) -> io::Result<fs::File> {
         let file = match open_at(&self.handle, name, flags | CAREFUL, NEW_FILE) {
             Ok(fd) => fs::File::from(fd),
-            // A symbolic link, a FIFO without a reader, or a socket, which macOS does not support opening.
+            // A symbolic link, a FIFO without a reader, or a socket, which macOS does not support
+            // opening.
             Err(Errno::LOOP | Errno::NXIO | Errno::OPNOTSUPP) => return Err(not_a_file()),
             Err(e) => return Err(e.into()),
         };
@@ -76,7 +77,7 @@ impl RealDisk {
         }
     }
 
-    /// Makes a file; the name must be free.
+    /// Creates a file that must not exist yet.
     fn create_file(&self, name: &str) -> io::Result<fs::File> {
         let file = self.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
         self.owner.give(&file);
@@ -86,7 +87,7 @@ impl RealDisk {
     fn open_or_create_file(&self, name: &str) -> io::Result<fs::File> {
         match self.open_file(name, OFlags::RDWR) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => match self.create_file(name) {
-                // Another process was faster.
+                // Another process created it first.
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => self.open_file(name, OFlags::RDWR),
                 made => made,
             },
@@ -107,7 +108,7 @@ impl RealDisk {
         }
         match rustix::fs::statat(&self.handle, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory),
-            // Gone since it was listed.
+            // The entry was removed after it was listed; skip it like a directory.
             Err(Errno::NOENT) => Ok(true),
             Err(e) => Err(e.into()),
         }
@@ -118,20 +119,20 @@ fn not_a_file() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "not a regular file")
 }
 
-/// Whether two open files are the same one. Where the system does not say, they are.
+/// Whether two open files are the same file. Returns `true` if the OS cannot tell.
 pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
     let (Some(a), Some(b)) = (a.as_std(), b.as_std()) else { return Ok(true) };
     let (a, b) = (a.metadata()?, b.metadata()?);
     Ok((a.dev(), a.ino()) == (b.dev(), b.ino()))
 }
 
-/// The last line of defence: handles refuse before a call gets here.
+/// Fails in a forked child. This is a backstop: the public handles check first.
 fn only_in(process: Process) -> io::Result<()> {
     if process.is_current() { Ok(()) } else { Err(io::Error::other("opened by the parent of this process")) }
 }
 
-/// Syncs the directories above this one, up to where its file system is mounted: the program may have made any of
-/// them just now.
+/// Syncs the ancestors of `directory` up to its mount point, because the application may have just
+/// created any of them.
 fn sync_above(directory: &OwnedFd) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY;
     let place = |of: &OwnedFd| rustix::fs::fstat(of).map(|stat| (stat.st_dev, stat.st_ino));
@@ -140,12 +141,12 @@ fn sync_above(directory: &OwnedFd) -> io::Result<()> {
     loop {
         let above = match open_at(&at, "..", flags, Mode::empty()) {
             Ok(above) => above,
-            // It may be entered but not read, and so not synced alone.
+            // The parent is searchable but not readable, so it cannot be synced on its own.
             Err(Errno::ACCESS | Errno::PERM) => return sync_everything(directory),
             Err(e) => return Err(e.into()),
         };
         let here = place(&above)?;
-        // The top directory is its own parent.
+        // Stop at the root, which is its own parent, or at a mount point.
         if here == below || here.0 != below.0 {
             return Ok(());
         }
@@ -203,7 +204,7 @@ impl Disk for RealDisk {
             if matches!(name.to_bytes(), b"." | b"..") || self.is_directory(name, entry.file_type())? {
                 continue;
             }
-            // A name that is not UTF-8 is not the log's.
+            // The log never creates names that are not UTF-8.
             if let Ok(name) = name.to_str() {
                 names.push(name.to_owned());
             }
@@ -249,7 +250,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// Makes the names in a directory durable. On macOS `fsync` would leave them in the drive's cache.
+/// Syncs a directory. macOS needs `F_FULLFSYNC`, because `fsync` leaves the entries in the drive's
+/// cache.
 fn sync_directory(directory: impl AsFd) -> Result<(), Errno> {
     #[cfg(target_vendor = "apple")]
     use rustix::fs::fcntl_fullfsync as sync;

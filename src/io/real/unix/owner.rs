@@ -1,8 +1,9 @@
-//! Files that root makes in a directory, or below it, belong to whom the other files there belong to.
+//! Ownership of files created by root: they get the owner of the directory's existing files.
 //!
-//! An administrator repairs, converts or opens a log as root, and the service that goes on with it runs as another user,
-//! who could not open them. So they get owner, group and permissions of the others. Those of most files count, because
-//! somebody may have left a note there; and none of root's, if there are others, because root may have been there before.
+//! An administrator may repair, convert or open a log as root, while the service runs as another
+//! user and could not open root's files. New files therefore get the owner, group and permissions
+//! of the existing ones. The majority decides, because an unrelated file may be present. Root's
+//! files count only if there are no others, because root may have run there before.
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
@@ -13,11 +14,11 @@ use rustix::io::Errno;
 
 use super::descriptor::entries_of;
 
-/// Whose the files in a directory are.
+/// The owner of the files in a directory.
 #[derive(Debug)]
 pub(super) struct FilesOwner {
     directory: Arc<OwnedFd>,
-    /// Found out when root makes the first one.
+    /// Determined when root creates its first file.
     owner: OnceLock<Owner>,
 }
 
@@ -25,7 +26,7 @@ pub(super) struct FilesOwner {
 struct Owner {
     user: u32,
     group: u32,
-    /// `None` if no file shows them: then those count that a file is made with.
+    /// `None` if there is no file to copy them from; new files then keep their default mode.
     permissions: Option<RawMode>,
 }
 
@@ -44,8 +45,8 @@ impl FilesOwner {
         Arc::new(FilesOwner { directory, owner: OnceLock::new() })
     }
 
-    /// Gives a file or directory that was just made to the owner, if root made it. A process without the right to do so
-    /// leaves it as it is.
+    /// Transfers a new file or directory to the owner, if root created it. Does nothing if the
+    /// process lacks the permission.
     pub(super) fn give(&self, made: impl AsFd) {
         let _given = self.try_give(made);
     }
@@ -71,13 +72,13 @@ impl FilesOwner {
     }
 }
 
-/// The owner of most files in a directory, apart from the one that was just `made`; of the directory itself if there is no
-/// other.
+/// The most common owner of the files in a directory, ignoring the new file `made`. Falls back to
+/// the directory's owner if there are no other files.
 fn owner_in(directory: impl AsFd, made: &Stat) -> Result<Owner, Errno> {
     let mut files: BTreeMap<Owner, usize> = BTreeMap::new();
     let mut entries = entries_of(&directory)?;
     while let Some(entry) = entries.read() {
-        // One that is gone by now does not matter.
+        // Skip files that were removed meanwhile.
         let Ok(stat) = statat(&directory, entry?.file_name(), AtFlags::SYMLINK_NOFOLLOW) else { continue };
         if is_file(&stat) && stat.st_ino != made.st_ino {
             *files.entry(Owner::of(&stat)).or_default() += 1;

@@ -1,13 +1,14 @@
-//! Space on the device, and what becomes of it when bytes are written a second time.
+//! Disk space preallocation, and the handling of copy-on-write file systems.
 //!
-//! | file system | bytes that are written again |
+//! | file system | an overwrite |
 //! |---|---|
-//! | ext4, XFS, tmpfs and most others | take the same place |
-//! | XFS, where a copy shares them (`cp` does that) | take new space, once |
-//! | btrfs | take new space, unless the file was marked while it was empty; and once after each snapshot |
-//! | ZFS, bcachefs | take new space |
+//! | ext4, XFS, tmpfs and most others | is in place |
+//! | XFS, for extents shared with a reflink copy (as made by `cp`) | needs new space, once |
+//! | btrfs | needs new space, unless the file was flagged NOCOW while empty; and once after each snapshot |
+//! | ZFS, bcachefs | needs new space |
 //!
-//! So a file that was filled with zeros keeps no room for what comes later, unless its file system says so here.
+//! Zero-filling a file therefore reserves space for later writes only if this module reports that
+//! the file is overwritten in place.
 
 use std::fs::File;
 use std::io;
@@ -18,12 +19,12 @@ use rustix::io::{Errno, retry_on_intr};
 
 use crate::io::Allocated;
 
-/// What a file system does with bytes that are written again.
+/// How a file system handles overwrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     InPlace,
-    /// Copies them, but not those of files marked with `FS_NOCOW_FL`.
-    #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // other systems are not asked
+    /// Copy-on-write, except for files flagged with `FS_NOCOW_FL`.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // only Linux detects it
     Btrfs,
     Copies,
 }
@@ -56,7 +57,8 @@ pub(super) fn write_in_place(file: &File) -> io::Result<bool> {
     }
 }
 
-/// Marks a file to be written in place. btrfs ignores this for a file that has content, so the mark is read back.
+/// Sets the NOCOW flag and returns whether it is set. btrfs ignores the request for a non-empty
+/// file, so the flag is read back.
 #[cfg(target_os = "linux")]
 fn is_marked(file: &File) -> bool {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
@@ -80,7 +82,7 @@ pub(super) fn allocate(file: &File, len: u64) -> io::Result<Allocated> {
     let before = file.metadata()?.len();
     let made = try_allocate(file, len);
     if made.is_err() && file.metadata()?.len() > before {
-        // It got a part of what it asked for.
+        // Undo a partial allocation.
         file.set_len(before)?;
     }
     made
@@ -89,10 +91,10 @@ pub(super) fn allocate(file: &File, len: u64) -> io::Result<Allocated> {
 fn try_allocate(file: &File, len: u64) -> io::Result<Allocated> {
     match reserve(file, len) {
         Ok(Allocated::SizeOnly) => Ok(Allocated::SizeOnly),
-        // ZFS only checks that there is as much space now.
+        // ZFS reserves nothing; it only checks that enough space is free now.
         Ok(Allocated::Reserved) if Kind::of(file)? == Kind::Copies => held(file, len),
         Ok(Allocated::Reserved) => unshare(file, len).map(|()| Allocated::Reserved),
-        // The file system, or the system, cannot reserve space: only the size can be set.
+        // The file system or the OS cannot reserve space, so only set the size.
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
             if file.metadata()?.len() < len {
                 file.set_len(len)?;
@@ -119,8 +121,9 @@ fn fallocate(file: &File, flags: FallocateFlags, len: u64) -> Result<(), Errno> 
 #[cfg(not(target_vendor = "apple"))]
 const PIECE: u64 = 64 << 10;
 
-/// XFS wants as much free space for a call as its whole range is long, also where the file holds it already. So on a
-/// full disk, and with a quota that is used up, the part that the file `has` is asked for in pieces.
+/// Allocates `len` bytes, retrying in small chunks if the disk or quota is full. XFS demands free
+/// space for the whole range of a call, even for extents that the file already has. `has` returns
+/// the file's current length.
 #[cfg(not(target_vendor = "apple"))]
 fn perhaps_in_pieces(
     len: u64,
@@ -136,8 +139,9 @@ fn perhaps_in_pieces(
     if has < len { call(has, len - has) } else { Ok(()) }
 }
 
-/// macOS reserves space only behind a file's end, and does not say whether there are holes before it. So only an empty file
-/// gets its space here, which shows whether the disk has room; who counts on the space must write to it.
+/// macOS reserves space only past the end of a file, and does not report holes before it. Space is
+/// therefore allocated only for an empty file, which detects a full disk. A caller that relies on
+/// the space must write to it.
 #[cfg(target_vendor = "apple")]
 fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
     if rustix::fs::fstat(file)?.st_size > 0 {
@@ -150,14 +154,15 @@ fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
     }
 }
 
-/// Whether the file holds as much space as it is long: not where it was never written, or was copied with holes.
+/// Reports `Reserved` if at least `len` bytes are allocated to the file, which is not the case for
+/// a sparse file.
 fn held(file: &File, len: u64) -> io::Result<Allocated> {
     const BLOCK: u64 = 512;
     let held = file.metadata()?.blocks().saturating_mul(BLOCK);
     Ok(if held >= len { Allocated::Reserved } else { Allocated::SizeOnly })
 }
 
-/// Gives the file blocks of its own where it shares them with a copy.
+/// Unshares the extents that the file shares with a reflink copy.
 #[cfg(target_os = "linux")]
 fn unshare(file: &File, len: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::UNSHARE_RANGE, len) {
@@ -174,7 +179,7 @@ fn unshare(_: &File, _: u64) -> io::Result<()> {
 
 fn full(e: Errno) -> io::Error {
     match e {
-        // The error of tmpfs when its limit or the machine's memory is reached.
+        // tmpfs returns `ENOMEM` when it reaches its size limit or runs out of memory.
         Errno::NOMEM => io::Error::new(io::ErrorKind::StorageFull, io::Error::from(e)),
         e => e.into(),
     }
