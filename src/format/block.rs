@@ -1,10 +1,10 @@
-//! Blocks: what one group commit writes, and the unit of atomicity.
+//! The block format. A block is the output of one group commit, and the unit of atomicity.
 //!
 //! ```text
 //! block header, 40 bytes, at a multiple of the segment's block align
-//!  0  u32 checksum of 4..40, sealed at the block's LSN
+//!  0  u32 checksum of 4..40, masked with the block's LSN
 //!  4  u16 magic "SB"
-//!  6  u8  kind: 1 = data, 2 = marker, 3 = growing
+//!  6  u8  kind: 1 = data, 2 = marker, 3 = partial
 //!  7  u8  zero
 //!  8  u64 LSN of this block
 //! 16  u64 durable LSN when this block was written: all below was on the device
@@ -15,10 +15,11 @@
 //! 40  records, then zeros up to the next multiple of the block align
 //! ```
 //!
-//! A block needs no checksum over its records: each record's header has its own, sealed with the address, and no
-//! record is replaced by another in one generation of a file. A **marker block** has no records. It is written when the
-//! log falls idle or is closed, so that its durable LSN proves the preceding block. A **growing block** is what the
-//! system has of a block before the device does (see `growing`); with its sync it becomes a data block.
+//! A block needs no checksum over its records: each record header has its own, masked with its LSN,
+//! and no record is overwritten within one generation of a file. A **marker block** has no records.
+//! It is written when the log goes idle or is closed, so that its durable LSN proves the preceding
+//! block durable. A **partial block** has been written to the page cache but not synced, and can
+//! still grow (see `partial_block`). It becomes a data block when it is synced.
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
@@ -37,7 +38,8 @@ pub enum BlockKind {
     Data,
     /// Holds no records; proves that everything before it is durable.
     Marker,
-    /// Holds records, and more may have joined them: see [`growing`](super::partial_block).
+    /// Holds records, and may have grown since the header was written: see
+    /// [`partial_block`](super::partial_block).
     Growing,
 }
 
@@ -46,9 +48,9 @@ pub enum BlockKind {
 pub struct BlockHeader {
     /// The purpose of the block.
     pub kind: BlockKind,
-    /// Its address.
+    /// The block's LSN.
     pub lsn: Lsn,
-    /// Everything below was durable when this block was written.
+    /// The durable LSN at the time this block was written.
     pub durable: Lsn,
     /// Size in bytes of the records after the header.
     pub body_len: u32,
@@ -85,9 +87,10 @@ impl BlockHeader {
     /// Decodes the header at `lsn`.
     ///
     /// # Errors
-    /// Why these bytes are not a block header of this generation at this address.
+    /// The bytes are not a valid block header for this generation and LSN.
     pub fn decode(b: &[u8; BLOCK_HEADER], identity: &Identity, lsn: Lsn) -> Result<Self, Invalid> {
-        // The cheap comparisons come first: a search for blocks calls this for every possible position.
+        // The cheap comparisons come first: a search for blocks calls this for every possible
+        // position.
         if LE::read_u16(&b[4..6]) != MAGIC || LE::read_u64(&b[8..16]) != lsn.get() {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }
@@ -116,7 +119,7 @@ impl BlockHeader {
         if known { Ok(header) } else { Err(Invalid::Field) }
     }
 
-    /// What the next block stores of this one: the checksum field of the encoded header.
+    /// The digest that chains the next block to this one: the checksum field of the encoded header.
     #[must_use]
     pub fn digest(encoded: &[u8; BLOCK_HEADER]) -> u32 {
         LE::read_u32(&encoded[..4])
@@ -128,13 +131,13 @@ impl BlockHeader {
         align_up(BLOCK_HEADER as u64 + u64::from(self.body_len), u64::from(block_align))
     }
 
-    /// The address after its last record.
+    /// The LSN after the block's last record.
     #[must_use]
     pub fn records_end(&self) -> Lsn {
         self.lsn.plus(BLOCK_HEADER as u64 + u64::from(self.body_len))
     }
 
-    /// The address after the block and its padding.
+    /// The LSN after the block and its padding.
     #[must_use]
     pub fn end(&self, block_align: u32) -> Lsn {
         self.lsn.plus(self.padded_len(block_align))

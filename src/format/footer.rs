@@ -1,8 +1,9 @@
-//! Footers: the description of a sealed segment, so that opening the log need not read its blocks.
+//! The footer format. A footer summarizes a sealed segment, so that opening the log need not read
+//! its blocks.
 //!
 //! ```text
 //! footer, after the last block, at a multiple of 8
-//!  0  u32 checksum of 4..72, sealed at the end LSN
+//!  0  u32 checksum of 4..72, masked with the end LSN
 //!  4  u32 magic "SWFT"
 //!  8  u64 segment id
 //! 16  u64 end LSN
@@ -18,12 +19,13 @@
 //! 72  the head, zeros up to a multiple of 8, the body
 //! ```
 //!
-//! The head is read and verified when the log is opened. The body is used in place. Only a full verification checks
-//! its checksum, so a reader that uses a part of it must be able to detect a wrong one from the data it leads to. The
-//! body is durable before the fixed part is written, so a crash never leaves a footer with half a body.
+//! The summary's head is read and verified when the log is opened. Its body is used in place, and
+//! only a full verification checks the body's checksum, so a reader must be able to detect a
+//! corrupt entry from the data that it points to. The body is synced before the fixed part is
+//! written, so a crash never leaves a valid footer with a partial body.
 //!
-//! A footer is written only after the successor's header and first block are durable. So the newest segment has none,
-//! and a torn footer is never taken for a torn block.
+//! A footer is written only after the successor's header and first block are durable. So the newest
+//! segment has none, and a torn footer is never taken for a torn block.
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
@@ -40,7 +42,7 @@ const MAGIC: u32 = u32::from_le_bytes(*b"SWFT");
 pub struct Footer {
     /// The segment.
     pub id: SegmentId,
-    /// The address after its last block.
+    /// The LSN after the segment's last block.
     pub end: Lsn,
     /// The digest of its last block.
     pub digest: u32,
@@ -56,7 +58,7 @@ pub struct Footer {
     pub records: u64,
     /// Number of blocks in the segment.
     pub blocks: u64,
-    /// When the first and the last block were written, as they say; both 0 in version 1.
+    /// The timestamps of the first and last blocks; both 0 in format version 1.
     pub times: (u32, u32),
 }
 
@@ -85,14 +87,15 @@ impl Footer {
     /// Decodes the footer of segment `id` that ends at `end`.
     ///
     /// # Errors
-    /// Why these bytes are not that footer.
+    /// The bytes are not a valid footer for that segment.
     pub fn decode(
         b: &[u8; FOOTER_HEADER],
         identity: &Identity,
         id: SegmentId,
         end: Lsn,
     ) -> Result<Self, Invalid> {
-        // The cheap comparison comes first: a search for footers calls this for every possible position.
+        // The cheap comparison comes first: a search for footers calls this for every possible
+        // position.
         if LE::read_u32(&b[4..8]) != MAGIC {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }

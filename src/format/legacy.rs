@@ -1,7 +1,9 @@
-//! The one difference between the bytes of before the first release and those of format 1, although both say that they are of version
-//! 1: the first page of a segment ended at 72, and so did its checksum. Everything else that the log below the groups writes was the same.
+//! Recognition of the legacy format that preceded format version 1.
 //!
-//! The library only recognizes such a log. `seawall upgrade` converts it, with [`generation`].
+//! Legacy files also carry version number 1. At the level of the log, the only difference is that
+//! the generation page of a segment, and the range of its checksum, end at byte 72 instead of 80.
+//!
+//! The library only recognizes a legacy log. `seawall upgrade` converts it, using [`generation`].
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
@@ -10,7 +12,7 @@ use super::{PAGE, crc32};
 
 const EARLIER_LEN: usize = 72;
 
-/// The generation in such a page; `None` for any other page.
+/// Decodes a legacy generation page; `None` for any other page.
 #[must_use]
 pub fn generation(page: &[u8; PAGE]) -> Option<Generation> {
     if LE::read_u32(&page[..4]) != crc32(&page[4..EARLIER_LEN]) {

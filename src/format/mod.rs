@@ -16,10 +16,13 @@
 //!                          ^ first LSN; the byte at LSN l lies at 8192 + (l - first LSN)
 //! ```
 //!
-//! Two rules apply throughout. Every field is under a checksum, and every checksum is *sealed*: mixed with the
-//! identity of the log, with the file's present generation, and with the address ([`Identity::seal`]), so that the
-//! same bytes elsewhere, or from an earlier generation of the file, do not verify. And a header whose bytes are all
-//! zero is never valid; "never written" means exactly that the whole header is zero.
+//! Two rules apply throughout:
+//!
+//! * Every field is covered by a checksum, and checksums are *masked*: XORed with a value derived
+//!   from the log's UUID, the file's current generation and the LSN ([`Identity::seal`]). The same
+//!   bytes at another position, or left over from an earlier generation of the file, fail their
+//!   checksum.
+//! * An all-zero header is never valid. "Unwritten" means exactly that the whole header is zero.
 
 pub mod block;
 pub mod compressed;
@@ -37,14 +40,14 @@ use byteorder::{ByteOrder as _, LittleEndian as LE};
 use crate::error::LogUuid;
 use crate::lsn::Lsn;
 
-/// The format version of new logs, and the newest that this build reads. A log of an older one goes on in it: see
-/// [`Superblock::version`](superblock::Superblock::version).
+/// The format version of new logs, and the newest that this build reads. An existing log keeps its
+/// version: see [`Superblock::version`](superblock::Superblock::version).
 pub const VERSION: u32 = 2;
 
-/// The first version in which blocks and relocated records have times.
+/// The first format version in which blocks and relocated records have timestamps.
 pub const WITH_TIMES: u32 = 2;
 
-/// The first version in which the records of a block may be packed.
+/// The first format version in which the records of a block may be compressed.
 pub const WITH_PACKED: u32 = 2;
 
 /// Where the data of a segment begins in its file: after the generation page and the header page.
@@ -53,13 +56,14 @@ pub const DATA_START: u64 = 2 * PAGE as u64;
 /// Size of the pages before the data, and of a superblock slot.
 pub const PAGE: usize = 4096;
 
-/// The suffix of a file that is not complete yet: an interrupted open, snapshot or repair may leave it.
+/// The suffix of an incomplete file, which an interrupted open, snapshot or repair may leave
+/// behind.
 pub const TEMPORARY: &str = ".tmp";
 
-/// The part before that suffix in the names that an interrupted undo of a repair leaves.
+/// The infix, before that suffix, of the files that an interrupted undo of a repair leaves behind.
 pub const UNDO: &str = ".undo";
 
-/// Why bytes were not accepted.
+/// The reason why decoding failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invalid {
     /// All bytes of the header are zero: nothing was ever written here.
@@ -74,8 +78,8 @@ pub enum Invalid {
 
 /// The identity mixed into every checksum of one generation of a segment file.
 ///
-/// The salt is drawn anew for each generation, so a block left by an earlier generation does not verify even if it
-/// has the same position and size.
+/// Each generation has a new random salt, so a block left by an earlier generation fails its
+/// checksum even if it has the same position and size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     seed: u64,
@@ -91,10 +95,11 @@ impl Identity {
         Identity { seed: mix(low ^ mix(high ^ mix(salt))) }
     }
 
-    /// The value that a checksum of bytes at `lsn` is XORed with.
+    /// The checksum mask for `lsn`: the value that the checksum of a structure at `lsn` is XORed
+    /// with.
     ///
-    /// CRC-32 is linear, so a checksum computed without an identity can be bound to one later with a single XOR: a
-    /// record is checksummed on its own thread before its address is known.
+    /// Applying the mask is a single XOR, so a record can be checksummed on the submitting thread,
+    /// before its LSN is known, and masked later.
     #[inline]
     #[must_use]
     pub fn seal(&self, lsn: Lsn) -> u32 {
@@ -105,7 +110,8 @@ impl Identity {
     }
 }
 
-/// A bijection of 64 bits in which every input bit reaches every output bit (the finaliser of `SplitMix64`).
+/// A bijection of 64 bits in which every input bit reaches every output bit (the finaliser of
+/// `SplitMix64`).
 #[inline]
 fn mix(x: u64) -> u64 {
     let z = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -115,18 +121,19 @@ fn mix(x: u64) -> u64 {
 }
 
 /// The CRC-32 (IEEE, as in zlib) of `bytes`.
-// Inlined, it would be three calls: for its hasher, for the update, and for what that does.
+// Inlining this would put three calls at each call site instead of one.
 #[inline(never)]
 #[must_use]
 pub fn crc32(bytes: &[u8]) -> u32 {
-    // A new hasher queries the processor's features each time, which takes longer than a header's checksum.
+    // Creating a hasher detects the CPU's features, which takes longer than checksumming a header.
     static NEW: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
     let mut hasher = NEW.clone();
     hasher.update(bytes);
     hasher.finalize()
 }
 
-/// The checksum of a header's fields. `codec` names the header for tests that leave a field out of the checksum.
+/// The checksum of a header's fields. `codec` names the header, for mutants that omit a field from
+/// it.
 #[inline]
 #[cfg_attr(not(mutation), allow(unused_variables))]
 fn checksum(codec: &str, covered: &[u8]) -> u32 {
@@ -142,9 +149,9 @@ pub const fn align_up(n: u64, align: u64) -> u64 {
     n.saturating_add(align - 1) & !(align - 1)
 }
 
-/// Checks the common part of a generation page and a superblock slot: a checksum of the first `len` bytes, unsealed
-/// because the log's identity is not known yet, a magic number, the version, and the log's UUID. The last two are
-/// returned.
+/// Checks the prefix that a generation page and a superblock slot share: the checksum of the first
+/// `len` bytes, the magic number and the version. Returns the log's UUID and the version. This
+/// checksum is not masked, because the log's identity is not known yet.
 fn check_page(page: &[u8; PAGE], codec: &str, magic: u32, len: usize) -> Result<(LogUuid, u32), Invalid> {
     if is_zero(page) {
         return Err(Invalid::Unwritten);
@@ -165,7 +172,7 @@ fn check_page(page: &[u8; PAGE], codec: &str, magic: u32, len: usize) -> Result<
 /// Whether all bytes are zero.
 #[must_use]
 pub fn is_zero(bytes: &[u8]) -> bool {
-    // An open looks through all that is unused, so one comparison is for many bytes.
+    // Recovery scans all unused space with this, so compare many bytes at a time.
     let (many, rest) = bytes.as_chunks::<128>();
     let (few, rest) = rest.as_chunks::<16>();
     many.iter().all(|c| c.as_chunks::<8>().0.iter().fold(0, |all, c| all | u64::from_ne_bytes(*c)) == 0)
@@ -173,7 +180,7 @@ pub fn is_zero(bytes: &[u8]) -> bool {
         && rest.iter().all(|b| *b == 0)
 }
 
-/// Without the zeros at the end.
+/// Strips trailing zeros.
 #[must_use]
 pub fn trim_zeros(bytes: &[u8]) -> &[u8] {
     let (_, many) = bytes.as_rchunks::<128>();

@@ -1,16 +1,18 @@
-//! Growing blocks: what the system has of a block before the device does.
+//! The format of partial blocks: blocks in the page cache that are not yet synced and can still
+//! grow.
 //!
 //! ```text
-//!  header (kind 3) | records that it covers | more records ... | tally, 24 bytes
-//!                                                               0  u32 checksum of 4..24, sealed at the tally's LSN
+//!  header (kind 3) | records that it covers | more records ... | trailer, 24 bytes
+//!                                                               0  u32 checksum of 4..24, masked with its LSN
 //!                                                               4  u32 magic "SWTA"
 //!                                                               8  u64 LSN of the block
 //!                                                              16  u32 body length so far
 //!                                                              20  u32 number of records so far
 //! ```
 //!
-//! A batch that joins the block takes the place of the tally, and a new one follows: so each takes one write. Where that write would cross a
-//! page of the cache, which a killed process may leave half done, the header is first made to cover all there is.
+//! A batch that joins the block overwrites the trailer and ends with a new one, so each batch takes
+//! a single write. A killed process may leave a write half done if it crosses a page boundary.
+//! Before such a write, the header is therefore updated to cover all existing records.
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
@@ -18,12 +20,12 @@ use super::block::BLOCK_HEADER;
 use super::{Identity, checksum};
 use crate::lsn::Lsn;
 
-/// The size of a tally in bytes.
+/// The size of a trailer in bytes.
 pub const TALLY: usize = 24;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SWTA");
 
-/// How much of a growing block counts.
+/// The trailer of a partial block, which gives the extent of its complete records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tally {
     /// Size in bytes of its records.
@@ -33,7 +35,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// The bytes behind the last record of the block at `block`.
+    /// Encodes the trailer that follows the last record of the block at `block`.
     #[must_use]
     pub fn encode(&self, identity: &Identity, block: Lsn) -> [u8; TALLY] {
         let mut b = [0; TALLY];
@@ -46,7 +48,7 @@ impl Tally {
         b
     }
 
-    /// The tally at the beginning of `bytes`, which lie `at` bytes behind the beginning of the block.
+    /// Decodes a trailer from the start of `bytes`, which lie at offset `at` within the block.
     #[must_use]
     pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn, at: usize) -> Option<Self> {
         let b = bytes.first_chunk::<TALLY>()?;

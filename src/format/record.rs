@@ -1,8 +1,8 @@
-//! Records: one payload with its header.
+//! The record format: a header and one payload.
 //!
 //! ```text
 //! record, at a multiple of 8
-//!  0  u32 checksum of the rest of the header, sealed at the record's LSN
+//!  0  u32 checksum of the rest of the header, masked with the record's LSN
 //!  4  u32 payload length in bytes
 //!  8  u32 checksum of the payload
 //! 12  u8  form: 1 = plain, header of 16 bytes; 2 = labelled, header of 40 bytes; 3 = labelled and dated
@@ -14,18 +14,18 @@
 //! 16 or 40: payload, then zeros up to the next multiple of 8
 //! ```
 //!
-//! Length and checksum are those of the payload as stored, encoded or not: a record can be verified without its
-//! codec.
+//! Length and checksum are those of the payload as stored, encoded or not: a record can be verified
+//! without its codec.
 //!
-//! The last four bytes of a dated payload are not the program's: they say when the record that it repeats was written (see
-//! [`DATE`]).
+//! A dated record is a relocated copy of an older record. The last four bytes of its stored payload
+//! are not application data, but the original write time (see [`DATE`]).
 //!
-//! The payload's checksum is computed without an identity, on the thread that owns the payload. The header contains
-//! it, and the header is sealed. So a payload from elsewhere is accepted only if it is, up to a 32-bit checksum, the
-//! same payload.
+//! The payload's checksum is not masked, and is computed on the thread that owns the payload. It is
+//! stored in the header, whose checksum is masked. A misplaced payload is therefore accepted only
+//! if it has the same 32-bit checksum.
 //!
-//! The form determines how many bytes the header's checksum covers, so it is used before it is verified. It chooses
-//! between two constants, and a wrong choice fails the checksum.
+//! The form determines how many bytes the header's checksum covers, so it is used before it is
+//! verified. It chooses between two constants, and a wrong choice fails the checksum.
 
 use std::num::NonZeroU16;
 
@@ -41,8 +41,8 @@ pub const LABELLED_HEADER: usize = 40;
 /// Alignment of records, relative to their block.
 pub const RECORD_ALIGN: usize = 8;
 
-/// The size of the date at the end of a dated payload: a u32, seconds since 1970, 0 = not known. Such a record repeats an
-/// older one, and its block says when that was done.
+/// The size of the timestamp at the end of a dated payload: a u32 in seconds since 1970, or 0 if
+/// unknown. It is the original write time; the block's timestamp is the time of the relocation.
 pub const DATE: usize = 4;
 
 const PLAIN: u8 = 1;
@@ -68,7 +68,7 @@ impl RecordHeader {
     /// Decodes the header of the record at `lsn` from the start of `bytes`.
     ///
     /// # Errors
-    /// Why these bytes are not a record header of this generation at this address.
+    /// The bytes are not a valid record header for this generation and LSN.
     #[inline(always)]
     pub fn decode(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Result<Self, Invalid> {
         let plain = bytes.first_chunk::<PLAIN_HEADER>().ok_or(Invalid::Checksum)?;
@@ -130,7 +130,8 @@ pub(super) const fn is_labelled(form: u8) -> bool {
     form != PLAIN
 }
 
-/// Splits a record off the beginning of `records`, which are known to be whole: its header, its payload, and what follows it.
+/// Splits a record off the beginning of `records`, which are known to be whole: its header, its
+/// payload, and what follows it.
 pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let plain = records.first_chunk::<PLAIN_HEADER>()?;
     let (payload, labelled) = (LE::read_u32(&plain[4..8]), is_labelled(plain[12]));
@@ -153,8 +154,9 @@ pub fn record_len(payload: u64, labelled: bool) -> u64 {
     align_up((header_len(labelled) as u64).saturating_add(payload), RECORD_ALIGN as u64)
 }
 
-/// Appends a record to `out` with its header not yet sealed. The payload is the concatenation of `parts`, encoded by
-/// `codec` if given; together they must not be longer than `payload_len`, which the caller computed from them.
+/// Appends a record to `out`, with its header checksum not yet masked. The payload is the
+/// concatenation of `parts`, which `codec`, if given, has already encoded. `payload_len` must be
+/// their total length.
 #[inline(always)]
 pub fn encode_unsealed(
     out: &mut Vec<u8>,
@@ -189,7 +191,7 @@ fn encode(
     let header = header_len(label.is_some());
     let room = header + payload_len as usize + RECORD_ALIGN;
     if out.capacity() == 0 {
-        // For a batch of one record, quicker than to let it grow.
+        // For a single-record batch, allocating directly is faster than growing an empty vector.
         *out = Vec::with_capacity(room);
     } else {
         out.reserve(room);
@@ -216,7 +218,7 @@ fn encode(
     LE::write_u16(&mut h[14..16], codec.map_or(0, NonZeroU16::get));
     let (crc, covered) = h.split_at_mut(4);
     LE::write_u32(crc, checksum("record", covered.split_at(header - 4).0));
-    // Bytes whose number is known here are copied without a call.
+    // Constant lengths let the compiler inline these copies.
     match label {
         Some(_) => out.extend_from_slice(&h),
         None => out.extend_from_slice(h.split_at(PLAIN_HEADER).0),
@@ -229,10 +231,11 @@ fn encode(
     out.resize(start + end as usize, 0);
 }
 
-/// Changes the seal of each record in `body`, whose first byte is at `lsn`: `change(lsn)` is XORed into its checksum.
+/// Changes the checksum mask of each record in `body`, which begins at `lsn`, by XORing
+/// `change(record_lsn)` into the header checksum. Returns the number of records.
 ///
-/// For records that were never sealed, pass `|lsn| new.seal(lsn)`; for records that move to another generation of a
-/// file, `|lsn| old.seal(lsn) ^ new.seal(lsn)`. Returns the number of records.
+/// For unmasked records, `change` returns the new mask. For records that move to another generation
+/// of a file, it returns the XOR of the old and new masks.
 pub fn reseal(body: &mut [u8], lsn: Lsn, change: impl Fn(Lsn) -> u32) -> u32 {
     let mut at = 0usize;
     let mut records = 0;

@@ -1,13 +1,14 @@
-//! The two pages before a segment's data, and the segment's file name.
+//! The format of a segment's two header pages, and of its file name.
 //!
-//! The **generation page** is written and synced before the file can become part of the log. It fixes the salt that
-//! is mixed into all checksums of this generation. The **header page** is written together with the segment's first
-//! block: a file with a valid header page is part of the log, one without is an unused spare. They are separate
-//! sectors because the first is durable long before the second is written.
+//! The **generation page** is written and synced before the file can become part of the log. It
+//! fixes the salt that is mixed into all checksums of this generation. The **header page** is
+//! written together with the segment's first block: a file with a valid header page is part of the
+//! log, one without is an unused spare. They are separate sectors because the first is durable long
+//! before the second is written.
 //!
 //! ```text
 //! generation page, at 0                        header page, at 4096
-//!  0  u32 checksum of 4..80                      0  u32 checksum of 4..64, sealed at first LSN
+//!  0  u32 checksum of 4..80                      0  u32 checksum of 4..64, masked with first LSN
 //!  4  u32 magic "SWLF"                           4  u32 magic "SWSH"
 //!  8  u32 format version                         8  u64 segment id
 //! 12  u32 block align, bytes                    16  u64 first LSN
@@ -18,7 +19,7 @@
 //! 56  u64 capacity: bytes for blocks            52  u32 zero
 //! 64  u8  1 = had an earlier generation         56  u64 durable LSN when it was written
 //! 65  [7] zero                                  64  zero to the end of the page
-//! 72  u64 segment made ready before, 0 = none
+//! 72  u64 segment preallocated before, 0 = none
 //! 80  zero to the end of the page
 //! ```
 
@@ -36,34 +37,34 @@ const HEADER_LEN: usize = 64;
 /// The identity of a file from when it is prepared until it is removed or recycled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation {
-    /// The format of what is written into the file.
+    /// The format version of the file.
     pub version: u32,
     /// The log that the file belongs to.
     pub uuid: LogUuid,
-    /// The segment's number.
+    /// The segment's id.
     pub id: SegmentId,
-    /// Drawn anew for this generation.
+    /// A random value, new for each generation.
     pub salt: u64,
-    /// The address of the first byte of data.
+    /// The LSN of the first byte of data.
     pub first_lsn: Lsn,
-    /// Bytes of blocks that the file was filled for.
+    /// The space preallocated for blocks, in bytes.
     pub capacity: u64,
     /// Alignment of block addresses relative to the first LSN.
     pub block_align: u32,
-    /// Whether unwritten places may hold bytes of an earlier generation.
+    /// Whether unwritten space may still hold bytes of an earlier generation.
     pub recycled: bool,
-    /// The segment prepared before this one. It existed when this one was named in the superblock.
+    /// The segment preallocated before this one. It existed when the superblock recorded this one.
     pub before: Option<SegmentId>,
 }
 
 impl Generation {
-    /// The identity that this generation's checksums are sealed with.
+    /// The identity that masks this generation's checksums.
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity::new(self.uuid, self.salt)
     }
 
-    /// Length of the file in bytes until it is sealed.
+    /// The file's length in bytes until it gets its footer.
     #[must_use]
     pub fn file_len(&self) -> u64 {
         // Saturates because forged pages may contain anything.
@@ -92,7 +93,7 @@ impl Generation {
     /// Decodes the generation from a page.
     ///
     /// # Errors
-    /// Why this is not such a page.
+    /// The page is not a valid generation page.
     pub fn decode(page: &[u8; PAGE]) -> Result<Self, Invalid> {
         let (uuid, version) = check_page(page, "generation", GENERATION_MAGIC, GENERATION_LEN)?;
         let generation = Generation {
@@ -119,17 +120,18 @@ impl Generation {
     }
 }
 
-/// Whether the first two pages of a file are those of a segment: written, damaged, or about to be written. Anything
-/// else is foreign.
+/// Whether the first two pages of a file could belong to a segment, whether intact, corrupt or
+/// still unwritten. Any other file is not the log's.
 #[must_use]
 pub fn looks_like_a_segment(generation: &[u8; PAGE], header: &[u8; PAGE]) -> bool {
     let has = |page: &[u8; PAGE], magic| LE::read_u32(&page[4..8]) == magic;
     is_zero(generation) || has(generation, GENERATION_MAGIC) || has(header, HEADER_MAGIC)
 }
 
-/// Whether segment `id` may end at `end`. Numbers and addresses saturate instead of wrapping, so values near the end
-/// of the 64 bits would not be distinct; more than a segment of addresses is kept free. The last `reserve` numbers
-/// are not used: writing leaves some for opening the log again.
+/// Whether segment `id` may end at `end` without exhausting ids or LSNs. Both saturate instead of
+/// wrapping, so values near `u64::MAX` would collide; more than one segment's worth of LSNs stays
+/// unused. The last `reserve` ids stay unused too, so that appending leaves some for reopening the
+/// log.
 #[must_use]
 pub fn has_room(id: SegmentId, end: Lsn, reserve: u64) -> bool {
     id.get() < u64::MAX - reserve && end.get() < u64::MAX - (1 << 33)
@@ -140,7 +142,7 @@ pub fn has_room(id: SegmentId, end: Lsn, reserve: u64) -> bool {
 pub struct Predecessor {
     /// The segment.
     pub id: SegmentId,
-    /// The address after its last block.
+    /// The LSN after its last block.
     pub end: Lsn,
     /// The digest of its last block ([`super::block::BlockHeader::digest`]); 0 if it has none.
     pub digest: u32,
@@ -149,15 +151,15 @@ pub struct Predecessor {
 /// The header that makes a file part of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// The segment's number.
+    /// The segment's id.
     pub id: SegmentId,
-    /// The address of its first byte of data.
+    /// The LSN of its first byte of data.
     pub first_lsn: Lsn,
     /// The salt of the generation that the page was written in.
     pub salt: u64,
     /// The segment before it, if the log has one.
     pub predecessor: Option<Predecessor>,
-    /// Everything below was durable when this page was written.
+    /// The durable LSN at the time this page was written.
     pub durable: Lsn,
 }
 
@@ -191,7 +193,7 @@ impl SegmentHeader {
     /// Decodes the header from a page.
     ///
     /// # Errors
-    /// Why this is not such a page of this log.
+    /// The page is not a valid header page of this log.
     pub fn decode(page: &[u8; PAGE], uuid: LogUuid) -> Result<Self, Invalid> {
         if is_zero(page) {
             return Err(Invalid::Unwritten);

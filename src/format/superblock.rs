@@ -1,4 +1,4 @@
-//! The superblock: what must be known before the first segment is read.
+//! The superblock format: the log's identity and extent, which recovery reads before any segment.
 //!
 //! ```text
 //! file "superblock": two slots of 4096 bytes, each
@@ -12,29 +12,31 @@
 //! 48  u64 newest segment that has a durable block, not below the oldest; 0 = none yet
 //! 56  u64 durable LSN
 //! 64  u64 owner
-//! 72  u64 segment that was made ready last, 0 = none
+//! 72  u64 segment preallocated last, 0 = none
 //! 80  u64 its first LSN
 //! 88  u32 checksum of 92..96               } from version
 //! 92  u32 codec of new records, 0 = none   } 2 on
-//! 96  the other directory of a log that has two, or zeros:
+//! 96  the peer directory of a log with a standby, or zeros:
 //!      96  u32 checksum of 100..1144
-//!     100  u32 1 = the other one is the standby, 2 = this one is
-//!     104  u32 1 = the standby holds nothing: the log was closed so
+//!     100  u32 1 = the peer is the standby, 2 = this one is
+//!     104  u32 1 = the log was closed while the standby held no segments
 //!     108  u32 length of the path
-//!     112  u64 sequence that the other superblock has at least
-//!     120  [1024] path of the other directory
+//!     112  u64 lower bound of the peer's sequence
+//!     120  [1024] path of the peer directory
 //! 1144  zero to the end of the slot
 //! ```
 //!
-//! The version is that of the log: it has no segment of a newer one. The first checksum covers the same bytes in every version, so that
-//! each release recognizes a newer log.
+//! The version applies to the whole log: no segment has a newer one. The first checksum covers the
+//! same bytes in every format version, so that any build can recognize a log as newer rather than
+//! corrupt.
 //!
-//! A segment is named here as ready before its first block is written: whatever happens to its file afterwards, it
-//! existed. Its generation page names the one prepared before it.
+//! The superblock records a preallocated segment before its first block is written, which proves
+//! that the file existed even if it later disappears. That segment's generation page in turn
+//! records the segment preallocated before it.
 //!
-//! A change writes the second slot, syncs, writes the first with the same content, and syncs. A torn write leaves the
-//! other slot intact, and one slot that goes bad later hides nothing. The slot with the higher sequence number
-//! counts.
+//! An update writes and syncs the second slot, then writes and syncs the same content in the first.
+//! A torn write leaves the other slot intact, and later corruption of one slot loses nothing. The
+//! slot with the higher sequence number wins.
 
 use std::fmt;
 use std::num::NonZeroU16;
@@ -51,11 +53,11 @@ use crate::util::size::in_header;
 pub const FILE_NAME: &str = "superblock";
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SWSB");
-/// The end of what every version has.
+/// The length of the fields that all format versions have.
 const LEN: usize = 88;
-/// The end of what version 2 has in any case.
+/// The length of the fields that format version 2 always has.
 const LEN_2: usize = 96;
-/// The end of what it has in a log with two directories.
+/// The length of the fields in a log with a standby.
 const LEN_OF_TWO: usize = 1144;
 /// The longest path of a directory, in bytes.
 pub const LONGEST_PATH: usize = 1024;
@@ -63,40 +65,44 @@ pub const LONGEST_PATH: usize = 1024;
 /// The content of the superblock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Superblock {
-    /// The format of the log. It stays until the log is opened with
-    /// [`Options::newest_format`](crate::Options::newest_format), so that older releases can open it.
+    /// The log's format version. It changes only on an explicit upgrade
+    /// ([`Options::newest_format`](crate::Options::newest_format)), so that builds that support
+    /// only the older version can still open the log.
     pub version: u32,
     /// The log's identity.
     pub uuid: LogUuid,
-    /// Rises with each write.
+    /// Incremented by each write.
     pub sequence: u64,
     /// The oldest segment that is kept; those before it may be gone.
     pub oldest: SegmentId,
     /// The newest segment that is known to have a durable block.
     pub newest: Option<SegmentId>,
-    /// Everything below is durable.
+    /// All data below this LSN is durable.
     pub durable: Lsn,
     /// The owner that the directory is pinned to.
     pub owner: Option<u64>,
-    /// The segment prepared last, which may be in use by now: its number and its first LSN. When this was written its
-    /// file was durable and complete except for blocks and header page.
+    /// The id and first LSN of the most recently preallocated segment, which may be in use by now.
+    /// When this field was written, that file was synced and lacked only its header page and
+    /// blocks.
     pub ready: Option<(SegmentId, Lsn)>,
-    /// The codec that encodes new records. Whoever opens the log must know it. Version 1 has no place for it.
+    /// The codec for new records, which is required to open the log. Not stored in format
+    /// version 1.
     pub codec: Option<NonZeroU16>,
-    /// The log's other directory, if it has two.
+    /// The peer directory, if the log has a standby.
     pub other: Option<OtherDirectory>,
 }
 
-/// What a superblock says about the log's other directory.
+/// A superblock's record of its peer directory: the standby as seen from the primary, or the
+/// reverse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OtherDirectory {
-    /// Whether it is the standby; otherwise this one is.
+    /// Whether the peer is the standby. Otherwise this directory is.
     pub is_standby: bool,
-    /// The log was closed while the standby held nothing: it may be missing.
+    /// The log was closed while the standby held no segments, so opening does not require it.
     pub is_unused: bool,
-    /// The other superblock has at least this sequence.
+    /// A lower bound for the sequence number of the peer's superblock.
     pub sequence: u64,
-    /// Where it is.
+    /// The peer's path.
     pub path: PathText,
 }
 
@@ -108,7 +114,7 @@ pub struct PathText {
 }
 
 impl PathText {
-    /// The path, unless it is too long or no UTF-8.
+    /// Returns `None` if the path is too long or not UTF-8.
     #[must_use]
     pub fn of(path: &Path) -> Option<Self> {
         let text = path.to_str()?.as_bytes();
@@ -233,7 +239,7 @@ impl Superblock {
         let (ready, ready_first) = (LE::read_u64(&page[72..80]), LE::read_u64(&page[80..88]));
         let oldest = LE::read_u64(&page[40..48]);
         let without = (flag == 0 && owner != 0) || (ready == 0 && ready_first != 0);
-        // The newest segment is never released, so no log writes one below its oldest.
+        // The newest segment is never released, so a valid superblock never has `newest < oldest`.
         let below = newest != 0 && newest < oldest;
         if flag > 1 || without || below || !is_zero(page.split_at(rest).1) {
             return Err(Invalid::Field);

@@ -1,4 +1,4 @@
-//! When something was written, and what was written since a time.
+//! Record timestamps, and lookup of records by time.
 
 use std::time::SystemTime;
 
@@ -10,21 +10,24 @@ use crate::util::clock::{seconds, time_of};
 use crate::wal::inner::durable_end;
 
 impl Wal {
-    /// The first durable record written at this time or later; `None` if there is none, and for a time that is yet to come. Reads a few
-    /// pages, however long the log is.
+    /// The first durable record written at or after `time`. Returns `None` if there is none, or if
+    /// `time` is in the future. Reads only a few pages, regardless of the log's length.
     ///
-    /// Times are exact to the second, and never too late: from the record on, [`Wal::iter_from`] gives everything that
-    /// was written since. If the clock was set back, what follows counts as written when it was, until the log goes on in another segment. A time that
-    /// lies in the future is not believed: the record counts as written just before the next one whose time is known. So do
-    /// records from before the log had times ([`Options::newest_format`](crate::Options::newest_format)).
+    /// Timestamps have a resolution of one second. The result may be early but is never late:
+    /// [`Wal::iter_from`] at that LSN returns every record written since `time`. If the clock was
+    /// set back, later records keep the timestamp from before the jump until the log rotates to the
+    /// next segment. A timestamp in the future is not trusted: that record counts as written just
+    /// before the next record with a known time. The same holds for records written before the log
+    /// had timestamps ([`Options::newest_format`](crate::Options::newest_format)).
     ///
     /// # Errors
-    /// [`Error::Corruption`] when the header of a block does not verify, [`Error::Io`].
+    /// [`Error::Corruption`] when a block header fails its checksum; [`Error::Io`].
     pub fn find_time(&self, time: SystemTime) -> Result<Option<Lsn>> {
         self.log.opener.check()?;
         let (wanted, now, durable) = (seconds(time), self.log.clock().now(), self.log.durable_lsn());
         let known = |time: u32| Some(time).filter(|time| (1..=now).contains(time));
-        // The oldest segment that something was written to since, and whether its own times say so.
+        // Walk from newest to oldest. `found` is the oldest match so far, and `later` is the next
+        // known timestamp, which stands in for an unknown one.
         let (mut found, mut later) = (None, now);
         for segment in self.log.table().all().into_iter().rev() {
             let end = durable_end(&segment, durable);
@@ -41,9 +44,11 @@ impl Wal {
         Ok(found)
     }
 
-    /// When the durable record at `lsn` was written, to the second. One that a layer above has written again has its
-    /// first time. `None` if that is not known: in a log whose format has no times (see [`Options::newest_format`](crate::Options::newest_format)),
-    /// and where the header of its block is damaged.
+    /// The time at which the durable record at `lsn` was written, to the second. A record that a
+    /// higher layer has relocated keeps its original time. Returns `None` if the time is unknown:
+    /// in a format version without timestamps (see
+    /// [`Options::newest_format`](crate::Options::newest_format)), or if the block's header is
+    /// corrupt.
     ///
     /// # Errors
     /// As [`Wal::read`].
@@ -59,14 +64,14 @@ impl Wal {
         Ok(time_of(stored.date.map_or_else(|| segment.time_at(lsn), Ok)?))
     }
 
-    /// The time that the log goes by: see [`Options::clock`](crate::Options::clock).
+    /// The current time on the log's clock: see [`Options::clock`](crate::Options::clock).
     #[must_use]
     #[doc(hidden)]
     pub fn now(&self) -> SystemTime {
         time_of(self.log.clock().now()).unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
-    /// When the record that the one at `lsn` repeats was written, if it repeats one.
+    /// The original write time of the record at `lsn`, if it is a relocated record.
     ///
     /// # Errors
     /// As [`Wal::read`].
@@ -74,14 +79,15 @@ impl Wal {
     pub fn date_in(&self, lsn: Lsn) -> Result<Option<SystemTime>> {
         let durable = self.log.durable_lsn();
         let segment = self.log.table().find(lsn).ok_or_else(|| self.log.released(lsn))?;
-        // A record that repeats another one is written by a purge, which waits until it is durable.
+        // A purge waits until its relocated records are durable, so this cannot be one of them.
         if lsn >= durable {
             return Ok(None);
         }
         Ok(segment.read_stored(lsn, durable_end(&segment, durable))?.date.and_then(time_of))
     }
 
-    /// The present time, for what is written again although its time is not known; `None` if the log's format has no times.
+    /// The current timestamp, for relocating a record whose original time is unknown. `None` if the
+    /// log's format version has no timestamps.
     #[must_use]
     #[doc(hidden)]
     pub fn present(&self) -> Option<u32> {

@@ -1,4 +1,4 @@
-//! The ways to open a log, and its lock.
+//! The methods that lock and open a log.
 
 use std::fmt;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::wal::recovery::{take_lock, with_standby};
 use crate::wal::segment::Summarizer;
 
 impl Options {
-    /// Takes the lock of the log in this directory, as soon as an earlier process has let go of it.
+    /// Locks the log's directory, waiting up to [`Options::wait_for_lock`] for another holder.
     fn wait_for_log(&self, dirs: &Dirs) -> Result<Box<dyn Lock>> {
         const PAUSE: Duration = Duration::from_millis(10);
         let start = Instant::now();
@@ -30,10 +30,11 @@ impl Options {
     /// Opens the log in `dir`, creating directory and log if they are missing.
     ///
     /// # Errors
-    /// [`Error::Locked`] when it is open already; [`Error::Corruption`] when bytes that are proven to have been
-    /// durable are damaged; [`Error::UnsupportedVersion`], [`Error::Foreign`], [`Error::OwnerMismatch`],
-    /// [`Error::InvalidOptions`], [`Error::Io`]. No record is changed then, unless the system refuses a change itself or the
-    /// start of a thread.
+    /// [`Error::Locked`] when the log is already open; [`Error::Corruption`] when data that is
+    /// proven to have been durable is corrupt; [`Error::UnsupportedVersion`], [`Error::Foreign`],
+    /// [`Error::OwnerMismatch`], [`Error::InvalidOptions`], [`Error::Io`]. A failed open changes no
+    /// record, unless the failure occurs during one of recovery's own writes or while starting a
+    /// thread.
     pub fn open(&self, dir: impl AsRef<Path>) -> Result<Wal> {
         self.open_on(self.disk(dir.as_ref())?)
     }
@@ -57,7 +58,8 @@ impl Options {
         self.open_if(disk, summarizer, |_| Ok(()))
     }
 
-    /// Like [`Options::open_with_summarizer`], for a layer that may refuse the log. It is as it was then.
+    /// Like [`Options::open_with_summarizer`], for a layer that may refuse the log. If `accept`
+    /// fails, the log is left unchanged.
     ///
     /// # Errors
     /// As [`Options::open`], and those of `accept`.

@@ -15,12 +15,12 @@ use crate::util::size::{at_most, in_header, in_memory};
 use crate::wal::codec::{Codec, Decoder, Encoder};
 use crate::wal::observe::observer::{Observed, Observer};
 
-/// What `open` does in the one case that no evidence decides: the newest block is damaged, and nothing written after
-/// it says whether it was durable.
+/// How `open` handles a newest block that fails its checksum when no later write proves that it was
+/// durable. This is the only case in which a torn write and corruption cannot be told apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TailPolicy {
-    /// Treat it as a write that the crash interrupted: cut it off and report it. A device that keeps its promise
-    /// damages nothing after acknowledging it, so what is cut was never acknowledged.
+    /// Treat the block as a torn write: truncate it and report it. On a device that honours fsync
+    /// and does not corrupt data, such a block was never acknowledged.
     #[default]
     Truncate,
     /// Refuse to open.
@@ -31,16 +31,16 @@ pub enum TailPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Compression {
-    /// If blocks become durable sooner that way, which the log tries out now and then.
+    /// When compression makes blocks durable sooner. The log measures this periodically.
     #[default]
     WhenFaster,
-    /// Whenever fewer bytes are written.
+    /// Whenever it reduces the bytes written.
     Always,
     /// Never.
     Never,
 }
 
-/// The settings of a log. They are checked when it is opened.
+/// The settings of a log. They are validated when the log is opened.
 #[derive(Clone)]
 pub struct Options {
     segment_size: u64,
@@ -55,17 +55,17 @@ pub struct Options {
     pub(crate) sync_every: Duration,
     pub(crate) mmap: bool,
     pub(crate) compression: Compression,
-    /// A log without an owner gets this one.
+    /// The owner to check, or to record if the log has none.
     pub(crate) owner: Option<u64>,
     pub(crate) create: bool,
     wait_for_lock: Duration,
     pub(crate) slow_sync: Duration,
     /// Whether the log may start threads.
     pub(crate) threads: bool,
-    /// Whether an older log goes on in the present format.
+    /// Whether to upgrade a log of an older format version.
     pub(crate) newest_format: bool,
     standby: Option<PathBuf>,
-    /// Whether the log is opened without its standby, whatever that holds.
+    /// Whether to detach the standby when opening, even if it holds segments.
     pub(crate) gives_up_standby: bool,
     failover_after: Duration,
     return_after: Duration,
@@ -110,7 +110,7 @@ impl fmt::Debug for Options {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WantedStandby<'a> {
     None,
-    /// The one that the log names, if any.
+    /// The standby recorded in the superblock, if any.
     AsNamed,
     At(&'a Path),
 }
@@ -118,7 +118,7 @@ pub(crate) enum WantedStandby<'a> {
 /// The sizes that a segment can have, in bytes.
 const SEGMENT_SIZES: RangeInclusive<u64> = (16 << 10)..=(4 << 30);
 
-/// What blocks begin at multiples of, by default.
+/// The default block alignment.
 const BLOCK_ALIGN: u32 = 4096;
 
 impl Options {
@@ -156,16 +156,18 @@ impl Options {
         }
     }
 
-    /// The largest size of a segment file in bytes, without the footer; 16 KiB to 4 GiB, a multiple of [`Options::block_align`]. A log begins with
-    /// segments of 1 MiB, and they grow with what is written. Existing segments keep their size. A record larger than a segment cannot be rewritten
-    /// ([`Error::BatchTooLarge`]) until the log is opened with larger segments again.
+    /// The maximum size of a segment file in bytes, excluding the footer: 16 KiB to 4 GiB, and a
+    /// multiple of [`Options::block_align`]. A log starts with 1 MiB segments, and later ones grow
+    /// with the amount written. Existing segments keep their size. If you lower this size, an
+    /// existing record that no longer fits into a segment cannot be relocated
+    /// ([`Error::BatchTooLarge`]) until you raise it again.
     #[must_use]
     pub const fn segment_size(mut self, bytes: u64) -> Self {
         self.segment_size = bytes;
         self
     }
 
-    /// The size that the first segments have, if that is less than [`Options::segment_size`]. For tests.
+    /// The size of the first segments, capped at [`Options::segment_size`]. For tests.
     #[must_use]
     #[doc(hidden)]
     pub const fn first_segment_size(mut self, bytes: u64) -> Self {
@@ -173,32 +175,33 @@ impl Options {
         self
     }
 
-    /// Alignment of blocks in bytes: a power of two from 8 to 4096. At the default, 4096, a sector that holds
-    /// acknowledged bytes is never rewritten, so nothing depends on the device preserving them during a write. Below
-    /// the device's sector size it does depend on that, in exchange for less space when commits are small and rare.
+    /// The alignment of blocks in bytes: a power of two from 8 to 4096. At the default, 4096, a
+    /// sector that holds acknowledged data is never rewritten. An alignment below the device's
+    /// sector size saves space when commits are small and rare, but relies on the device to
+    /// preserve a sector's old bytes if a rewrite is interrupted.
     #[must_use]
     pub const fn block_align(mut self, bytes: u32) -> Self {
         self.block_align = bytes;
         self
     }
 
-    /// Maximum payload size in bytes; by default 16 MiB, or what fits into a segment. Records already in the log may
-    /// be larger.
+    /// Maximum payload size in bytes; by default 16 MiB, or what fits into a segment. Records
+    /// already in the log may be larger.
     #[must_use]
     pub const fn max_record_size(mut self, bytes: u32) -> Self {
         self.max_record_size = Some(bytes);
         self
     }
 
-    /// Maximum number of bytes submitted and not yet written; beyond it, `submit` waits. A single batch may be
-    /// larger, and what frees space does not wait.
+    /// The limit on bytes that are submitted but not yet written. Above it, `submit` blocks
+    /// (backpressure). A single batch may exceed the limit, and batches that free space bypass it.
     #[must_use]
     pub const fn max_staged_size(mut self, bytes: u64) -> Self {
         self.max_staged = bytes;
         self
     }
 
-    /// The earlier name of [`Options::max_staged_size`].
+    /// A deprecated alias of [`Options::max_staged_size`].
     #[doc(hidden)]
     #[deprecated(note = "renamed to `max_staged_size`")]
     #[must_use]
@@ -206,19 +209,20 @@ impl Options {
         self.max_staged_size(bytes)
     }
 
-    /// Maximum number of released segment files kept for reuse, in addition to the one that is always ready.
+    /// The maximum number of released segment files kept for recycling, in addition to the
+    /// preallocated next segment.
     ///
-    /// By default it follows the log: as many as were started between two releases, at least 2, and at most 16 or 1 GiB
-    /// or a quarter of the disk's free space.
-    /// A log that releases much at a time would otherwise remove files and fill new ones with zeros. What
-    /// was not needed for a minute is removed, except 2.
+    /// The default adapts to the workload: as many files as segments were started between two
+    /// releases. It is at least 2, and at most 16, 1 GiB, or a quarter of the disk's free space.
+    /// Without that, a log that releases many segments at once would delete files only to zero-fill
+    /// new ones. Files that go unused for a minute are removed, down to 2.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);
         self
     }
 
-    /// What to do with a damaged newest block when nothing says whether it was durable.
+    /// How to handle a newest block that fails its checksum and is not proven durable.
     #[must_use]
     pub const fn tail_policy(mut self, policy: TailPolicy) -> Self {
         self.tail_policy = policy;
@@ -232,7 +236,7 @@ impl Options {
         self
     }
 
-    /// The earlier name of [`Options::idle_marker`].
+    /// A deprecated alias of [`Options::idle_marker`].
     #[doc(hidden)]
     #[deprecated(note = "renamed to `idle_marker`")]
     #[must_use]
@@ -240,43 +244,47 @@ impl Options {
         self.idle_marker(after)
     }
 
-    /// How long a batch that need not be durable at once ([`Wal::write`](crate::Wal::write)) may wait for its sync. 100 ms by default.
+    /// The longest time that a batch from [`Wal::write`](crate::Wal::write) stays unsynced. 100 ms
+    /// by default.
     ///
-    /// That much may be lost in a power failure. Nothing else waits for it, and a batch that is synced earlier, together with
-    /// another one, costs nothing extra.
+    /// This bounds the data that a power failure can lose. It does not delay other commits, and a
+    /// batch that is synced earlier as part of another commit needs no sync of its own.
     #[must_use]
     pub const fn sync_every(mut self, at_most: Duration) -> Self {
         self.sync_every = at_most;
         self
     }
 
-    /// Whether records are read through a memory mapping (the default) or by `pread`. If the device fails while a
-    /// mapped page is read, the process dies of `SIGBUS`; with `pread` it is an error.
+    /// Whether records are read through a memory mapping (the default) or by `pread`. If the device
+    /// fails while a mapped page is read, the process dies of `SIGBUS`; with `pread` it is an
+    /// error.
     #[must_use]
     pub const fn mmap(mut self, yes: bool) -> Self {
         self.mmap = yes;
         self
     }
 
-    /// When the records of a block are compressed together before they are written. By default it is done where it pays: on a device that takes longer for
-    /// the bytes than the processor takes to save them, such as a rented disk of 125 MB/s. The log finds out by doing both with a few large blocks.
+    /// When to compress the records of a block together before writing it. By default the log
+    /// compresses where that saves more I/O time than it costs CPU time, as on a 125 MB/s cloud
+    /// volume. It measures this by writing a few large blocks each way.
     ///
-    /// Records keep their addresses, and files their size; only less of them is written. It needs no codec, and does nothing for payloads that a
-    /// codec has compressed or encrypted. A log of an older format is written as before: see [`Options::newest_format`].
+    /// Compression only reduces the bytes written: records keep their LSNs, and files their size.
+    /// It needs no codec, and does not help with payloads that a codec has already compressed or
+    /// encrypted. A log of format version 1 is never compressed: see [`Options::newest_format`].
     #[must_use]
     pub const fn compression(mut self, when: Compression) -> Self {
         self.compression = when;
         self
     }
 
-    /// What was given to [`Options::owner`].
+    /// The value passed to [`Options::owner`].
     #[must_use]
     #[doc(hidden)]
     pub fn expected_owner(&self) -> Option<u64> {
         self.owner
     }
 
-    /// Refuses the log in `dir` if it is pinned to another owner than [`Options::owner`].
+    /// Checks the owner `found` in the log in `dir` against [`Options::owner`].
     ///
     /// # Errors
     /// [`Error::OwnerMismatch`].
@@ -304,72 +312,81 @@ impl Options {
         self
     }
 
-    /// How long an open waits for another process that has the log open, before it returns [`Error::Locked`]. Not at all by default.
+    /// How long `open` waits for another process to release the log before it returns
+    /// [`Error::Locked`]. Zero by default.
     ///
-    /// For a service that is started again at once: a killed process has its files open until the system has taken it down, which takes
-    /// longer the more memory it had, and may wait for its disk.
+    /// Set this for a service that is restarted immediately. A killed process holds the lock until
+    /// the OS has torn it down, which takes longer with more memory, and may wait for pending I/O.
     #[must_use]
     pub const fn wait_for_lock(mut self, at_most: Duration) -> Self {
         self.wait_for_lock = at_most;
         self
     }
 
-    /// Threshold at which an `fdatasync` counts as slow and is reported as an event. A disk call that has not
-    /// returned after this time is reported while it hangs ([`Observer::stalled`]) and makes the log busy
-    /// ([`Wal::health`](crate::Wal::health)), but never before 5 ms. 500 ms by default.
+    /// The duration from which an `fdatasync` is reported as slow. 500 ms by default. Any I/O call
+    /// that is still running after this time, or after 5 ms if that is longer, is reported as
+    /// stalled ([`Observer::stalled`]) and makes the log busy
+    /// ([`Wal::health`](crate::Wal::health)).
     #[must_use]
     pub const fn slow_sync(mut self, from: Duration) -> Self {
         self.slow_sync = from;
         self
     }
 
-    /// Has a log that an earlier release made go on in the present format, which has times ([`Wal::find_time`](crate::Wal::find_time)) and
-    /// names the log's codec. Releases that do not know the format refuse the log from then on. By default it stays as it
-    /// is; new logs begin with the present format.
+    /// Upgrades a log of an older format version to the current one, which adds timestamps
+    /// ([`Wal::find_time`](crate::Wal::find_time)) and block compression, and records the log's
+    /// codec. Builds that support only the older version then refuse the log. By default an
+    /// existing log keeps its version. New logs always use the current version.
     #[must_use]
     pub const fn newest_format(mut self, yes: bool) -> Self {
         self.newest_format = yes;
         self
     }
 
-    /// Gives the log a standby: a directory on another disk, in which it goes on when the disk of its own directory hangs, fails or is full. For waiting
-    /// writers that is a delay, of [`Options::failover_after`] and a little more. See the chapter on [a second disk](crate::guide::second_disk).
+    /// Sets a standby: a directory on another disk, to which the log fails over when the primary
+    /// disk stalls, fails or is full. Writers see a failover as a delay of slightly more than
+    /// [`Options::failover_after`]. See the chapter on [a second disk](crate::guide::second_disk).
     ///
-    /// The log remembers its standby, so later opens need not name it. From now on it needs both directories, unless it was closed while the
-    /// standby held nothing. A log of an older format goes on in the present one ([`Options::newest_format`]).
+    /// The log records its standby, so later opens need not set it. Opening then requires both
+    /// directories, unless the log was closed while the standby held no segments. A log of an older
+    /// format version is upgraded ([`Options::newest_format`]).
     ///
-    /// For logs that are opened by the path of their directory.
+    /// This applies only to logs that are opened by path.
     #[must_use]
     pub fn standby(mut self, dir: impl Into<PathBuf>) -> Self {
         self.standby = Some(dir.into());
         self
     }
 
-    /// Opens the log without its standby. If that is there, the segments in it are first copied into the log's own directory, and removed there. If it is lost,
-    /// records that were acknowledged while the log used it are lost too; and if older segments were there, the log is refused and must be
-    /// repaired: `seawall repair DIR --give-up-standby`. [`Recovery::lost_standby`](crate::Recovery::lost_standby) says what was lost.
+    /// Detaches the standby while opening the log. If the standby is available, its segments are
+    /// first moved to the primary directory. If it is lost, so are the records that were
+    /// acknowledged on it; [`Recovery::lost_standby`](crate::Recovery::lost_standby) reports that.
+    /// If it held segments older than the primary's newest, opening fails and the log must be
+    /// repaired with `seawall repair DIR --give-up-standby`.
     #[must_use]
     pub const fn give_up_standby(mut self, yes: bool) -> Self {
         self.gives_up_standby = yes;
         self
     }
 
-    /// How long a call to a disk may last before the log goes on in its other directory; a little longer if it has much to write. 100 ms by default.
+    /// How long an I/O call may take before the log fails over. Large writes are allowed somewhat
+    /// longer. 100 ms by default.
     #[must_use]
     pub const fn failover_after(mut self, time: Duration) -> Self {
         self.failover_after = time;
         self
     }
 
-    /// How long a disk must be well, after it hung or failed, before the log returns to it. 10 s by default.
+    /// How long a disk must stay healthy after a stall or failure before the log fails back to it.
+    /// 10 s by default.
     #[must_use]
     pub const fn return_after(mut self, time: Duration) -> Self {
         self.return_after = time;
         self
     }
 
-    /// Sets the clock that says when something was written: the system's by default. For simulations and tests. It is asked under a lock of the log, so it
-    /// must not use the log.
+    /// Replaces the system clock as the source of timestamps, for simulations and tests. `now` is
+    /// called under one of the log's locks, so it must not call into the log.
     #[must_use]
     pub fn clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         self.clock = Clock::by(now);
@@ -383,22 +400,23 @@ impl Options {
         self
     }
 
-    /// Sets the codec, for compression (`Lz4`, with the feature `lz4`) or encryption. Payloads of new records pass
-    /// through it on their way into the log, and those it encoded on their way back. Each payload is encoded
-    /// separately. Labels, lengths, empty payloads, summaries in footers, and files beside the log are stored as they
-    /// are.
+    /// Sets the codec, for compression (`Lz4`, with the feature `lz4`) or encryption. Each new
+    /// payload is encoded separately, and decoded when it is read. Labels, lengths, empty payloads,
+    /// footer summaries and side files are not encoded.
     ///
-    /// A layer above may keep some of its data in those: see its documentation before relying on a codec for
-    /// secrecy.
+    /// Higher layers may store data in those unencoded parts. Read their documentation before you
+    /// rely on a codec for secrecy.
     ///
-    /// Batches for the log are made by [`Wal::batch`](crate::Wal::batch), on the caller's thread as always. Records
-    /// in the log stay as they are stored, whichever codec is set. Records that a layer above relocates are decoded
-    /// and encoded again by the present codec. So a log moves gradually from one codec to another, or to none, as
-    /// long as the earlier one is passed to [`Options::decode_with`]. Exception: a record that would then no longer
-    /// fit into a segment, or that exceeds a lowered limit, is relocated as it is stored.
+    /// Create batches with [`Wal::batch`](crate::Wal::batch); payloads are encoded on the thread
+    /// that pushes them. Changing the codec does not rewrite existing records, but records that a
+    /// higher layer relocates are re-encoded with the current codec. A log can thus migrate
+    /// gradually to another codec, or to none, as long as the old codec is passed to
+    /// [`Options::decode_with`]. As an exception, a record is relocated unchanged if it would no
+    /// longer fit into a segment, or exceeds a lowered size limit.
     ///
-    /// [`Options::max_record_size`] limits the payload before encoding. If the codec makes it longer, the encoded
-    /// record must still fit into a segment; otherwise it is [`Error::BatchTooLarge`].
+    /// [`Options::max_record_size`] limits the payload before encoding. If the codec makes it
+    /// longer, the encoded record must still fit into a segment; otherwise it is
+    /// [`Error::BatchTooLarge`].
     ///
     /// An encoded record longer than both [`Options::max_record_size`] and 16 MiB is not decoded.
     #[must_use]
@@ -414,9 +432,10 @@ impl Options {
         self
     }
 
-    /// Whether the log has threads of its own (the default). Without them, the calling threads do the work: the next
-    /// segment is made when it is needed, and a submitted batch is flushed when a caller waits for it or for a later
-    /// one. With a single calling thread everything then happens in one fixed order, as a simulation needs.
+    /// Whether the log runs background threads (the default). Without them, callers do all the
+    /// work: the next segment is created on demand, and a submitted batch is flushed when a caller
+    /// waits for it or for a later batch. With a single calling thread, the log is then
+    /// deterministic, as a simulation requires.
     #[cfg(any(test, feature = "sim"))]
     #[must_use]
     pub const fn threads(mut self, yes: bool) -> Self {
@@ -424,7 +443,7 @@ impl Options {
         self
     }
 
-    /// What was said about a standby.
+    /// The standby that these options ask for.
     pub(crate) fn wanted_standby(&self) -> WantedStandby<'_> {
         match &self.standby {
             _ if self.gives_up_standby => WantedStandby::None,
@@ -433,7 +452,7 @@ impl Options {
         }
     }
 
-    /// When a log with a standby leaves a disk, and how long it stays away.
+    /// The failover timeout and the failback delay.
     pub(crate) fn failover_times(&self) -> (Duration, Duration) {
         (self.failover_after, self.return_after)
     }
@@ -442,14 +461,14 @@ impl Options {
         self.wait_for_lock
     }
 
-    /// Whether the log has threads of its own. Only simulations turn this off.
+    /// Whether the log runs background threads. Only simulations turn this off.
     #[must_use]
     pub const fn has_threads(&self) -> bool {
         self.threads
     }
 
-    /// For continuing a log as it is: segments of this size and alignment, no limit on records beyond what fits, no
-    /// mapping, and never a new log.
+    /// Options for appending to an existing log with its own geometry: this segment size and
+    /// alignment, the default record limit, no mmap, and no creation of a new log.
     pub(crate) fn as_found(&self, segment_size: u64, block_align: Option<u32>) -> Self {
         let align = block_align.unwrap_or(BLOCK_ALIGN);
         let size = segment_size.clamp(*SEGMENT_SIZES.start(), *SEGMENT_SIZES.end());
@@ -556,21 +575,21 @@ impl Options {
     }
 }
 
-/// Released files that are kept by default, however little the log is used.
+/// The number of released files that are always kept for recycling by default.
 const LEAST_SPARES: usize = 2;
 
-/// The same for a log that releases much at a time.
+/// The upper limit of that number, for a log that releases many segments at once.
 const MOST_SPARES: usize = 16;
 const MOST_SPARE_BYTES: u64 = 1 << 30;
 
-/// Limit for decoded payloads, unless the longest record is longer. It also holds for records from before the limit
-/// was lowered.
+/// The limit on a decoded payload, unless `max_record_size` is higher. This floor keeps older
+/// records readable after `max_record_size` is lowered.
 pub(crate) const MOST_DECODED: usize = 16 << 20;
 
 /// A commit that frees space takes a block; this is enough for a few hundred of them.
 const MIN_RESERVE_BYTES: u64 = 1 << 20;
 
-/// Options that passed the checks, and what follows from them.
+/// Validated options, with the values derived from them.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     options: Options,
@@ -580,15 +599,16 @@ pub(crate) struct Checked {
     pub(crate) max_record: u32,
     /// Maximum body size of a block.
     pub(crate) max_body: u64,
-    /// Released files to keep for reuse: the least that is always kept, and the most.
+    /// The minimum and maximum number of released files to keep for recycling.
     pub(crate) spares: RangeInclusive<usize>,
     pub(crate) encoder: Encoder,
     pub(crate) decoder: Decoder,
-    /// Room for the largest block that is staged. The reserve has as much, but at most a segment.
+    /// The space needed for the largest staged block. This is also the size of the reserve, capped
+    /// at one segment.
     pub(crate) most_rewritten: u64,
 }
 
-/// What nothing had to be computed for is read as it was given.
+/// Gives access to the options that need no derived value.
 impl Deref for Checked {
     type Target = Options;
 

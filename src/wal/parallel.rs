@@ -1,4 +1,4 @@
-//! Reading with all cores, if the log may have threads.
+//! A parallel map, used to read segments on all cores.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::Builder;
@@ -30,7 +30,8 @@ impl Cores {
         self.0
     }
 
-    /// Processes all items in any order; returns the results in item order, or the first error in that order.
+    /// Processes all items in any order; returns the results in item order, or the first error in
+    /// that order.
     pub(crate) fn map<T: Sync, R: Send, E: From<Error> + Send>(
         self,
         items: &[T],
@@ -49,7 +50,7 @@ impl Cores {
             }
         };
         let (mut done, panicked) = std::thread::scope(|scope| {
-            // If a thread cannot be started, it only takes longer.
+            // If a thread cannot be spawned, the others do its share.
             let helpers = (1..self.0.min(items.len())).map(|_| Builder::new().spawn_scoped(scope, work));
             let helpers: Vec<_> = helpers.filter_map(Result::ok).collect();
             let mut done = work();

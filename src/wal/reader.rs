@@ -1,4 +1,4 @@
-//! Reading the log in order.
+//! Iterators over a log ([`Iter`], [`Follow`]) and a random-access [`Reader`].
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub struct Follow {
     failed: bool,
 }
 
-/// A place between two records.
+/// A position between two records.
 #[derive(Debug)]
 struct Cursor {
     log: Arc<Log>,
@@ -30,19 +30,20 @@ struct Cursor {
     from: Lsn,
     /// Where the next block begins; at or below `from` until the first record is found.
     block: Lsn,
-    /// The rest of the present block: address of the next record, and its end.
+    /// The unread part of the current block: the LSN of the next record, and the end of the
+    /// records.
     rest: Option<(Lsn, Lsn)>,
 }
 
 impl Cursor {
     fn new(log: Arc<Log>, from: Lsn) -> Self {
-        // In another process nothing is looked up: the first step returns the error.
+        // Take no locks in a forked child; the first call to `next` returns the error.
         let found = log.opener.is_here().then(|| log.table().find(from)).flatten();
         let block = found.map_or_else(|| log.first_lsn(), |s| s.first_lsn());
         Cursor { log, from, block, rest: None }
     }
 
-    /// The next record, or `None` at the end of what is durable.
+    /// The next record, or `None` at the durable LSN.
     fn next(&mut self) -> Result<Option<Record>> {
         self.log.opener.check()?;
         loop {
@@ -65,7 +66,7 @@ impl Cursor {
         }
     }
 
-    /// Advances to the next block with records. `false` at the end of what is durable.
+    /// Advances to the next block with records. Returns `false` at the durable LSN.
     fn next_block(&mut self) -> Result<bool> {
         loop {
             let durable = self.log.durable_lsn();
@@ -75,7 +76,7 @@ impl Cursor {
             let segment = self.log.table().find(self.block).ok_or_else(|| self.log.released(self.block))?;
             let limit = durable_end(&segment, durable);
             if self.block >= limit {
-                // There may be unused addresses between two segments.
+                // There may be unused LSNs between two segments.
                 match self.log.table().after(self.block) {
                     Some(next) => self.block = next.first_lsn(),
                     None => return Ok(false),
@@ -94,8 +95,9 @@ impl Cursor {
     }
 }
 
-/// Reads scattered records, faster than [`Wal::read`](crate::Wal::read) when many of them lie in one segment: it
-/// remembers the segment of the last one. See [`Wal::reader`](crate::Wal::reader).
+/// A random-access reader that caches the last segment it used. It is faster than
+/// [`Wal::read`](crate::Wal::read) when consecutive reads hit the same segment. See
+/// [`Wal::reader`](crate::Wal::reader).
 #[derive(Debug)]
 pub struct Reader {
     log: Arc<Log>,
@@ -107,7 +109,8 @@ impl Reader {
         Reader { log, last: None }
     }
 
-    /// Hints that the record at `lsn` will be read soon. Only the segment read last is prefetched from.
+    /// Hints that the record at `lsn` will be read soon. Has an effect only within the cached
+    /// segment.
     #[inline]
     pub fn prefetch(&self, lsn: Lsn) {
         if let Some(segment) = self.last.as_ref().filter(|s| s.holds(lsn)) {
@@ -115,9 +118,9 @@ impl Reader {
         }
     }
 
-    /// The record at `lsn`, verified. It may be submitted and not yet durable.
+    /// Reads and verifies the record at `lsn`. A submitted record can be read before it is durable.
     ///
-    /// A record of the segment read last may still be readable after its release.
+    /// Records in the cached segment may remain readable after they are released.
     ///
     /// # Errors
     /// As [`Wal::read`](crate::Wal::read).
@@ -182,7 +185,8 @@ impl Follow {
 impl Iterator for Follow {
     type Item = Result<Record>;
 
-    /// Blocks until there is a record. `None` when the log was closed; after an error the iteration ends.
+    /// Blocks until there is a record. `None` when the log was closed; after an error the iteration
+    /// ends.
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;

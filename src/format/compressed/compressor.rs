@@ -1,4 +1,4 @@
-//! Packs the records of a block.
+//! Compresses the records of a block, and assembles the compressed block.
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
@@ -10,16 +10,17 @@ use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
 use crate::util::size::{in_header, in_memory};
 
-/// Records are compressed together up to the second of these sizes; from the first on, a piece ends where another stream begins, because a stream
-/// is often read by itself. Longer pieces take less space, and longer to read one record of.
+/// The soft and hard size limits of a piece. Above the soft limit, a piece ends at the next stream
+/// boundary, because streams are often read separately. Larger pieces compress better, but make
+/// reading a single record slower.
 const PIECE: (usize, usize) = (6 << 10, 12 << 10);
 
-/// Compresses records, in memory that it uses again.
+/// Compresses records into pieces, reusing its buffers.
 #[derive(Default)]
 pub struct Press {
     table: CompressTable,
     gathered: Vec<u8>,
-    /// What the block's table has of each piece.
+    /// The table entry of each piece.
     entries: Vec<u8>,
     /// The pieces, up to `len`.
     pieces: Vec<u8>,
@@ -33,15 +34,17 @@ impl std::fmt::Debug for Press {
 }
 
 impl Press {
-    /// How much memory it keeps, in bytes.
+    /// The size of the retained buffers, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.gathered.capacity() + self.pieces.capacity()
     }
 
-    /// Compresses whole records, the first of them at `lsn`. `None` if one is not as it was written.
+    /// Compresses whole records, the first of which is at `lsn`. Returns `None` if a record header
+    /// is invalid.
     pub fn press(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
-        // Headers get new checksums when they are unpacked. One that is wrong already stays as it is, to be noticed.
+        // Decompression recomputes header checksums, which would hide an already corrupt header.
+        // Leave such a block uncompressed, so that the corruption is detected.
         let (mut rest, mut here) = (records, lsn);
         while let Some((_, _, next)) = split_record(rest) {
             RecordHeader::decode(rest, identity, here).ok()?;
@@ -74,21 +77,22 @@ impl Press {
     }
 }
 
-/// Puts blocks together from what was compressed, in memory that it uses again.
+/// Assembles a block from compressed pieces, reusing its buffer.
 #[derive(Debug, Default)]
 pub struct Packer {
     block: Vec<u8>,
 }
 
 impl Packer {
-    /// How much memory it keeps, in bytes.
+    /// The size of the retained buffers, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.block.capacity()
     }
 
-    /// The finished data block at `lsn`, with its records as these have them, one after the other, and padded to a multiple of `align`. `None` if it
-    /// would not be shorter, or hardly.
+    /// Builds the compressed form of the data block at `lsn` from the output of `records`, in
+    /// order, padded to a multiple of `align`. Returns `None` if that would save less than a
+    /// sixteenth.
     pub fn pack(
         &mut self,
         block: &[u8],
@@ -131,7 +135,7 @@ impl Packer {
     }
 }
 
-/// Whole records with about half of the bytes, and the rest.
+/// Splits `records` at a piece boundary into two parts of about equal size.
 #[must_use]
 pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
     let mut rest = records;
@@ -143,7 +147,8 @@ pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
     records.split_at(records.len() - rest.len())
 }
 
-/// The first records that are compressed together, as [`PIECE`] says; one that is too long has a piece to itself.
+/// Splits off the first piece, within the limits of [`PIECE`]. An oversized record is a piece by
+/// itself.
 fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let (mut len, mut rest, mut last) = (0, records, None);
     while let Some((header, _, behind)) = split_record(rest) {
@@ -157,7 +162,7 @@ fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
     records.split_at_checked(len).filter(|(piece, _)| !piece.is_empty())
 }
 
-/// Puts what records have in common next to each other.
+/// Rearranges records into columns (headers, checksums, payloads), which compress better.
 fn gather(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     let (mut rest, mut expected) = (records, Head::default());

@@ -1,24 +1,27 @@
-//! Packed records: what a data block has behind its header if its records were compressed together.
+//! The format of compressed blocks: the body of a data block whose records were compressed
+//! together.
 //!
 //! ```text
-//! table, behind the block's header
-//!  0  u32 checksum of 4..16, sealed at its own LSN
+//! table, after the block's header
+//!  0  u32 checksum of 4..16, masked with its own LSN
 //!  4  u32 number of pieces
 //!  8  u32 checksum of what follows
 //! 12  u32 magic "SWPK"
 //! 16  for each piece: u32 length of its records, and its method | u32 length of it as stored | u32 checksum of that
 //!     the pieces; at the next multiple of 8 the first 16 bytes again; then zeros up to the next multiple of the block align
 //!
-//! a piece, when its method is undone: LZ4 or none
+//! a piece, after decompression (method: LZ4 or none)
 //!     for each record: flags u8 | the fields of its header that are not as expected, see [`Head`]
 //!     for each record: u32 checksum of its payload
 //!     the payloads
 //! ```
 //!
-//! **Invariants.** Records keep the addresses, lengths and checksums that they have without this: the block takes the same
-//! part of the log, and less of it is written. A piece has whole records, and is read without the others. Its records
-//! get their headers back, so whoever reads one verifies it as any other. No table can be taken for a record: where that has
-//! its form, the table has a letter. Its end repeats its beginning, so one bad sector does not hide that something was written.
+//! **Invariants.** Records keep their uncompressed LSNs, lengths and checksums: the block covers
+//! the same LSN range, but fewer bytes are written. A piece holds whole records and can be read on
+//! its own. Decompression restores the record headers, so readers verify these records like any
+//! others. A table cannot be mistaken for a record, because its magic number has a letter where a
+//! record has its form byte. The table's head is repeated after the pieces, so that one bad sector
+//! cannot hide that the block was written.
 
 mod compressor;
 
@@ -33,27 +36,28 @@ use super::{Identity, align_up, checksum, crc32};
 use crate::lsn::Lsn;
 use crate::util::size::in_memory;
 
-/// The size of a table without its pieces.
+/// The size of a table's head in bytes.
 pub const TABLE: usize = 16;
 
-/// What a table has of each piece.
+/// The size of a table entry, one per piece.
 const ENTRY: usize = 12;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SWPK");
 
-/// How a piece is stored. Lengths of records are multiples of 8, so the three lowest bits are free for it.
+/// Compression methods. Record lengths are multiples of 8, so the method is stored in their low
+/// three bits.
 const LZ4: u32 = 0;
 const PLAIN: u32 = 1;
 const METHODS: u32 = 7;
 
-/// A part of a packed block.
+/// An independently compressed run of records within a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The address of its first record.
+    /// The LSN of its first record.
     pub lsn: Lsn,
     /// Size in bytes of its records.
     pub len: u32,
-    /// Where it begins in the block as stored.
+    /// Its offset within the stored block.
     pub at: usize,
     /// How many bytes are stored.
     pub stored: usize,
@@ -64,13 +68,13 @@ pub struct Piece {
 /// The verified head of a table.
 #[derive(Clone, Copy, Debug)]
 pub struct TableHead {
-    /// Number of bytes behind it that belong to the table.
+    /// The size in bytes of the entries that follow the head.
     pub entries: usize,
     crc: u32,
 }
 
 impl TableHead {
-    /// Decodes what lies behind the header of the block at `block`; `None` if that is no table.
+    /// Decodes the bytes after the header of the block at `block`; `None` if they are not a table.
     #[must_use]
     pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn) -> Option<TableHead> {
         Self::decode_at(bytes, identity, behind_header(block))
@@ -85,8 +89,9 @@ impl TableHead {
         is_one.then(|| TableHead { entries, crc: LE::read_u32(&b[8..12]) })
     }
 
-    /// The pieces of the block at `block`; `entries` begins with the table's. `None` if they do not verify, or do not have the length of the
-    /// records that the block's header gives. If that is damaged, there is none.
+    /// Decodes the pieces of the block at `block` from the table entries at the start of `entries`.
+    /// Returns `None` if the entries fail their checksum, or if their lengths do not add up to
+    /// `body_len`. Pass no `body_len` if the block's header is corrupt.
     #[must_use]
     pub fn pieces(&self, entries: &[u8], block: Lsn, body_len: Option<u32>) -> Option<Vec<Piece>> {
         let entries = entries.get(..self.entries).filter(|entries| crc32(entries) == self.crc)?;
@@ -112,7 +117,7 @@ fn behind_header(block: Lsn) -> Lsn {
     block.plus(BLOCK_HEADER as u64)
 }
 
-/// The pieces of a block, if it is packed; `None` in the `Some` if its table is damaged.
+/// The pieces of a block: `None` if it is not compressed, and `Some(None)` if its table is corrupt.
 #[must_use]
 pub fn pieces(block: &[u8], identity: &Identity, lsn: Lsn, body_len: u32) -> Option<Option<Vec<Piece>>> {
     let table = block.get(BLOCK_HEADER..)?;
@@ -120,8 +125,8 @@ pub fn pieces(block: &[u8], identity: &Identity, lsn: Lsn, body_len: u32) -> Opt
     Some(table.get(TABLE..).and_then(|entries| head.pieces(entries, lsn, Some(body_len))))
 }
 
-/// The records of all pieces in `bytes` that verify, with the address of the first one in each, whatever lies around them. `lsn` is that of
-/// the first byte.
+/// Searches `bytes`, which begin at `lsn`, for intact pieces, even amid corruption. Yields the
+/// first LSN and the decompressed records of each.
 pub fn unpacked_in<'a>(
     bytes: &'a [u8],
     identity: &'a Identity,
@@ -142,7 +147,7 @@ pub fn unpacked_in<'a>(
     })
 }
 
-/// The address after the last table of which the beginning or the end is in `bytes`, the first of them at `lsn`.
+/// The LSN after the last table head, or copy of one, in `bytes`, which begin at `lsn`.
 #[must_use]
 pub fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let places = (0..bytes.len()).step_by(RECORD_ALIGN).rev();
@@ -154,29 +159,31 @@ pub fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
 }
 
 impl Piece {
-    /// Where the table's end lies in the block as stored, if this is the last piece.
+    /// The offset in the stored block after the copy of the table's head, if this is the last
+    /// piece.
     #[must_use]
     pub fn end_of_table(&self) -> usize {
         end_of_table(self.at + self.stored)
     }
 
-    /// Whether these are the bytes that were stored.
+    /// Whether `stored` matches the piece's length and checksum.
     #[must_use]
     pub fn verifies(&self, stored: &[u8]) -> bool {
         stored.len() == self.stored && crc32(stored) == self.crc
     }
 
-    /// The address after its last record.
+    /// The LSN after its last record.
     #[must_use]
     pub fn end(&self) -> Lsn {
         self.lsn.plus(self.len.into())
     }
 
-    /// Its records, each with a bare seal where its header's checksum belongs: [`add_checksum`] completes it. `None` if the bytes that were
-    /// stored are none of a piece.
+    /// Decompresses the piece. Each header's checksum field holds only the mask; [`add_checksum`]
+    /// completes it. Returns `None` if `stored` is malformed.
     #[must_use]
     pub fn unpack(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
-        // What was compressed is never longer than the records. Their length is no longer than LZ4 can make it.
+        // The columnar form is never longer than the records. Reject a length that LZ4 could not
+        // produce, before allocating for it.
         let len = self.len as usize;
         if len > stored.len().saturating_mul(MOST_PER_BYTE) {
             return None;
@@ -193,12 +200,13 @@ impl Piece {
     }
 }
 
-/// The position after a table whose pieces end here.
+/// The offset after the copy of the table's head, given the offset at which the pieces end.
 fn end_of_table(pieces: usize) -> usize {
     in_memory(align_up(pieces as u64, RECORD_ALIGN as u64)) + TABLE
 }
 
-/// Completes the header at the beginning of `record`. Most records of a piece are unpacked for the sake of another one: they are spared this.
+/// Completes the header checksum of the record at the start of `record`. This is done lazily,
+/// because most records of a piece are decompressed only to reach another one.
 pub fn add_checksum(record: &mut [u8]) {
     let Some(plain) = record.first_chunk::<PLAIN_HEADER>() else { return };
     let len = if is_labelled(plain[12]) { LABELLED_HEADER } else { PLAIN_HEADER };
@@ -208,7 +216,7 @@ pub fn add_checksum(record: &mut [u8]) {
     }
 }
 
-/// The same for each of these records.
+/// Calls [`add_checksum`] on each record.
 pub fn add_checksums(records: &mut [u8]) {
     let mut rest = records;
     while let Some((header, payload, _)) = split_record(rest) {
@@ -218,11 +226,12 @@ pub fn add_checksums(records: &mut [u8]) {
     }
 }
 
-/// The number of bytes that one byte of an LZ4 block can stand for, with the headers that are made anew.
+/// The most record bytes that one byte of an LZ4 block can expand to, including restored headers.
 const MOST_PER_BYTE: usize = 255 * LABELLED_HEADER;
 
-/// The fields of a record's header, except for checksums. Expected is a record like the one before, with the next sequence number; those
-/// that differ are stored, the label's by how much.
+/// The fields of a record header without its checksums, delta-encoded. The expected header is the
+/// previous one with the next sequence number. Only fields that differ are stored, and label fields
+/// are stored as differences.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Head {
     /// Length of the payload.
@@ -284,7 +293,8 @@ impl Head {
         (flags < 32).then_some(head)
     }
 
-    /// The header of a record with a payload of this checksum, and its length; not sealed.
+    /// Builds the record header for a payload with checksum `crc`, and returns it with its length.
+    /// The header's own checksum is left zero.
     fn header(&self, crc: [u8; 4]) -> ([u8; LABELLED_HEADER], usize) {
         let mut h = [0; LABELLED_HEADER];
         LE::write_u32(&mut h[4..8], self.len);
@@ -311,7 +321,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// The records that were gathered, of this length together, the first of them at `lsn`.
+/// The inverse of `gather`: restores records with a total size of `len`, the first at `lsn`.
 fn scatter(gathered: &[u8], len: usize, lsn: Lsn, identity: &Identity) -> Option<Vec<u8>> {
     let (mut rest, mut expected, mut at) = (gathered, Head::default(), 0);
     let mut heads = Vec::with_capacity(len / 256);
@@ -377,7 +387,7 @@ mod tests {
         (block, body.len())
     }
 
-    /// Packs a block, its records in one part or in two.
+    /// Compresses a block, in one part or two.
     fn pack<'a>(
         packer: &'a mut Packer,
         block: &[u8],
@@ -390,7 +400,7 @@ mod tests {
         let (mut here, mut pressed) = (behind_header(lsn), Vec::new());
         for part in [first, second] {
             let mut press = Press::default();
-            // The second time its memory is used again.
+            // The second call reuses the buffers.
             (0..2).for_each(|_| press.press(part, here, &identity()).unwrap());
             here = here.plus(part.len() as u64);
             pressed.push(press);
@@ -398,7 +408,7 @@ mod tests {
         packer.pack(block, lsn, &pressed.iter().collect::<Vec<_>>(), &identity(), ALIGN)
     }
 
-    /// The records of a packed block, as they were.
+    /// Decompresses the records of a block.
     fn unpacked(packed: &[u8], lsn: Lsn, body_len: usize) -> Option<Vec<u8>> {
         let pieces = pieces(packed, &identity(), lsn, u32::try_from(body_len).unwrap())??;
         let mut records = Vec::new();

@@ -1,7 +1,7 @@
-//! Crashes: choosing one of the states that POSIX allows.
+//! Crash simulation: choosing one of the disk states that POSIX allows after a power failure.
 //!
-//! Each unsynced thing has a [`Fate`]. A crash is the list of these fates, so it is data: it can be enumerated, drawn
-//! from a seed, and minimised.
+//! Each unsynced change gets a [`Fate`]. A crash is just a list of fates, so crashes can be
+//! enumerated, generated from a seed, and minimised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,38 +12,42 @@ use super::pages::{Pages, Sector, bytes_of, same, sector_of};
 use super::rng::Rng;
 use super::{NameChange, Names, SECTOR, SimDisk, State, TEAR};
 
-/// How a crash treats what was not synced.
+/// How a crash treats unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashStyle {
-    /// All of it is lost: the device is as last synced.
+    /// All unsynced changes are lost.
     LoseAll,
-    /// All of it survives.
+    /// All unsynced changes survive.
     KeepAll,
-    /// Each unsynced thing, in the order of [`SimDisk::unsynced`], is kept if its bit is set and lost otherwise.
+    /// Each unsynced change, in the order of [`SimDisk::unsynced`], survives if its bit is set.
     Subset(u64),
-    /// Each thing gets its own random fate from the seed: kept, lost, an older version, torn, zeroed or garbage.
+    /// Each change gets a random fate from this seed: kept, lost, an older version, torn, zeroed or
+    /// garbage.
     Chaos(u64),
 }
 
-/// The fate of one unsynced thing.
+/// The outcome of a crash for one unsynced change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fate {
-    /// It is as if it had not happened.
+    /// The change is lost.
     Lost,
-    /// It happened.
+    /// The change survives.
     Kept,
-    /// An intermediate version survives, 0 being the oldest: an earlier write of a sector was written back and the
-    /// later one was not, or the file has an intermediate size. Kept if there is no such version.
+    /// An intermediate version survives, 0 being the oldest: an earlier write of a sector was
+    /// written back and the later one was not, or the file has an intermediate size. Kept if there
+    /// is no such version.
     Older(u8),
-    /// Of the eight pieces of a sector, those whose bit is set are new. For a size or a name: kept.
+    /// A torn write: each set bit marks an eighth of the sector that has the new data. A change of
+    /// size or of a directory entry is kept.
     Torn(u8),
-    /// The sector is all zeros. For a size or a name: lost.
+    /// The sector is all zeros. A change of size or of a directory entry is lost.
     Zeroed,
-    /// The sector is garbage from this seed. For a size or a name: lost.
+    /// The sector is garbage generated from this seed. A change of size or of a directory entry is
+    /// lost.
     Garbage(u64),
 }
 
-/// Something that a crash may keep or lose: a sector, a file's size, or a change of names.
+/// An unsynced change that a crash may keep or lose: a sector, a file size, or a directory entry.
 #[derive(Clone, Debug)]
 pub struct Unsynced {
     what: What,
@@ -65,13 +69,15 @@ impl Unsynced {
         matches!(self.what, What::Sector { .. })
     }
 
-    /// Number of versions between the one on the device and the newest, from which [`Fate::Older`] chooses.
+    /// Number of versions between the one on the device and the newest, from which [`Fate::Older`]
+    /// chooses.
     #[must_use]
     pub fn older(&self) -> usize {
         self.older
     }
 
-    /// Whether the newest version is the one on the device anyway, so that kept and lost are the same.
+    /// Whether the newest version equals the one on the device, so that keeping and losing it are
+    /// equivalent.
     #[must_use]
     pub fn same(&self) -> bool {
         self.same
@@ -91,8 +97,9 @@ impl fmt::Display for Unsynced {
 }
 
 impl SimDisk {
-    /// What a crash now may keep or lose: first sectors, then sizes, then name changes, in the order in which
-    /// [`SimDisk::crash_as`] takes fates. Files that can no longer have a name are left out.
+    /// The changes that a crash now could keep or lose: first sectors, then sizes, then directory
+    /// entries. [`SimDisk::crash_as`] takes fates in this order. Files that no directory entry can
+    /// refer to after a crash are omitted.
     #[must_use]
     pub fn unsynced(&self) -> Vec<Unsynced> {
         self.world.lock().state.unsynced()
@@ -110,7 +117,7 @@ impl SimDisk {
         self.crash_as(&self.fates(style))
     }
 
-    /// The fates that a style yields here.
+    /// The fates that `style` assigns to the current unsynced changes.
     #[must_use]
     pub fn fates(&self, style: CrashStyle) -> Vec<Fate> {
         let all = || self.unsynced().into_iter();
@@ -128,8 +135,8 @@ impl SimDisk {
         }
     }
 
-    /// The disk after a power failure now, with these fates for the unsynced things. If the list is too short, the
-    /// rest is lost.
+    /// The disk after a power failure now, with these fates for the unsynced changes. Changes
+    /// beyond the end of the list are lost.
     #[must_use]
     pub fn crash_as(&self, fates: &[Fate]) -> SimDisk {
         let world = self.world.lock();
@@ -155,7 +162,7 @@ fn any_fate(unsynced: &Unsynced, rng: &mut Rng) -> Fate {
 }
 
 impl State {
-    /// The files that may have a name after a crash.
+    /// The files that a directory entry may refer to after a crash.
     fn reachable(&self) -> BTreeSet<usize> {
         let pending = self.pending.iter().filter_map(|c| match c {
             NameChange::Set { inode, .. } | NameChange::Rename { inode, .. } => Some(*inode),
@@ -210,7 +217,7 @@ impl State {
         State { copies_on_write, copied, ..State::synced(&names, &devices) }
     }
 
-    /// Only what is on the device, without files that have no name.
+    /// A fully synced state with these device contents, without unlinked files.
     fn synced(names: &Names, devices: &BTreeMap<usize, (&Inode, Pages)>) -> State {
         let mut state = State::default();
         let mut moved = BTreeMap::new();
@@ -284,7 +291,8 @@ fn tear(old: &[u8; SECTOR], new: &[u8; SECTOR], mask: u8) -> Sector {
 }
 
 impl NameChange {
-    /// Each unsynced name change happened or did not, independently; a rename as a whole.
+    /// Applies one directory change. Each change survives or not independently, and a rename is
+    /// atomic.
     fn apply(&self, names: &mut Names) {
         match self {
             NameChange::Set { name, inode } => {

@@ -1,7 +1,8 @@
 //! The directories of a simulated machine.
 //!
-//! A handle refers to a directory, not to its name: while the handle is open, the directory may be renamed and
-//! another one may take its name. So a handle holds a number, and the names for it are looked up at each call.
+//! A handle refers to a directory, not to its name: while the handle is open, the directory may be
+//! renamed and another one may take its name. So a handle holds a number, and the names for it are
+//! looked up at each call.
 
 use std::io;
 use std::path::Path;
@@ -13,8 +14,8 @@ impl SimDisk {
     /// Renames a subdirectory, durably, as `rename(2)` does. Open handles continue to work in it.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] when it does not exist, [`io::ErrorKind::AlreadyExists`] when the new name is
-    /// taken.
+    /// [`io::ErrorKind::NotFound`] when it does not exist, [`io::ErrorKind::AlreadyExists`] when
+    /// the new name is taken.
     pub fn move_directory(&self, from: &str, to: &str) -> io::Result<()> {
         let mut world = self.world.lock();
         let here = world.state.prefix(self.directory)?;
@@ -29,8 +30,8 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Removes a subdirectory with everything in it, durably. Open handles can no longer reach anything by name, but
-    /// open files stay usable.
+    /// Removes a subdirectory with everything in it, durably. Open handles can no longer reach
+    /// anything by name, but open files stay usable.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] when it does not exist.

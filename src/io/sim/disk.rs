@@ -1,4 +1,5 @@
-//! The simulated directory and files behind the [`Disk`](crate::io::Disk) and [`File`](crate::io::File) traits.
+//! The simulated directory and files behind the [`Disk`](crate::io::Disk) and
+//! [`File`](crate::io::File) traits.
 
 use std::io;
 use std::ops::Range;
@@ -17,7 +18,8 @@ use crate::io::{Access, Allocated, Disk, File, Lock};
 use crate::util::size::in_memory;
 
 impl World {
-    /// Records a call, and fails it if the plan says so. Returns faults that the call itself must act on.
+    /// Records a call, and fails it if the plan says so. Returns faults that the call itself must
+    /// act on.
     fn call(&mut self, call: Call, name: &Arc<str>, with: With) -> io::Result<Option<Fault>> {
         if self.off {
             return Err(error(EIO));
@@ -137,7 +139,7 @@ impl Disk for SimDisk {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // A removed directory can be synced: nothing in it has a name.
+        // Syncing a removed directory succeeds: it has no entries.
         let prefix = self.prefix().ok();
         let mut world = self.world.lock();
         match world.call(Call::SyncDir, &self.here(), With::Nothing)? {
@@ -153,7 +155,7 @@ impl Disk for SimDisk {
     }
 
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        // Directories are always durable; only names of files can be lost.
+        // Directories are always durable; only the entries of files can be lost.
         Ok(Arc::new(self.below(name, true)?))
     }
 
@@ -244,7 +246,7 @@ impl SimFile {
         Ok(())
     }
 
-    /// Finds room for bytes that are about to be written within the file. Returns up to where there is some.
+    /// Allocates space for a write within the file. Returns the offset up to which there is space.
     fn place(&self, world: &mut World, bytes: Range<usize>) -> io::Result<usize> {
         if bytes.is_empty() {
             return Ok(bytes.end);

@@ -1,15 +1,15 @@
-//! Errors by the numbers that Linux gives them, so that a planned fault means the same on every system.
+//! Translation of Linux error numbers, so that an injected fault means the same on every platform.
 
 use std::io;
 
 /// Input or output failed.
 pub(super) const EIO: i32 = 5;
-/// A signal came before anything was done.
+/// The call was interrupted by a signal.
 const EINTR: i32 = 4;
 
 /// The error that has this number on Linux.
 pub(super) fn error(number: i32) -> io::Error {
-    // No call of Windows is interrupted, so that none of its numbers means this.
+    // Windows calls are never interrupted, so it has no code for this.
     if cfg!(windows) && number == EINTR {
         return io::ErrorKind::Interrupted.into();
     }
@@ -17,7 +17,7 @@ pub(super) fn error(number: i32) -> io::Error {
     io::Error::from_raw_os_error(here.map_or(number, |(_, here)| *here))
 }
 
-/// Numbers of Linux that have another meaning here, and what the system calls the same.
+/// Linux error numbers that differ on this platform, each with its local equivalent.
 #[cfg(target_os = "linux")]
 const ELSEWHERE: &[(i32, i32)] = &[];
 

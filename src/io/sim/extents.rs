@@ -1,25 +1,26 @@
-//! Space that a file takes, and what a write into it needs.
+//! Space accounting for a simulated file: the extra space that a write needs.
 //!
 //! ```text
 //!                 reserved    written once    written again
 //!  in place       nothing     nothing         nothing
-//!  copied         nothing     nothing         a second place, until the next sync
-//!  shared         a place of its own, once: the old one belongs to the copy
+//!  copy-on-write  nothing     nothing         a second extent, until the next sync
+//!  shared         a new extent, once: the old one belongs to the copy
 //! ```
 
 use std::ops::Range;
 
 use super::SECTOR;
 
-/// The sectors of one file. What lies beyond the lists was not written, and is not shared.
+/// The allocation state of each sector of a file. Sectors beyond the vectors are unwritten and
+/// unshared.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Extents {
     written: Vec<bool>,
-    /// Space counted with the copy and not here.
+    /// Sectors shared with a reflink copy. Their space is charged to the copy.
     shared: Vec<bool>,
-    /// Have a second place.
+    /// Sectors that occupy two extents, the old and the new, until the next sync.
     twice: Vec<bool>,
-    /// The file was marked to be written in place.
+    /// Copy-on-write is disabled for this file.
     pub(super) in_place: bool,
 }
 
@@ -46,19 +47,20 @@ pub(super) fn sectors(bytes: Range<usize>) -> Range<usize> {
 }
 
 impl Extents {
-    /// Those of a file of this length that was written as a whole.
+    /// The extents of a fully written file of this length.
     pub(super) fn of_written(len: usize) -> Self {
         Extents { written: vec![true; len.div_ceil(SECTOR)], ..Extents::default() }
     }
 
-    /// Whether writing this sector takes new space, if the disk copies on write or if it does not.
+    /// Whether writing this sector needs new space. `copies` says whether the disk is
+    /// copy-on-write.
     pub(super) fn needs_place(&self, sector: usize, copies: bool) -> bool {
         let copied =
             copies && !self.in_place && is_set(&self.written, sector) && !is_set(&self.twice, sector);
         copied || is_set(&self.shared, sector)
     }
 
-    /// The sector is written.
+    /// Records a write to the sector.
     pub(super) fn write(&mut self, sector: usize, copies: bool) {
         if self.needs_place(sector, copies) && !is_set(&self.shared, sector) {
             set(&mut self.twice, sector, true);
@@ -67,7 +69,7 @@ impl Extents {
         set(&mut self.written, sector, true);
     }
 
-    /// The old places are given up.
+    /// Frees the old extents of overwritten sectors.
     pub(super) fn sync(&mut self) {
         self.twice.clear();
     }
@@ -78,12 +80,13 @@ impl Extents {
         }
     }
 
-    /// Space that the file takes for itself, if it has this length.
+    /// The space charged to the file, given its length.
     pub(super) fn own_bytes(&self, len: usize) -> u64 {
         len as u64 - self.shared_bytes(len) + bytes(&self.twice)
     }
 
-    /// Shares what was written with a copy. Returns the space that belongs to the copy from now on.
+    /// Shares the written sectors with a reflink copy. Returns the space that is now charged to the
+    /// copy.
     pub(super) fn share(&mut self, len: usize) -> u64 {
         let before = self.shared_bytes(len);
         self.shared.clone_from(&self.written);
@@ -95,7 +98,7 @@ impl Extents {
         bytes(&self.shared).min(len as u64)
     }
 
-    /// Gives the shared sectors places of their own.
+    /// Gives the shared sectors their own extents.
     pub(super) fn unshare(&mut self) {
         self.shared.clear();
     }

@@ -1,4 +1,4 @@
-//! Fault injection: what goes wrong, and when.
+//! Fault injection: which calls fail, and how.
 
 use std::io;
 
@@ -71,26 +71,28 @@ pub enum Trigger {
     Nth(Call, u64),
     /// At every call of this kind from the n-th on.
     From(Call, u64),
-    /// At every call of any kind from the n-th on: a device that is gone, or a disk that stays full.
+    /// At every call of any kind from the n-th on: a device that is gone, or a disk that stays
+    /// full.
     Since(u64),
 }
 
 /// The state after a failed sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncFailure {
-    /// The pages are clean in the cache but not on the device (like ext4): a later sync returns `Ok` and writes
-    /// nothing.
+    /// The pages are clean in the cache but not on the device (like ext4): a later sync returns
+    /// `Ok` and writes nothing.
     DropsPages,
     /// The pages stay dirty (like btrfs).
     KeepsDirty,
 }
 
-/// What happens.
+/// The effect of an injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The call fails with this error and has no effect.
     Error(io::ErrorKind),
-    /// The call fails with the operating system's error that has this number on Linux, and has no effect.
+    /// The call fails with the operating system's error that has this number on Linux, and has no
+    /// effect.
     Os(i32),
     /// A write accepts, or a read returns, only half of the bytes; other calls are not affected.
     Short,
@@ -98,7 +100,8 @@ pub enum Fault {
     Nothing,
     /// A sync fails with `EIO`; other calls are not affected.
     Sync(SyncFailure),
-    /// A sync returns `Ok` and does nothing. No honest device does this: it is for negative controls in tests.
+    /// A sync returns `Ok` and does nothing. No honest device does this: it is for negative
+    /// controls in tests.
     Lie,
     /// The power goes off: this call and all later ones fail and have no effect.
     PowerOff,

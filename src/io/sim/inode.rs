@@ -1,4 +1,4 @@
-//! One file: what reads see, what is on the device, and what may have been written back.
+//! A simulated file: its page cache, its synced content, and its unsynced writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use super::pages::{Pages, SECTOR, Sector, same};
 /// A file's bytes.
 #[derive(Clone, Debug)]
 pub(super) struct Inode {
-    /// The name it is known by, for messages.
+    /// The file's name, for messages.
     pub(super) name: Arc<str>,
-    /// What reads see.
+    /// The page cache, which serves reads.
     pub(super) cache: Pages,
-    /// What is certainly on the device.
+    /// The synced content.
     pub(super) device: Pages,
     /// Sectors written but not synced.
     pub(super) pending: BTreeMap<usize, Pending>,
@@ -24,8 +24,8 @@ pub(super) struct Inode {
     pub(super) extents: Extents,
 }
 
-/// A sector written but not synced. The device may hold any of its versions: the system writes a dirty page back at
-/// any time, and a later version may then be lost.
+/// A sector that was written but not synced. The device may hold any of its versions, because the
+/// OS can write back a dirty page at any time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending {
     /// Versions between the device's and the cache's, oldest first.
@@ -89,13 +89,13 @@ impl Inode {
         if old != self.device.len() && !self.sizes.contains(&old) {
             self.sizes.push(old);
         }
-        // What is cut off reads as zeros if the file grows again. Growing changes no byte of a sector.
+        // Truncated bytes read as zeros if the file grows again. Growing does not dirty any sector.
         (len / SECTOR..old.div_ceil(SECTOR)).for_each(|sector| self.touch(sector));
         self.cache.resize(len);
         self.extents.resize(len);
     }
 
-    /// A successful sync. What an earlier one dropped is clean and is not written.
+    /// A successful sync. Pages that a failed sync marked clean are not written.
     pub(super) fn sync(&mut self) {
         self.device.resize(self.cache.len());
         self.extents.sync();
@@ -114,7 +114,8 @@ impl Inode {
         self.pending.values_mut().for_each(|p| p.dropped = true);
     }
 
-    /// The system reclaims clean pages: what a failed sync dropped is read from the device from now on.
+    /// Evicts clean pages, so that pages dropped by a failed sync are read from the device from now
+    /// on.
     pub(super) fn evict(&mut self) {
         let (cache, device) = (&mut self.cache, &self.device);
         self.pending.retain(|sector, p| {
@@ -123,7 +124,8 @@ impl Inode {
             }
             !p.dropped
         });
-        // A page beyond the end of the device's file comes back whole, and the cache's file may be shorter.
+        // A page beyond the end of the device's file comes back whole, and the cache's file may be
+        // shorter.
         let len = self.cache.len();
         self.cache.resize(len.next_multiple_of(SECTOR));
         self.cache.resize(len);

@@ -1,5 +1,5 @@
-//! A simulated disk: separate volatile and durable content, crashes that leave any state POSIX allows, faults at any
-//! call.
+//! A simulated disk for crash and fault testing. It separates volatile from durable content, can
+//! crash into any state that POSIX allows, and can fail any call.
 //!
 //! ```text
 //!   write, set_len        sync            crash
@@ -8,21 +8,24 @@
 //!   remove            directory sync               or garbage; of each size and name not synced, the old or the new
 //! ```
 //!
-//! A [`SimDisk`] is a handle on a simulated machine's directory; pass it to a program as its [`Disk`](super::Disk).
-//! With a single-threaded program, everything is determined by the seed.
+//! A [`SimDisk`] is a handle to a directory on a simulated machine; pass it to the code under test
+//! as its [`Disk`](super::Disk). A single-threaded run is fully determined by its seed.
 //!
-//! * [`SimDisk::plan`] sets which call fails and how: an operating system error, a short write, a failed sync that
-//!   drops or keeps its pages, a power failure. [`SimDisk::set_space`] limits its space, [`SimDisk::break_sector`]
-//!   makes a sector unreadable.
-//! * [`SimDisk::copy_on_write`] and [`SimDisk::share_files`] make bytes take new space when they are written again.
-//! * [`SimDisk::crash`] returns the disk after a power failure; [`SimDisk::kill`] the one after the process was
-//!   killed, when the cache survives. [`SimDisk::evict`] drops from the cache what a failed sync left clean.
-//! * [`SimDisk::unsynced`] lists what a crash may keep or lose, and [`SimDisk::crash_as`] decides about each item, so
-//!   all combinations can be enumerated.
-//! * [`SimDisk::keep_history`] makes one run serve for a crash at each of its calls: [`SimDisk::before`] is the disk
-//!   as it was then. [`SimDisk::fingerprint`] tells whether a state was seen before.
-//! * [`SimDisk::move_directory`] and [`SimDisk::remove_directory`] change what a path leads to; handles opened before
-//!   still work in the directory.
+//! * [`SimDisk::plan`] sets which call fails and how: an operating system error, a short write, a
+//!   failed sync that drops or keeps its pages, a power failure. [`SimDisk::set_space`] limits its
+//!   space, [`SimDisk::break_sector`] makes a sector unreadable.
+//! * [`SimDisk::copy_on_write`] and [`SimDisk::share_files`] make bytes take new space when they
+//!   are written again.
+//! * [`SimDisk::crash`] returns the disk after a power failure; [`SimDisk::kill`] the one after the
+//!   process was killed, when the cache survives. [`SimDisk::evict`] drops from the cache what a
+//!   failed sync left clean.
+//! * [`SimDisk::unsynced`] lists what a crash may keep or lose, and [`SimDisk::crash_as`] decides
+//!   about each item, so all combinations can be enumerated.
+//! * [`SimDisk::keep_history`] makes one run serve for a crash at each of its calls:
+//!   [`SimDisk::before`] is the disk as it was then. [`SimDisk::fingerprint`] tells whether a state
+//!   was seen before.
+//! * [`SimDisk::move_directory`] and [`SimDisk::remove_directory`] change what a path leads to;
+//!   handles opened before still work in the directory.
 //! * [`SimDisk::trace`] lists the calls.
 //!
 //! # A crash at every call
@@ -40,7 +43,7 @@
 //! let disk = SimDisk::new();
 //! disk.keep_history();
 //! let wal = open(&disk)?;
-//! let mut acknowledged = Vec::new(); // the call before which each record was
+//! let mut acknowledged = Vec::new(); // the call count at each acknowledgement
 //! for n in 0..3u8 {
 //!     wal.append([n; 100])?;
 //!     acknowledged.push(disk.calls());
@@ -56,8 +59,8 @@
 //! # Ok::<(), Error>(())
 //! ```
 //!
-//! Assumptions: directories themselves are durable, a rename is atomic, and bytes of a file that were never written
-//! read as zeros.
+//! Assumptions: directories themselves are durable, a rename is atomic, and bytes of a file that
+//! were never written read as zeros.
 
 mod crash;
 mod directory;
@@ -103,7 +106,7 @@ struct DirectoryId(u64);
 /// The top directory.
 const TOP: DirectoryId = DirectoryId(0);
 
-/// A name change that no directory sync has covered.
+/// A change to a directory entry that has not been synced.
 #[derive(Clone, Debug)]
 enum NameChange {
     Set { name: Arc<str>, inode: usize },
@@ -113,22 +116,23 @@ enum NameChange {
 
 type Names = BTreeMap<Arc<str>, usize>;
 
-/// Files and names. Copies share what neither of them changes.
+/// All files and directory entries. Clones share unchanged data.
 #[derive(Clone, Debug, Default)]
 struct State {
     inodes: Vec<Arc<Inode>>,
-    /// Names as the running system sees them.
+    /// The directory entries that the running OS sees.
     names: Arc<Names>,
-    /// Names on the device.
+    /// The synced directory entries.
     durable_names: Arc<Names>,
     pending: Vec<NameChange>,
-    /// The subdirectories, and the key prefix of the files in each: the directory's names, each followed by a slash.
+    /// The subdirectories, and the key prefix of the files in each: the directory's names, each
+    /// followed by a slash.
     directories: BTreeMap<DirectoryId, String>,
     /// Number of subdirectories ever created.
     directories_made: u64,
-    /// Bytes that are written again take new space, unless their file was marked.
+    /// Overwrites need new space, unless copy-on-write is disabled for the file.
     copies_on_write: bool,
-    /// Space of copies that share bytes with files here.
+    /// The space charged to reflink copies of these files.
     copied: u64,
 }
 
@@ -136,7 +140,7 @@ struct State {
 #[derive(Debug, Default)]
 struct World {
     state: State,
-    /// Held locks: each by its directory, whatever that is called now, and its name there.
+    /// The held locks, by directory id and lock name.
     locks: BTreeSet<(DirectoryId, Arc<str>)>,
     plan: FaultPlan,
     calls: u64,
@@ -162,7 +166,7 @@ impl SimDisk {
         SimDisk { world: Arc::default(), path: PathBuf::from("sim"), directory: TOP }
     }
 
-    /// Another machine's disk, with the path of this one.
+    /// A disk on a separate machine, with this state and the same path.
     fn beside(&self, state: State, space: Option<u64>) -> SimDisk {
         let world = Arc::new(Mutex::new(World { state, space, ..World::default() }));
         SimDisk { world, path: self.path.clone(), directory: self.directory }
@@ -188,8 +192,8 @@ impl SimDisk {
         self.world.lock().trace.iter().map(ToString::to_string).collect()
     }
 
-    /// From now on the disk remembers its state before each call that changes something. Setting a plan, which
-    /// restarts the call count, clears the history.
+    /// From now on the disk remembers its state before each call that changes something. Setting a
+    /// plan, which restarts the call count, clears the history.
     pub fn keep_history(&self) {
         self.world.lock().history = Some(BTreeMap::new());
     }
@@ -200,8 +204,8 @@ impl SimDisk {
         self.world.lock().history.iter().flat_map(|h| h.keys().copied()).collect()
     }
 
-    /// The disk as it was before call `call`, to be crashed or killed: the state that a program leaves if that call
-    /// and everything after it fails.
+    /// The disk as it was before call `call`, to be crashed or killed: the state that a program
+    /// leaves if that call and everything after it fails.
     #[must_use]
     pub fn before(&self, call: u64) -> Option<SimDisk> {
         let world = self.world.lock();
@@ -214,14 +218,15 @@ impl SimDisk {
         self.world.lock().space = bytes;
     }
 
-    /// From now on the disk copies on write: bytes that are written again take a second place until the next sync, unless
-    /// their file was marked while it was empty ([`File::write_in_place`](super::File::write_in_place)).
+    /// Makes the disk copy-on-write: an overwritten sector takes twice the space until the next
+    /// sync, unless [`File::write_in_place`](super::File::write_in_place) was called while its file
+    /// was empty.
     pub fn copy_on_write(&self) {
         self.world.lock().state.copies_on_write = true;
     }
 
-    /// Somebody copies all files to another directory, and the file system lets the copies share their bytes, as XFS and
-    /// btrfs do for `cp`: what was written takes new space when it is written again, and removing a file frees none of it.
+    /// Simulates a reflink copy of all files, as `cp` makes on XFS and btrfs. Overwriting existing
+    /// data then needs new space, and removing a file frees none of the shared space.
     pub fn share_files(&self) {
         let mut world = self.world.lock();
         let state = &mut world.state;
@@ -247,7 +252,7 @@ impl SimDisk {
         world.state.named(name).map(|i| i.cache.to_vec())
     }
 
-    /// Puts a file there as if it had always existed: bytes and name durable.
+    /// Adds a file whose content and directory entry are already durable.
     pub fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
         let mut world = self.world.lock();
         let (state, name) = (&mut world.state, Arc::<str>::from(name));
@@ -284,14 +289,14 @@ impl SimDisk {
         self.beside(world.state.clone(), world.space)
     }
 
-    /// The system drops clean pages from its cache. Pages that a failed sync marked clean are not on the device, so
-    /// reads return what is there ([`SyncFailure::DropsPages`]).
+    /// Evicts clean pages from the page cache. Pages that a failed sync marked clean never reached
+    /// the device, so reads then return the old data ([`SyncFailure::DropsPages`]).
     pub fn evict(&self) {
         let mut world = self.world.lock();
         world.state.inodes.iter_mut().for_each(|inode| Arc::make_mut(inode).evict());
     }
 
-    /// A number that distinguishes states of the disk: names, contents, and whether something is unsynced.
+    /// A hash of the disk's state: names, contents, and whether anything is unsynced.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         let world = self.world.lock();
@@ -312,7 +317,8 @@ impl SimDisk {
 impl State {
     /// The file with this index.
     ///
-    /// **Invariant.** Names and name changes refer to existing files: files are added and never removed.
+    /// **Invariant.** Names and name changes refer to existing files: files are added and never
+    /// removed.
     fn inode(&self, at: usize) -> &Arc<Inode> {
         assert!(at < self.inodes.len(), "a name leads to file {at} of {}", self.inodes.len());
         #[allow(clippy::indexing_slicing)] // just asserted

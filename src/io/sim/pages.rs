@@ -1,6 +1,7 @@
 //! A file's bytes in sectors, shared between copies until one of them writes.
 //!
-//! A crash sweep copies the whole disk at every call and for every state, and nearly all of a copy never changes.
+//! A crash sweep copies the whole disk at every call and for every state, and nearly all of a copy
+//! never changes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -120,7 +121,7 @@ impl Pages {
         all
     }
 
-    /// A number that distinguishes contents.
+    /// A hash of the content.
     pub(super) fn fingerprint(&self) -> u64 {
         self.sectors.iter().fold(mix(0, self.len as u64), |sum, s| mix(sum, digest(s)))
     }

@@ -1,6 +1,7 @@
 //! Seeded random numbers.
 
-/// A small pseudo-random number generator (`SplitMix64`): the same sequence everywhere for the same seed.
+/// A small pseudo-random number generator (`SplitMix64`): the same sequence everywhere for the same
+/// seed.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 

@@ -26,7 +26,7 @@ fn write(file: &Arc<dyn File>, sector: usize, fill: u8) {
     assert_eq!(file.write_at(&[fill; SECTOR], (sector * SECTOR) as u64).unwrap(), SECTOR);
 }
 
-/// What the system calls a failure of input or output.
+/// This platform's error code for `EIO`.
 fn failed() -> Option<i32> {
     errno::error(errno::EIO).raw_os_error()
 }
@@ -56,7 +56,7 @@ fn of_two_unsynced_writes_the_earlier_alone_may_be_on_the_device() {
     assert_eq!((unsynced.len(), unsynced[0].older()), (1, 2));
     let found = |fate| firsts(&disk.crash_as(&[fate]))[2];
     assert_eq!([Fate::Lost, Fate::Older(0), Fate::Older(1), Fate::Kept].map(found), [OLD, 5, 6, 7]);
-    // And the seed reaches it.
+    // Random crashes reach these states too.
     let seen: BTreeSet<u8> = (0..100).map(|s| firsts(&disk.crash(CrashStyle::Chaos(s)))[2]).collect();
     assert!([OLD, 5, 6, 7, 0].iter().all(|b| seen.contains(b)), "{seen:?}");
     file.sync_data().unwrap();
@@ -231,7 +231,7 @@ fn a_broken_sector_and_a_full_disk() {
 
 #[test]
 fn one_run_holds_the_state_before_each_call() {
-    // A remembered state is the one left by a run that was cut off there.
+    // Each recorded state equals the state of a run that lost power at that call.
     let run = |disk: &SimDisk| -> io::Result<()> {
         let file = disk.create("f")?;
         file.set_len(3 * SECTOR as u64)?;

@@ -1,4 +1,7 @@
-//! LZ4, from `lz4_flex`, in its variants without `unsafe`.
+//! The LZ4 payload codec, based on `lz4_flex`.
+//!
+//! Decoding, which reads bytes from disk, uses that crate's safe, bounds-checked decoder. Encoding
+//! uses its faster encoder, which contains `unsafe` code. A stored payload is:
 //!
 //! ```text
 //!  0  u32 length of the payload in bytes
@@ -21,14 +24,16 @@ const LEAST: usize = 64;
 /// The maximum number of payload bytes that one byte of an LZ4 block can produce.
 const MOST_PER_BYTE: u64 = 255;
 
-/// Compresses payloads with LZ4. A payload that would shrink by less than a sixteenth is stored as it is.
+/// Compresses payloads with LZ4. A payload that would shrink by less than a sixteenth is stored
+/// uncompressed.
 ///
-/// The codec's number is 1.
+/// The codec's id is 1. It uses `lz4_flex`, whose decoder is built without `unsafe` code; its
+/// encoder contains some.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lz4;
 
 impl Lz4 {
-    /// The codec's number in the log.
+    /// The codec's id, as stored in records.
     pub const ID: NonZeroU16 = NonZeroU16::MIN;
 }
 

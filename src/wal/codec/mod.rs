@@ -1,4 +1,4 @@
-//! Codecs: transform payloads on their way into the log and back, for compression or encryption.
+//! Payload codecs: pluggable compression or encryption of individual records.
 //!
 //! ```text
 //!  push ── parts ──> Codec::encode ──> record: id of the codec, stored bytes, their length and checksum
@@ -6,9 +6,10 @@
 //!  Record::payload <── Codec::decode <───┴─ read, and verified, first
 //! ```
 //!
-//! **Invariants.** A record states which codec encoded it, or that it is stored unchanged; nothing is guessed from
-//! its bytes. Only verified bytes are decoded. A log with a codec accepts no batch that was made without it; only
-//! data already stored in the log may be rewritten as it is.
+//! **Invariants.** Each record header names the codec that encoded it, or none; the codec is never
+//! guessed from the payload. A payload is decoded only after it passes its checksum. A log with a
+//! codec rejects batches that were built without it; only records that are already in the log may
+//! be rewritten unchanged.
 
 #[cfg(feature = "lz4")]
 mod lz4;
@@ -24,23 +25,24 @@ use crate::error::DecodeError;
 
 /// Encodes and decodes payloads; see [`Options::codec`](crate::Options::codec).
 ///
-/// Each record is encoded separately. Not encoded: labels, lengths, empty payloads, summaries in footers, and files
-/// that a layer above keeps beside the log.
+/// Each record is encoded separately. Not encoded: labels, lengths, empty payloads, summaries in
+/// footers, and files that a layer above keeps beside the log.
 ///
-/// The methods are called on the thread that pushes into a batch or reads, without holding any lock of the log.
+/// The methods are called on the thread that pushes into a batch or reads, without holding any lock
+/// of the log.
 pub trait Codec: Send + Sync {
-    /// The codec's number in the log. It must not change while the log holds records that the codec encoded. Numbers
-    /// below 256 are reserved for this crate.
+    /// The codec's id, which is stored in each record. It must not change while the log holds
+    /// records that the codec encoded. Ids below 256 are reserved for this crate.
     fn id(&self) -> NonZeroU16;
 
-    /// Appends the encoded form of a payload, given in pieces, to `out`, which is empty. Returns `false` if the
-    /// payload should be stored as it is; then `out` is ignored. A codec that encrypts must always return `true`;
-    /// otherwise the payload is stored unencrypted.
+    /// Appends the encoded form of a payload, given in pieces, to `out`, which is empty. Returns
+    /// `false` if the payload should be stored as it is; then `out` is ignored. A codec that
+    /// encrypts must always return `true`; otherwise the payload is stored unencrypted.
     fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool;
 
-    /// Decodes `stored` and appends the payload to `out`, which is empty. If the payload would be longer than
-    /// `max_len`, it must refuse before allocating memory for it. `stored` has been verified: up to a 32-bit
-    /// checksum, it is what [`encode`](Codec::encode) produced.
+    /// Decodes `stored` and appends the payload to `out`, which is empty. If the payload would be
+    /// longer than `max_len`, it must refuse before allocating memory for it. `stored` has been
+    /// verified: up to a 32-bit checksum, it is what [`encode`](Codec::encode) produced.
     ///
     /// # Errors
     /// Why these bytes cannot be decoded.
@@ -76,7 +78,7 @@ impl Encoder {
         self.0.as_ref().map(|codec| codec.id())
     }
 
-    /// Whether both are the same codec, not merely two with the same number: another one may have another key.
+    /// Whether both are the same codec instance. Equal ids are not enough: the keys may differ.
     #[inline]
     pub(crate) fn is(&self, other: &Encoder) -> bool {
         match (&self.0, &other.0) {
@@ -86,7 +88,8 @@ impl Encoder {
         }
     }
 
-    /// The number of the codec that encoded the payload into `out`; `None` if it should be stored as it is.
+    /// Encodes the payload into `out` and returns the codec's id, or `None` if it should be stored
+    /// unchanged.
     #[inline]
     pub(crate) fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> Option<NonZeroU16> {
         let codec = self.0.as_ref()?;
@@ -127,7 +130,7 @@ impl Decoder {
         Decoder { codecs: Vec::new(), max_len }
     }
 
-    /// Adds a codec. `false` if there already is a different one with this number.
+    /// Adds a codec. Returns `false` if a different codec already has its id.
     pub(crate) fn add(&mut self, codec: Arc<dyn Codec>) -> bool {
         let same = self.codecs.iter().find(|known| known.id() == codec.id());
         if let Some(known) = same {

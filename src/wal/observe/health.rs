@@ -1,4 +1,4 @@
-//! The state of a log at one moment: the answer of [`Wal::health`](crate::Wal::health).
+//! [`Health`]: a snapshot of a log's condition, as returned by [`Wal::health`](crate::Wal::health).
 //!
 //! ```text
 //!  facts, several at once                         the most severe one, to match on
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use crate::error::Error;
 
-/// A disk call of the log that has not returned yet or, where stated, one that has.
+/// An I/O call of the log. It is still in progress, unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -42,36 +42,41 @@ impl fmt::Display for DiskCall {
     }
 }
 
-/// The state of a log at one moment; see [`Wal::health`](crate::Wal::health).
+/// A snapshot of a log's condition; see [`Wal::health`](crate::Wal::health).
 ///
-/// Several things can be wrong at once, so each has a field; [`Health::condition`] is the most severe of them.
+/// Several things can be wrong at once, so each has a field; [`Health::condition`] is the most
+/// severe of them.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Health {
-    /// Why nothing is acknowledged any more: a write or a sync of the commit path failed. Permanent for this handle.
+    /// The write or sync error that poisoned the log. A poisoned log acknowledges no more writes
+    /// until it is reopened.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub poisoned: Option<Error>,
-    /// Of the calls that have not returned, the one that has lasted longest, however briefly. Commits do not
-    /// necessarily wait for it: it may prepare a segment, write a footer or the superblock, or remove a file.
+    /// The longest-running I/O call in progress, even if it is not slow. Commits do not necessarily
+    /// wait for it: it may be preallocating a segment, writing a footer or the superblock, or
+    /// removing a file.
     pub longest_call: Option<DiskCall>,
-    /// How long the oldest write that is not yet durable has waited; `None` when everything is durable. Measured from
-    /// when it was staged, or from when it found no segment to be staged in. This tells whether commits get through.
+    /// The age of the oldest write that is not yet durable; `None` if all writes are durable. It is
+    /// measured from when the write was staged, or began to wait for a segment. Use it to tell
+    /// whether commits make progress.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_nanos"))]
     pub oldest_write: Option<Duration>,
-    /// The last preparation of a segment failed with this error because the disk or a quota is full, and none has
-    /// succeeded since. Space that is already prepared can still be written to. Segments made from the reserve do not
-    /// count.
+    /// The error of the last segment preallocation, if it failed because the disk or a quota is
+    /// full. Space that is already preallocated can still be written. A segment created from the
+    /// reserve does not clear this error.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub full: Option<Error>,
-    /// Number of segments read without a memory mapping although the options ask for one and the disk supports it.
-    /// Reading them takes a system call; nothing else differs.
+    /// Number of segments read without a memory mapping although the options ask for one and the
+    /// disk supports it. Reading them takes a system call; nothing else differs.
     pub without_mapping: u64,
-    /// The standby directory, while the log goes on there because its own disk failed, hung or was full.
+    /// The standby directory, while the log has failed over to it.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_path"))]
     pub on_standby: Option<PathBuf>,
-    /// Why the standby would not take over. While the log is written to and does not need it, it tries that every
-    /// [`Options::return_after`](crate::Options::return_after), and on after a failure; this is the error of the last attempt.
+    /// The error of the last standby probe, if it failed: a failover would not work now. The log
+    /// probes an idle standby every [`Options::return_after`](crate::Options::return_after) while
+    /// it is being written to, and keeps probing after a failure.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub standby_failed: Option<Error>,
     /// Duration from which a call makes the log busy.
@@ -83,16 +88,17 @@ pub struct Health {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Condition<'a> {
-    /// Nothing is acknowledged any more, for this reason. Reopen the log.
+    /// The log was poisoned by this error and acknowledges no more writes. Reopen it.
     Poisoned(&'a Error),
-    /// This call has not returned for [`Options::slow_sync`](crate::Options::slow_sync) or longer. It may still
-    /// return.
+    /// This call has not returned for [`Options::slow_sync`](crate::Options::slow_sync) or longer.
+    /// It may still return.
     Busy(&'a DiskCall),
-    /// No segment can be made: the disk or a quota is full.
+    /// No new segment can be created, because the disk or a quota is full.
     Full(&'a Error),
-    /// The log goes on in its standby, because the disk of its own directory failed, hung or was full.
+    /// The log has failed over to its standby, because the primary disk failed, stalled or was
+    /// full.
     OnStandby(&'a Path),
-    /// The standby would not take over, for this reason. Writes go on.
+    /// The standby is unusable, for this reason. Writes to the primary continue.
     StandbyFailed(&'a Error),
     /// Number of segments that are read without the mapping that the options ask for.
     WithoutMapping(u64),
@@ -101,7 +107,7 @@ pub enum Condition<'a> {
 }
 
 impl Health {
-    /// The answer in a process that did not open the log: this handle will never acknowledge anything there.
+    /// The health reported in a forked child, where the handle can never acknowledge a write.
     pub(crate) fn of_another_process(error: Error) -> Self {
         Health {
             poisoned: Some(error),
@@ -152,8 +158,8 @@ impl Health {
         matches!(self.condition(), Condition::Healthy)
     }
 
-    /// Whether a write has waited `limit` or longer without becoming durable, or never will become durable. For a
-    /// replica that asks this at each tick, the limit is an election timeout.
+    /// Whether a write has waited `limit` or longer without becoming durable, or never will become
+    /// durable. For a replica that asks this at each tick, the limit is an election timeout.
     #[must_use]
     pub fn is_stuck(&self, limit: Duration) -> bool {
         self.poisoned.is_some() || self.oldest_write.is_some_and(|waits| waits > limit)

@@ -1,12 +1,13 @@
-//! Observers: a trait through which a program learns what its log does.
+//! [`Observer`]: callbacks for the events of a log.
 //!
 //! ```text
-//!  flush, under the commit lock ── News ──> kept by the thread ── lock and flush given up ──> Observer
+//!  flush, under the commit lock ── Event ──> queued ── lock released ──> Observer
 //! ```
 //!
-//! **Invariants.** An observer is called without holding any lock of the log. On the commit path it is called after
-//! the waiters have been woken. A caller's thread has given up the flush by then, so only that thread is delayed. The log's own, which flushes for
-//! tickets and in a log with a standby, still has it.
+//! **Invariants.** No lock of the log is held while an observer is called. On the commit path, it
+//! is called after the waiters have been woken. An application thread is no longer the flush leader
+//! by then, so a slow observer delays only that thread. The log's own thread, which flushes for
+//! tickets and in a log with a standby, is still the flush leader.
 
 use std::fmt;
 use std::path::Path;
@@ -18,30 +19,34 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::wal::observe::health::DiskCall;
 use crate::wal::observe::recovery_report::Recovery;
 
-/// Receives the events of a log; see [`Options::observer`](crate::Options::observer). All methods do nothing by
-/// default.
+/// Receives the events of a log; see [`Options::observer`](crate::Options::observer). All methods
+/// do nothing by default.
 ///
-/// # Where it is called, and what it may do
+/// # Calling context
 ///
-/// A method is called after the event, by the thread that caused it: one of the program's threads inside a call of
-/// the log, or one of the log's own (`seawall-commit`, `seawall-deputy`, `seawall-manager`). So several threads may call at once, and
-/// events of two flushes may arrive out of order. No lock of the log is held. [`Observer::stalled`] is the exception:
-/// it is called by one of the log's own threads while another thread hangs.
+/// A method is called after the event, by the thread that caused it: an application thread inside a
+/// call to the log, or one of the log's background threads (named `seawall-*`). Several threads may
+/// therefore call at once, and the events of two flushes may arrive out of order. No lock of the
+/// log is held. [`Observer::stalled`] is the exception: a background thread calls it while another
+/// thread is stalled.
 ///
-/// Methods should be quick: raise a counter, push to a queue. They may ask the log for what it knows without waiting
-/// ([`Wal::health`](crate::Wal::health), [`Wal::stats`](crate::Wal::stats),
-/// [`Wal::durable_lsn`](crate::Wal::durable_lsn)). They must not append, wait for a ticket, release, or close: the thread
-/// that these wait for may be the calling one, and then they return [`Error::InCallback`]. If the last handle is dropped
-/// here, the log closes when the thread has finished what it does for the log, perhaps a moment later. An observer that keeps a
+/// Methods should be quick, such as incrementing a counter or pushing to a queue. They may call the
+/// log's non-blocking getters ([`Wal::health`](crate::Wal::health),
+/// [`Wal::stats`](crate::Wal::stats), [`Wal::durable_lsn`](crate::Wal::durable_lsn)). They must not
+/// append, wait for a ticket, release or close: those calls may have to wait for the calling
+/// thread, and then return [`Error::InCallback`]. If the last handle is dropped in a callback, the
+/// log closes once the thread has finished its current work. An observer that holds a
 /// [`Wal`](crate::Wal) keeps the log open.
 ///
-/// # If it panics
+/// # Panics in an observer
 ///
-/// The panic unwinds through the calling thread. Inside a call of the program it propagates out of that call; the
-/// work of the call is done, and the log continues. A thread of the log ends with the panic; then nothing is
-/// acknowledged any more, and every waiter gets [`Error::Poisoned`]. What was acknowledged is safe.
+/// The panic unwinds through the calling thread. On an application thread it propagates out of the
+/// call to the log; that call's work is complete, and the log stays usable. On a background thread
+/// it ends the thread and poisons the log, so every waiter gets [`Error::Poisoned`]. Acknowledged
+/// data is safe.
 pub trait Observer: Send + Sync {
-    /// The log was opened with this result. Called by the opening thread, before it gets the handle.
+    /// The log was opened with this result. Called by the opening thread, before it gets the
+    /// handle.
     fn opened(&self, found: &Recovery) {
         let _ = found;
     }
@@ -51,62 +56,69 @@ pub trait Observer: Send + Sync {
         let _ = flushed;
     }
 
-    /// An `fdatasync` on the commit path took as long as [`Options::slow_sync`](crate::Options::slow_sync) or longer.
+    /// An `fdatasync` on the commit path took as long as
+    /// [`Options::slow_sync`](crate::Options::slow_sync) or longer.
     fn slow_sync(&self, took: Duration) {
         let _ = took;
     }
 
-    /// This call has not returned for [`Options::slow_sync`](crate::Options::slow_sync) or longer. Reported once for
-    /// each hanging call, while it hangs: on the commit path, while a segment is prepared, and when a footer, the
-    /// superblock or a release is written. If both of the log's own threads hang, the next
-    /// [`Wal::health`](crate::Wal::health) reports it, on the thread that asks.
+    /// An I/O call has been running for at least [`Options::slow_sync`](crate::Options::slow_sync).
+    /// Reported once per call, while it is still stalled. This covers the commit path, segment
+    /// preallocation, and writing a footer, the superblock or a release. If both background threads
+    /// are stalled, the next call to [`Wal::health`](crate::Wal::health) reports it on the caller's
+    /// thread.
     fn stalled(&self, call: &DiskCall) {
         let _ = call;
     }
 
-    /// A call reported by [`Observer::stalled`] has returned, successfully or with an error; [`DiskCall::lasts`] is
-    /// how long it took. Always reported after it.
+    /// A call reported by [`Observer::stalled`] has returned, successfully or with an error;
+    /// [`DiskCall::lasts`] is how long it took. Always reported after it.
     fn resumed(&self, call: &DiskCall) {
         let _ = call;
     }
 
-    /// The first block of this segment is durable: the log has moved on to it.
+    /// The log has rotated to this segment, and its first block is durable.
     fn rotated(&self, segment: SegmentId) {
         let _ = segment;
     }
 
-    /// The file of the next segment is ready; `recycled` if it belonged to a released segment before.
+    /// The next segment has been preallocated. `recycled` is true if it reuses a released segment's
+    /// file.
     fn prepared(&self, segment: SegmentId, recycled: bool) {
         let _ = (segment, recycled);
     }
 
-    /// An ended segment got its footer.
+    /// The footer of a segment has been written. This happens some time after the segment was
+    /// closed to appends, which is when [`SegmentInfo::sealed`](crate::SegmentInfo::sealed) becomes
+    /// true.
     fn sealed(&self, segment: SegmentId) {
         let _ = segment;
     }
 
-    /// A segment is no longer part of the log. Its file is removed, or kept for a later segment.
+    /// A segment was released. Its file is removed or kept for recycling.
     fn released(&self, segment: SegmentId) {
         let _ = segment;
     }
 
-    /// The log goes on in this one of its two directories: the disk of the other one failed, hung or was full, or is well again. See
+    /// The log failed over or failed back, and now writes to the directory `to`. See
     /// [`Options::standby`](crate::Options::standby).
     fn changed_directory(&self, to: &Path) {
         let _ = to;
     }
 
-    /// Nothing is acknowledged any more: a write or a sync of the commit path failed with this error, or one of the log's threads panicked.
+    /// The log is poisoned and acknowledges no more writes: a write or sync on the commit path
+    /// failed with this error, or a background thread panicked.
     fn poisoned(&self, error: &Error) {
         let _ = error;
     }
 
-    /// Something off the commit path failed: a spare segment, a footer, the superblock. Nothing acknowledged is at risk.
+    /// Background work failed, such as preallocating a segment or writing a footer or the
+    /// superblock. Acknowledged data is not at risk.
     fn background_error(&self, error: &Error) {
         let _ = error;
     }
 
-    /// The log was closed, by a call or with its last handle.
+    /// The log was closed, explicitly or by dropping its last handle.
     fn closed(&self) {}
 }
 
@@ -114,9 +126,9 @@ pub trait Observer: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Flushed {
-    /// Where it begins.
+    /// The block's LSN.
     pub lsn: Lsn,
-    /// Where the next one may begin; everything below is durable.
+    /// The end of the block, which is the new durable LSN.
     pub end: Lsn,
     /// Bytes written for it, including padding but not a segment's header page.
     pub bytes: u64,
@@ -128,11 +140,12 @@ pub struct Flushed {
     pub write: Duration,
     /// Duration of the `fdatasync`.
     pub sync: Duration,
-    /// Time from staging the first of its batches to the end of the sync: the longest that any of them had to wait.
+    /// Time from staging the first of its batches to the end of the sync: the longest that any of
+    /// them had to wait.
     pub commit: Duration,
 }
 
-/// Events that happened while a lock was held or the flush was owned.
+/// An event that is queued for the observer, because it occurred under a lock or during a flush.
 #[derive(Debug)]
 pub(crate) enum News {
     Flushed(Flushed),
@@ -171,14 +184,14 @@ impl Observed {
         }
     }
 
-    /// Keeps an event to be reported later, if there is an observer.
+    /// Queues an event for later delivery, if there is an observer.
     pub(crate) fn keep(&self, news: &mut Vec<News>, what: impl FnOnce() -> News) {
         if self.0.is_some() {
             news.push(what());
         }
     }
 
-    /// Reports the events that were kept.
+    /// Delivers queued events.
     #[inline]
     pub(crate) fn tell_all(&self, news: &[News]) {
         for what in news {

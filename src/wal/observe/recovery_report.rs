@@ -1,4 +1,5 @@
-//! The result of opening a log, and what it cut.
+//! The recovery report: the state in which opening found the log, and any torn tail that it
+//! truncated.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,19 +9,19 @@ use std::time::Duration;
 use crate::error::CorruptionReason;
 use crate::lsn::{Lsn, StreamRange};
 
-/// What opening the log found and did.
+/// The report of the recovery that runs when a log is opened.
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Recovery {
     /// Whether this open created the log.
     pub created: bool,
-    /// Whether the log was closed when it was last used: everything in it is proven durable, and no write was under
-    /// way. Also `true` if its last user ended before anything could be written.
+    /// Whether the log was shut down cleanly: all of its data is proven durable, and no write was
+    /// in progress. Also `true` if the previous process exited before it could write anything.
     pub clean: bool,
     /// Segments that are part of the log.
     pub segments: u64,
-    /// Those that had to be read whole.
+    /// Segments that had to be scanned in full.
     pub scanned: u64,
     /// Blocks in the log.
     pub blocks: u64,
@@ -28,26 +29,30 @@ pub struct Recovery {
     pub records: u64,
     /// Bytes of blocks in the log.
     pub bytes: u64,
-    /// Bytes that were valid but not proven durable. They were rewritten and synced before this open returned.
+    /// Bytes that were valid but not proven durable. They were rewritten and synced before this
+    /// open returned.
     pub rewritten: u64,
-    /// Segments read by `pread` because the system refused to map them, although
-    /// [`Options::mmap`](crate::Options::mmap) asks for it; see [`Stats::without_mapping`](crate::Stats).
+    /// Segments that are read by `pread` because `mmap` failed, although
+    /// [`Options::mmap`](crate::Options::mmap) is set; see
+    /// [`Stats::without_mapping`](crate::Stats).
     pub without_mapping: u64,
-    /// What was cut off.
+    /// The parts of a torn tail that were truncated.
     pub cut: Vec<Cut>,
-    /// The standby that the log was opened without ([`Options::give_up_standby`](crate::Options::give_up_standby)) although it may have held
-    /// acknowledged records, because it is lost. They are lost with it: they followed the newest record that is left.
+    /// A lost standby that was detached
+    /// ([`Options::give_up_standby`](crate::Options::give_up_standby)) although it may have held
+    /// acknowledged records. Any such records are lost; they came after the newest remaining
+    /// record.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_path"))]
     pub lost_standby: Option<PathBuf>,
-    /// Segment files that were not part of the log: unused spares, and files that were released or replaced. They are
-    /// reused or removed in the background.
+    /// Segment files that were not part of the log: unused spares, and files that were released or
+    /// replaced. They are reused or removed in the background.
     pub leftovers: Vec<String>,
-    /// How long it took.
+    /// The duration of recovery.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub time: Duration,
 }
 
-/// A piece of an unproven tail that an open cut off.
+/// A part of a torn tail that recovery truncated.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -55,18 +60,19 @@ pub struct Cut {
     /// The file.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: PathBuf,
-    /// Where it begins in the file: at a block, or at the header of the segment if that does not verify.
+    /// The file offset of the truncation: the start of a block, or the segment header if that is
+    /// invalid.
     pub offset: u64,
-    /// The addresses that were cut off.
+    /// The truncated LSNs.
     pub lsns: Range<Lsn>,
     /// Number of bytes.
     pub bytes: u64,
-    /// What does not verify there.
+    /// The check that failed at that offset.
     pub reason: CorruptionReason,
-    /// The highest address that is proven durable. The cut begins at or above it, so nothing in it is known to have
-    /// been acknowledged.
+    /// The highest LSN that is proven durable. The truncation begins at or above it, so no
+    /// truncated record is known to have been acknowledged.
     pub proven: Lsn,
-    /// The streams of the records in it, as far as headers tell.
+    /// The streams of the truncated records, as far as intact headers show them.
     pub streams: Vec<StreamRange>,
 }
 

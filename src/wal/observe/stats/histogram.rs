@@ -6,12 +6,12 @@
 //!  0 | 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8-9 | 10-11 | 12-13 | 14-15 | 16-19 | 20-23 | ...
 //! ```
 //!
-//! Recording takes three relaxed atomic operations and no lock. A snapshot taken while others record may miss values
-//! that are being recorded, and nothing else.
+//! Recording takes three relaxed atomic operations and no lock. A snapshot taken while others
+//! record may miss values that are being recorded, and nothing else.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Each doubling has two to the power of this buckets; each value below that has its own bucket.
+/// Each doubling has `2^STEP_BITS` buckets. Each value below `2^STEP_BITS` has its own bucket.
 const STEP_BITS: u32 = 2;
 const STEPS: u64 = 1 << STEP_BITS;
 const BUCKETS: usize = (1 << STEP_BITS) * (u64::BITS - STEP_BITS + 1) as usize;
@@ -79,7 +79,8 @@ impl Recorder {
     }
 }
 
-/// The distribution of values, as a snapshot. The unit is that of its field of [`Stats`](super::Stats).
+/// The distribution of values, as a snapshot. The unit is that of its field of
+/// [`Stats`](super::Stats).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Histogram {
@@ -130,9 +131,9 @@ impl Histogram {
         }
     }
 
-    /// A value that `percent` of the values do not exceed: the end of the bucket that holds the exact one, or
-    /// [`max`](Histogram::max) if that is lower. It is never too low, and at most a quarter too high. 0 if there are
-    /// no values.
+    /// A value that `percent` of the values do not exceed: the end of the bucket that holds the
+    /// exact one, or [`max`](Histogram::max) if that is lower. It is never too low, and at most a
+    /// quarter too high. 0 if there are no values.
     #[must_use]
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn percentile(&self, percent: f64) -> u64 {
@@ -146,8 +147,8 @@ impl Histogram {
         reached.map_or(0, |bucket| bucket.to.min(self.max))
     }
 
-    /// The non-empty ranges, ascending. The bounds are the same in every snapshot, so two snapshots can be
-    /// subtracted.
+    /// The non-empty ranges, ascending. The bounds are the same in every snapshot, so two snapshots
+    /// can be subtracted.
     #[must_use]
     pub fn buckets(&self) -> &[Bucket] {
         &self.buckets

@@ -1,9 +1,10 @@
-//! Statistics of a log in use.
+//! [`Stats`]: the counters, gauges and histograms of an open log.
 //!
-//! With the feature `metrics`, each counter is also a counter of that facade, named after its field of [`Stats`] with
-//! the prefix `seawall_` and the suffix `_total` (`seawall_records_total`, `seawall_syncs_total`, ...); the time of
-//! syncs is `seawall_sync_nanoseconds_total`. Each histogram is exported too, with times in seconds as is usual
-//! there: `seawall_write_seconds`, `seawall_sync_seconds`, `seawall_commit_seconds`, `seawall_block_bytes`,
+//! With the feature `metrics`, each counter is also a counter of that facade, named after its field
+//! of [`Stats`] with the prefix `seawall_` and the suffix `_total` (`seawall_records_total`,
+//! `seawall_syncs_total`, ...); the time of syncs is `seawall_sync_nanoseconds_total`. Each
+//! histogram is exported too, with times in seconds as is usual there: `seawall_write_seconds`,
+//! `seawall_sync_seconds`, `seawall_commit_seconds`, `seawall_block_bytes`,
 //! `seawall_block_records`. The layer `groups` has `seawall_groups_relocated_bytes_total`.
 //!
 //! Counting takes some twenty relaxed atomic operations for a block and none for a record.
@@ -54,8 +55,8 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Makes [`Counters`] from a table: a row is a field, with its name in the facade `metrics`. The rows up to the semicolon are fields of
-/// [`Stats`] too.
+/// Defines [`Counters`] from a table of fields and their metric names. The rows before the
+/// semicolon are also fields of [`Stats`].
 macro_rules! counters {
     ($($field:ident: $kind:ident = $name:literal),+; $($other:ident: Counter = $other_name:literal),+) => {
         /// The live counters of a log.
@@ -116,7 +117,8 @@ counters! {
     sync_nanos: Counter = "seawall_sync_nanoseconds_total"
 }
 
-/// A snapshot of a log's counters, all since it was opened. The feature `serde` writes its times in nanoseconds.
+/// A snapshot of a log's counters, all since it was opened. The feature `serde` writes its times in
+/// nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -140,39 +142,42 @@ pub struct Stats {
     pub sync_time: Duration,
     /// Those that took longer than [`Options::slow_sync`](crate::Options::slow_sync).
     pub slow_syncs: u64,
-    /// Disk calls seen to hang for [`Options::slow_sync`](crate::Options::slow_sync) or longer, on the commit path or
-    /// off it. Counted by another thread while they hang.
+    /// I/O calls, on or off the commit path, that stalled for at least
+    /// [`Options::slow_sync`](crate::Options::slow_sync). Another thread counts them while they are
+    /// still stalled.
     pub stalls: u64,
-    /// Those that have returned.
+    /// Stalled calls that have since returned.
     pub stalls_ended: u64,
-    /// Number of switches to another segment.
+    /// Rotations to a new segment.
     pub rotations: u64,
     /// Times a submit had to wait because the next segment was not ready.
     pub segment_waits: u64,
-    /// Times a submit had to wait because too much was staged.
+    /// Times a submit had to wait because the staging buffer was full (backpressure).
     pub space_waits: u64,
-    /// Segment files prepared, including recycled ones and those made from the reserve.
+    /// Segment files preallocated, including recycled files and those created from the reserve.
     pub segments_prepared: u64,
     /// Segment files prepared from a released one.
     pub segments_recycled: u64,
     /// Segment files removed.
     pub segments_removed: u64,
-    /// Footers written.
+    /// Footers written. A footer is written some time after
+    /// [`SegmentInfo::sealed`](crate::SegmentInfo::sealed) becomes true.
     pub segments_sealed: u64,
-    /// 1 after a write or sync of the commit path failed: nothing is acknowledged any more.
+    /// 1 once the log is poisoned by a failed write or sync on the commit path.
     pub poisonings: u64,
-    /// Failures off the commit path (footer, superblock, spare segment). They put nothing acknowledged at risk.
+    /// Failures of background work (footer, superblock, preallocation). They do not endanger
+    /// acknowledged data.
     pub background_errors: u64,
-    /// Times the log went on in its other directory, because the disk of this one failed, hung or was full; see
+    /// Failovers, because the disk in use failed, stalled or was full; see
     /// [`Options::standby`](crate::Options::standby).
     pub failovers: u64,
     /// Segments released because they are no longer needed ([`Wal::release`](crate::Wal::release)).
     pub segments_released: u64,
     /// 1 if this open found a log that was not closed cleanly.
     pub recoveries: u64,
-    /// Pieces of an unproven tail that this open cut off; see [`Wal::recovery`](crate::Wal::recovery).
+    /// Parts of a torn tail that recovery truncated; see [`Wal::recovery`](crate::Wal::recovery).
     pub cuts: u64,
-    /// The bytes of those pieces.
+    /// The size of those parts in bytes.
     pub cut_bytes: u64,
     /// Bytes written for each block, header and padding included; marker blocks not counted.
     pub block_bytes: Histogram,
@@ -182,10 +187,10 @@ pub struct Stats {
     pub write_times: Histogram,
     /// Duration of each `fdatasync` on the commit path in nanoseconds.
     pub sync_times: Histogram,
-    /// Time of each block from staging its first batch to the end of its sync, in nanoseconds; marker blocks not
-    /// counted. It is the longest that anyone waited for the block.
+    /// Time of each block from staging its first batch to the end of its sync, in nanoseconds;
+    /// marker blocks not counted. It is the longest that anyone waited for the block.
     pub commit_times: Histogram,
-    /// Age of the oldest disk call under way; zero without one.
+    /// The age of the oldest I/O call in progress; zero if there is none.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub longest_call: Duration,
     /// Bytes submitted and not yet written.
@@ -194,19 +199,19 @@ pub struct Stats {
     pub segments: u64,
     /// Total size of their files in bytes.
     pub disk_bytes: u64,
-    /// Bytes of the log's other files: released ones, the segment that is ready, and files that could not be removed
-    /// yet. Together with `disk_bytes`, `reserve_bytes` and the 8 KiB of the superblock, these are all files of the
-    /// log.
+    /// The size of the log's other files: released files, the preallocated next segment, and files
+    /// that could not be removed yet. Adding `disk_bytes`, `reserve_bytes` and the 8 KiB superblock
+    /// gives the size of all of the log's files.
     pub spare_bytes: u64,
-    /// Bytes of released segments that are not free yet, because somebody holds records of them; in no other figure. Which
-    /// ones: [`Wal::unfreed_segments`](crate::Wal::unfreed_segments).
+    /// The size of released segments that records or readers still pin. No other field includes it.
+    /// [`Wal::unfreed_segments`](crate::Wal::unfreed_segments) lists them.
     pub unfreed_bytes: u64,
     /// Bytes reserved for operations that free space on a full disk.
     pub reserve_bytes: u64,
-    /// Segments read by `pread` because the system refused to map them, although
-    /// [`Options::mmap`](crate::Options::mmap) asks for it.
+    /// Segments that are read by `pread` because `mmap` failed, although
+    /// [`Options::mmap`](crate::Options::mmap) is set.
     pub without_mapping: u64,
-    /// Released files waiting for reuse, in addition to the one that is always ready.
+    /// Released files waiting to be recycled, in addition to the preallocated next segment.
     pub spare_segments: u64,
 }
 
@@ -235,7 +240,7 @@ impl Counters {
         self.cut_bytes.add(found.cut.iter().map(|cut| cut.bytes).sum());
     }
 
-    /// What was counted. The rest is about the present: [`Wal::stats`](crate::Wal::stats) adds it.
+    /// Reads the counters. [`Wal::stats`](crate::Wal::stats) fills in the gauges.
     pub(crate) fn read(&self) -> Stats {
         Stats { sync_time: Duration::from_nanos(self.sync_nanos.get()), ..self.read_same() }
     }
