@@ -215,7 +215,7 @@ impl Lister<'_> {
             };
             if matches!(target, Target::Item(at, _) if self.crates.root_of(at) == self.crates.root_of(module))
             {
-                marks = marks.and(&export.marks);
+                marks = marks.and(&self.paths.marks(export));
                 owner.get_or_insert(&export.path);
             }
         }

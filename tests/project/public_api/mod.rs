@@ -29,7 +29,8 @@ use paths::PublicPaths;
 
 use crate::root;
 
-/// The published libraries, with their directories.
+/// The published libraries, with their directories. Paths in the lists start with the package's
+/// name, because both openraft packages call their library `seawall_openraft`.
 const PACKAGES: [(&str, &str); 5] = [
     ("seawall", ""),
     ("seawall-archive", "crates/archive"),

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use syn::{Attribute, Ident, Item, ItemMod, UseTree, Visibility};
+use syn::{Attribute, Expr, Ident, Item, ItemMod, UseTree, Visibility};
 
 use super::attributes::{Cfg, Marks, string_value};
 
@@ -108,6 +108,15 @@ impl Crates {
                 !matches!(self.item(module, index), Item::Fn(_) | Item::Const(_) | Item::Static(_))
             }
             Target::External(_) => true,
+        })
+    }
+
+    /// Finds the module and the value of a constant.
+    pub fn resolve_constant(&self, module: ModuleId, path: &[String]) -> Option<(ModuleId, &Expr)> {
+        self.resolve(module, path, &mut Vec::new()).iter().find_map(|found| {
+            let Target::Item(module, index) = found.target else { return None };
+            let Item::Const(constant) = self.item(module, index) else { return None };
+            Some((module, &*constant.expr))
         })
     }
 

@@ -58,6 +58,16 @@ impl PublicPaths {
         self.exports.iter().filter(move |export| !export.marks.hidden && crate_of(&export.path) == name)
     }
 
+    /// The properties of a path. If it has one definition for each platform, only the conditions
+    /// that they share apply.
+    pub fn marks(&self, export: &Export) -> Marks {
+        let mut marks = export.marks.clone();
+        for other in self.exports.iter().filter(|other| other.path == export.path) {
+            marks.cfg = &marks.cfg & &other.marks.cfg;
+        }
+        marks
+    }
+
     pub fn canonical(&self, target: &Target) -> Option<&Export> {
         self.canonical.get(target).map(|&index| &self.exports[index])
     }

@@ -115,7 +115,7 @@ impl<'a> Printer<'a> {
 
     pub fn ty(&self, ty: &Type) -> String {
         match ty {
-            Type::Array(t) => format!("[{}; {}]", self.ty(&t.elem), expression(&t.len)),
+            Type::Array(t) => format!("[{}; {}]", self.ty(&t.elem), self.length(&t.len)),
             Type::BareFn(t) => {
                 let inputs = join(t.inputs.iter().map(|input| self.ty(&input.ty)), ", ");
                 format!("{}fn({inputs}){}", binder(t.lifetimes.as_ref()), self.output(&t.output))
@@ -152,9 +152,7 @@ impl<'a> Printer<'a> {
     }
 
     pub fn path(&self, path: &Path) -> String {
-        let absolute = path.leading_colon.map(|_| String::new());
-        let names: Vec<String> =
-            absolute.into_iter().chain(path.segments.iter().map(|s| s.ident.to_string())).collect();
+        let names = segments(path);
         let (arguments, suffix) = match &path.segments.last().unwrap().arguments {
             PathArguments::None => (Vec::new(), String::new()),
             PathArguments::AngleBracketed(list) => {
@@ -190,6 +188,18 @@ impl<'a> Printer<'a> {
             }
         };
         name + &suffix
+    }
+
+    /// The length of an array, with a constant replaced by its value.
+    fn length(&self, length: &Expr) -> String {
+        match length {
+            Expr::Cast(cast) => self.length(&cast.expr),
+            Expr::Path(name) => match self.crates.resolve_constant(self.module, &segments(&name.path)) {
+                Some((module, value)) => Printer::new(self.crates, self.paths, module).length(value),
+                None => expression(length),
+            },
+            _ => expression(length),
+        }
     }
 
     fn expand(&self, module: ModuleId, alias: &ItemType, arguments: Vec<String>) -> String {
@@ -262,6 +272,11 @@ pub fn as_arguments(generics: &Generics) -> String {
 pub fn expression(value: &Expr) -> String {
     let text = prettyplease::unparse(&parse_quote!(const _: () = #value;));
     text.trim_start_matches("const _: () = ").trim_end().trim_end_matches(';').to_owned()
+}
+
+fn segments(path: &Path) -> Vec<String> {
+    let absolute = path.leading_colon.map(|_| String::new());
+    absolute.into_iter().chain(path.segments.iter().map(|s| s.ident.to_string())).collect()
 }
 
 fn parameter_name(parameter: &GenericParam) -> String {
