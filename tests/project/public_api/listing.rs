@@ -45,7 +45,7 @@ impl Place {
 }
 
 impl Lister<'_> {
-    /// Adds a line with the tags whose flags are set. A hidden item is left out, unless it is required.
+    /// Adds a line with the tags that are set. A hidden item is left out, unless it is required.
     fn add(&mut self, place: &Place, declaration: String, tags: &[(&str, bool)]) {
         if place.marks.hidden && !tags.contains(&(REQUIRED, true)) {
             return;

@@ -44,7 +44,7 @@ fn the_program_uses_the_whole_released_api() {
     assert!(missing.is_empty(), "the program does not use these released items: {missing:#?}");
 }
 
-/// Implementations that the lists leave out, because a macro generates them or their trait is hidden.
+/// The lists leave out implementations that a macro generates, and those of hidden traits.
 #[test]
 fn unlisted_implementations_exist() {
     use seawall_archive::Archiver;
