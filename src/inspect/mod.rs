@@ -1,5 +1,5 @@
-//! Reads and verifies a log that is not open: without its lock, without changing it, and even while
-//! another process writes to it.
+//! Read-only inspection and verification of a log that is not open. It takes no lock, changes
+//! nothing, and works while another process writes to the log.
 
 pub(crate) mod recheck;
 pub(crate) mod verify;

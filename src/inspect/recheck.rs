@@ -1,46 +1,50 @@
-//! Reading a log that a writer may be changing: tells real faults from apparent ones.
+//! Repeats read passes to tell real corruption from the effects of a concurrent writer.
 //!
-//! A look is many reads, and a writer works between them. It may finish a block that was half read, start a segment
-//! that the listing did not show, or release one and reuse its file. So what a look finds may be a contradiction
-//! between early and late reads.
+//! A pass consists of many reads, and a writer can act between them. It may finish a block that was
+//! half read, start a segment that the directory listing missed, or release a segment and recycle
+//! its file. A fault found by one pass may therefore be only an inconsistency between early and
+//! late reads.
 //!
-//! **What makes a fault certain.** Two consecutive looks found it at the same place, and the segment it rests on is
-//! still part of the log after the second.
+//! **When a fault is certain.** Two consecutive passes found it at the same location, and the
+//! segment that it depends on is still part of the log after the second pass.
 //!
 //! ```text
-//!   look ── nothing wrong ──> done
-//!        ── wrong at P ──> look ── wrong at P again, and P was not released ──> P is damaged
-//!                               ── wrong elsewhere, or P was released ──> look again
+//!   pass ── nothing wrong ──> done
+//!        ── wrong at P ──> pass ── wrong at P again, and P was not released ──> P is corrupt
+//!                               ── wrong elsewhere, or P was released ──> another pass
 //! ```
 //!
-//! **Why that is sound**, however fast or slow the writer is, and wherever it is stopped:
+//! **Why this is sound**, at any speed of the writer and wherever it pauses:
 //!
-//! * A writer changes existing parts of the log in two ways only: it releases a segment, or ends the newest one before
-//!   blocks that are not proven durable. Everything else it does adds to the log, and the proof that something exists
-//!   is written after the thing itself. So if a fault is a contradiction, an early read came before the thing, and a
-//!   late read saw the proof. The second look reads the thing after that proof was seen, so it finds it, and finds
-//!   nothing wrong at that place.
-//! * An open after a crash, and a log that leaves its disk, end a segment early. They put those blocks into another one
-//!   first, whose header says where the old one ends. Only then a footer is written over them. So a look that reads the
-//!   footer in their place is followed by one that sees that header, and does not look there. If nothing of the old one
-//!   is proven, the other one takes its place, and a look that finds both leaves the old one out.
-//! * A released segment's file may change or disappear. The superblock that says so is durable before the file is
-//!   touched, and segment numbers only rise. So if a look reads the superblock *after* a fault and finds the segment
-//!   still in the log, the file was untouched when the fault was found. This is checked at the end of each look
-//!   ([`Fault::rests_on`]).
-//! * Only the superblock is written in place. A slot that is being written may read torn while the other one is good.
-//!   Reading it handles that itself: two slots count as bad only when both read the same twice.
+//! * A writer changes existing parts of the log in only two ways: it releases a segment, or it
+//!   seals the newest segment before blocks that are not proven durable. Everything else only
+//!   appends, and the evidence that something exists is written after the thing itself. So in a
+//!   spurious fault, an early read preceded the thing and a late read saw the evidence. The second
+//!   pass reads the thing after that evidence was seen, so it finds the thing and reports no fault
+//!   there.
+//! * Recovery and failover seal a segment early. They first copy the affected blocks into another
+//!   segment, whose header records the old segment's end, and only then overwrite those blocks with
+//!   a footer. So a pass that reads the footer in their place is followed by one that sees that
+//!   header and does not read there. If none of the old segment is proven durable, the new one
+//!   replaces it, and a pass that finds both ignores the old one.
+//! * A released segment's file may change or disappear. The superblock that records the release is
+//!   durable before the file is touched, and segment ids only increase. So if a pass reads the
+//!   superblock *after* finding a fault and the segment is still in the log, the file was untouched
+//!   when the fault was found. Each pass ends with this check ([`Fault::rests_on`]).
+//! * Only the superblock is overwritten in place. A slot that is being written may read torn while
+//!   the other is valid. The superblock reader handles that itself: it treats slots as invalid only
+//!   if both read the same twice.
 //!
-//! **What a look without faults is worth.** The end of the log is searched for in the newest segment of the listing. If a
-//! writer released that one before the look ended, the search may have met anything, even an empty log, and nothing need
-//! look wrong. Such a look does not count (`overtaken`).
+//! **When a pass without faults is valid.** The end of the log is searched for in the newest listed
+//! segment. If a writer released that segment before the pass ended, the search may have seen
+//! anything, even an empty log, without noticing a fault. Such a pass is discarded (`overtaken`).
 //!
-//! Comparing only the descriptions of two faults would not be enough: a segment's beginning may be half read while it
-//! is new, and overwritten when it is old. The second condition tells these apart. A look with the same superblock
-//! and listing before and after would be enough too, but beside a writer that rotates all the time there may never be
-//! one.
+//! Comparing only the two faults would not be enough: a segment's start may be half read while it
+//! is new, and overwritten once it is released. The second condition tells these cases apart.
+//! Requiring an unchanged superblock and listing across a pass would also be sound, but a writer
+//! that rotates constantly might never allow such a pass.
 //!
-//! If every look finds something else, the result is [`unsettled`], never a fault.
+//! If every pass finds a different fault, the result is [`unsettled`], never corruption.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,32 +57,32 @@ use crate::io::Disk;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::SuperblockFile;
 
-/// Something wrong that a look found. Two are equal if they concern the same place.
+/// A fault found by a read pass. Two faults are equal if they have the same location.
 pub(crate) trait Fault: PartialEq {
-    /// The oldest segment that this fault depends on, if it is about segments. Once that segment is released, the
-    /// fault is void.
+    /// The oldest segment that this fault depends on, if it is about segments. Once that segment is
+    /// released, the fault is void.
     fn rests_on(&self) -> Option<SegmentId>;
 }
 
-/// The outcome of several looks.
+/// The outcome of repeated passes.
 #[derive(Debug)]
 pub(crate) enum Outcome<T, F> {
     /// Nothing was wrong.
     Intact(T),
-    /// The last look and its certain faults; there is at least one.
+    /// The last pass and its certain faults, of which there is at least one.
     Faulty(T, Vec<F>),
-    /// Each look found something else.
+    /// Each pass found a different fault.
     Unsettled,
 }
 
-/// When to stop looking again: after both limits.
+/// The retry policy. Retrying stops when both minimums are reached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// Minimum number of looks.
+    /// The minimum number of passes.
     looks: usize,
     /// Minimum time.
     time: Duration,
-    /// Pause between two looks, so that the writer can finish what it was doing.
+    /// The pause between passes, which lets the writer finish its current operation.
     pause: Duration,
 }
 
@@ -86,7 +90,8 @@ pub(crate) struct Patience {
 pub(crate) const PATIENCE: Patience =
     Patience { looks: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
 
-/// Looks until it is certain what is wrong. See the module's documentation.
+/// Repeats `look` until it finds no fault or its faults are certain. See the module's
+/// documentation.
 pub(crate) fn until_certain<T, F: Fault>(
     disk: &Arc<dyn Disk>,
     look: impl FnMut() -> T,
@@ -110,7 +115,7 @@ fn repeat<T, F: Fault>(
             return Outcome::Intact(seen);
         }
         let oldest = oldest();
-        // An unreadable superblock releases nothing.
+        // If the superblock is unreadable, no segment counts as released.
         found.retain(|f| f.rests_on().zip(oldest).is_none_or(|(segment, oldest)| segment >= oldest));
         let again = found.iter().any(|f| before.contains(f));
         if again {
@@ -121,7 +126,7 @@ fn repeat<T, F: Fault>(
         if looks >= patience.looks && start.elapsed() >= patience.time {
             return Outcome::Unsettled;
         }
-        // Not needed for soundness: it lets a fast writer proceed before a third look.
+        // Not needed for soundness: this lets the writer make progress before a third pass.
         if looks > 1 && !found.is_empty() {
             std::thread::sleep(patience.pause);
         }
@@ -129,21 +134,22 @@ fn repeat<T, F: Fault>(
     }
 }
 
-/// The fault of a look that a writer overtook: `newest`, the last segment that it found, was released before it ended.
-/// The fault rests on that segment, so it is void, and another look follows.
+/// A fault for a pass that a writer overtook: `newest`, the last segment that the pass found, was
+/// released before the pass ended. The fault depends on that segment, so it is void and triggers
+/// another pass.
 pub(crate) fn overtaken(disk: &Arc<dyn Disk>, newest: SegmentId, oldest: SegmentId) -> Option<Corruption> {
     let by = disk.path_of(superblock::FILE_NAME);
     (oldest > newest).then(|| Corruption::missing_segment(newest, by, 0, Lsn::ZERO))
 }
 
-/// It cannot be determined whether the log in `dir` is damaged.
+/// The error for a log that changes too fast to tell whether it is corrupt.
 pub(crate) fn unsettled(dir: &Path) -> Error {
     let why =
         "a writer changes the log faster than it can be read: try again, or when the writer is less busy";
     Error::io("look at", dir, std::io::Error::new(std::io::ErrorKind::WouldBlock, why))
 }
 
-/// A place in a log's files.
+/// A location in a log's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     file: std::path::PathBuf,
@@ -154,14 +160,14 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// The place of damage.
+    /// The location of a corruption.
     #[must_use]
     pub(crate) fn of(c: &Corruption) -> Self {
         Place { file: c.file.clone(), offset: c.offset, reason: Some(c.reason), missing: c.missing }
     }
 
-    /// The place of a failure that a writer may have caused; `None` for any other, which a second look would not
-    /// change.
+    /// The location of a failure that a concurrent writer may have caused. `None` for other
+    /// failures, which a second pass would not change.
     #[must_use]
     pub(crate) fn of_failure(e: &Error) -> Option<Self> {
         let gone = |kind| matches!(kind, std::io::ErrorKind::NotFound | std::io::ErrorKind::UnexpectedEof);
@@ -197,7 +203,8 @@ mod tests {
 
     type Found = Vec<(u64, Option<u64>)>;
 
-    /// The outcome of looks that find this, with the oldest segment after each, and their number.
+    /// Runs passes that find `finds(n)`, with `oldest(n)` as the oldest segment after pass `n`.
+    /// Returns the certain faults and the number of passes.
     fn seen(oldest: impl Fn(u64) -> u64, finds: impl Fn(u64) -> Found) -> (Option<Found>, u64) {
         let looks = std::cell::Cell::new(0);
         let look = || {
@@ -221,7 +228,8 @@ mod tests {
     #[test]
     fn what_two_looks_find_alike_is_so_and_nothing_else() {
         assert_eq!(seen(|_| 1, |_| vec![(1, None)]), (Some(vec![(1, None)]), 2));
-        // Earlier looks do not count, and a fault that only one of the two found is not reported.
+        // Earlier passes do not count, and a fault that only one of the last two found is not
+        // reported.
         let finds = |n| if n < 5 { vec![(n, None)] } else { vec![(n, None), (0, Some(3))] };
         assert_eq!(seen(|_| 1, finds), (Some(vec![(0, Some(3))]), 6));
     }
@@ -232,7 +240,7 @@ mod tests {
             let finds = |n| if n > wrong { vec![] } else { vec![(n, None)] };
             assert_eq!(seen(|_| 1, finds), (Some(vec![]), wrong + 1));
         }
-        // A fault in every other look is not the same one twice.
+        // A fault that appears in every other pass is never confirmed.
         assert_eq!(seen(|_| 1, |n| if n > 8 { vec![] } else { vec![(n % 2, None)] }), (Some(vec![]), 9));
     }
 
@@ -242,7 +250,8 @@ mod tests {
         let finds = |n| if n > 2 { vec![] } else { vec![(8192, Some(7))] };
         assert_eq!(seen(|n| if n < 2 { 7 } else { 8 }, finds), (Some(vec![]), 3));
         assert_eq!(seen(|_| 7, finds), (Some(vec![(8192, Some(7))]), 2));
-        // A writer that releases all the time does not hide damage in what it keeps.
+        // A writer that releases constantly does not hide corruption in the segments that it
+        // retains.
         let finds = |n| vec![(8192, Some(n)), (8192, Some(1000))];
         assert_eq!(seen(|n| n + 1, finds), (Some(vec![(8192, Some(1000))]), 2));
     }

@@ -1,4 +1,4 @@
-//! Reading a log without opening it: no lock, no change, also beside a running writer.
+//! [`LogView`]: reads a log without locking or changing it, even while a writer has it open.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,9 +16,12 @@ use crate::wal::parallel::Cores;
 use crate::wal::recovery::{Catalog, Look, Loose, assumed, open_log, predecessors_since, survey};
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
 
-/// A read-only view of a log as it was at one moment. Later writes are not in it. A segment that a writer releases can
-/// be read until its file is reused; then its records read as damaged, and [`LogView::has_released`] says why. So may
-/// the last records if the writer was killed or has left its disk, because they are in another segment then.
+/// A read-only, point-in-time view of a log. It does not include later writes.
+///
+/// A segment that a writer releases stays readable until its file is recycled. Its records then
+/// read as corrupt, and [`LogView::has_released`] tells that from real corruption. The same can
+/// happen to the last records after the writer recovers from a crash or fails over, which moves
+/// them to another segment.
 #[derive(Debug)]
 pub struct LogView {
     uuid: LogUuid,
@@ -30,7 +33,7 @@ pub struct LogView {
     damage: Option<Corruption>,
     disk: Arc<dyn Disk>,
     standby: Option<PathBuf>,
-    /// No segment before this one was part of the log.
+    /// The oldest segment that the log retained when the view was taken.
     oldest: SegmentId,
 }
 
@@ -38,8 +41,8 @@ impl LogView {
     /// Reads the state of the log in `dir`.
     ///
     /// # Errors
-    /// As [`Options::open`](crate::Options::open), except for the lock; [`Error::Io`] when a writer changes the log
-    /// faster than it can be read.
+    /// As [`Options::open`](crate::Options::open), except for the lock; [`Error::Io`] when a writer
+    /// changes the log faster than it can be read.
     pub fn open(dir: impl AsRef<Path>) -> Result<Self> {
         Self::open_on(&open_log(dir.as_ref())?)
     }
@@ -56,12 +59,13 @@ impl LogView {
         }
     }
 
-    /// Like [`LogView::open`], but accepts a log that an open refuses; [`LogView::damage`] says why. The newest
-    /// segment then ends after its last block that verifies. Where the chain of segments is broken, each file is
-    /// taken at its word. What reads a damaged segment returns the error where the damage is.
+    /// Like [`LogView::open`], but accepts a corrupt log; [`LogView::damage`] returns the
+    /// corruption. The newest segment then ends after its last valid block. If the chain of
+    /// segments is broken, each file is read on its own. Reads of a corrupt part return the error.
     ///
     /// # Errors
-    /// As [`LogView::open`], except for damage; [`Error::Corruption`] only when no file says which log it belongs to.
+    /// As [`LogView::open`], except that [`Error::Corruption`] is returned only if no file
+    /// identifies the log.
     pub fn open_damaged(dir: impl AsRef<Path>) -> Result<Self> {
         Self::open_damaged_on(&open_log(dir.as_ref())?)
     }
@@ -74,7 +78,7 @@ impl LogView {
         Self::look(disk)
     }
 
-    /// The same, read with the codecs that these options name.
+    /// Adds all codecs of `options` to the view.
     #[must_use]
     pub fn with_codecs_of(self, options: &Options) -> Self {
         options.codecs().fold(self, |view, codec| view.decode_with(Arc::clone(codec)))
@@ -140,7 +144,7 @@ impl LogView {
         })
     }
 
-    /// What can be read of a log whose chain is broken, file by file.
+    /// Builds a view of a log with a broken chain, file by file.
     fn one_by_one(disk: &Arc<dyn Disk>, sb: &Superblock, damage: Corruption) -> Result<Self> {
         let mut segments = Vec::new();
         for loose in Loose::read(disk, sb)?.segments {
@@ -171,7 +175,8 @@ impl LogView {
         }
     }
 
-    /// Adds a codec that records in the log were encoded with. If two have the same number, the first one is used.
+    /// Adds a codec that records in the log were encoded with. If two codecs have the same id, the
+    /// first is used.
     #[must_use]
     pub fn decode_with(mut self, codec: Arc<dyn Codec>) -> Self {
         for segment in &mut self.segments {
@@ -186,7 +191,7 @@ impl LogView {
         self.uuid
     }
 
-    /// The log's standby, if it has one that is there.
+    /// The log's standby directory, if it has one and it exists.
     #[must_use]
     pub fn standby(&self) -> Option<&Path> {
         self.standby.as_deref()
@@ -216,24 +221,25 @@ impl LogView {
         &self.segments
     }
 
-    /// No segment before this one was part of the log.
+    /// The oldest segment that the log retained when the view was taken.
     #[must_use]
     pub fn oldest(&self) -> SegmentId {
         self.oldest
     }
 
-    /// Whether a writer has released this segment since, or moved its last records to another one. If so, its file may
-    /// be gone or written over, and damage read in it is a false alarm: another view shows what is left. Ask after
-    /// reading. Everything else in the view stays as it is, so damage there is real.
+    /// Whether a writer has since released this segment, or moved its last records to another one.
+    /// If so, its file may be gone or overwritten, and corruption read from it is a false alarm;
+    /// open a new view to see the current state. Call this after reading. Corruption in any other
+    /// segment of the view is real.
     ///
     /// # Errors
     /// [`Error::Io`], [`Error::Corruption`] when the superblock cannot be read any more.
     pub fn has_released(&self, segment: SegmentId) -> Result<bool> {
-        // In this order: what says so is released after the segment.
+        // Check in this order: the segment that shows the move is released only after this one.
         Ok(self.shortened()?.contains(&segment) || SuperblockFile::read(&self.disk)?.oldest > segment)
     }
 
-    /// Whether this holds for any of the view's segments.
+    /// Whether [`LogView::has_released`] is true for any of the view's segments.
     ///
     /// # Errors
     /// As [`LogView::has_released`].
@@ -241,12 +247,13 @@ impl LogView {
         Ok(!self.shortened()?.is_empty() || SuperblockFile::read(&self.disk)?.oldest > self.oldest)
     }
 
-    /// The segments that end sooner now: what was not proven durable there is in another one. That one goes on where the
-    /// proven part ends. If nothing of a segment was proven, that is in the segment before it, or nowhere:
+    /// The segments of the view that now end earlier, because their unconfirmed blocks were moved
+    /// to a new segment. The new segment begins where the proven part ends. If none of a segment
+    /// was proven, the new segment's predecessor is the segment before it, or none:
     ///
     /// ```text
     ///   the view    7 |==== durable ====|   8 |== written ==|
-    ///   now         7 |==== durable ====|   9 |== the same ==|== more ==|    9 names 7, and nobody names 8
+    ///   now         7 |==== durable ====|   9 |== the same ==|== more ==|    9 follows 7; 8 is dropped
     /// ```
     fn shortened(&self) -> Result<Vec<SegmentId>> {
         let newest = self.segments.iter().map(SegmentReader::id).max().unwrap_or(self.oldest);
@@ -257,13 +264,14 @@ impl LogView {
         Ok(self.segments.iter().filter(goes_beyond).map(SegmentReader::id).collect())
     }
 
-    /// Why an open would refuse the log, as far as its newest segment and the footers tell.
+    /// The corruption for which opening the log would fail, as far as the newest segment and the
+    /// footers show.
     #[must_use]
     pub fn damage(&self) -> Option<&Corruption> {
         self.damage.as_ref()
     }
 
-    /// What an open would cut off.
+    /// The torn tail that opening the log would truncate.
     #[must_use]
     pub fn would_cut(&self) -> &[Cut] {
         &self.cuts
@@ -274,7 +282,7 @@ fn standby_of(disk: &Arc<dyn Disk>) -> Option<PathBuf> {
     Dirs::of(disk).standby().map(|standby| standby.path().to_owned())
 }
 
-/// The end of the last block of the newest segment that verifies.
+/// The end of the last valid block of the newest segment.
 fn last_good(catalog: &Catalog) -> Result<Lsn> {
     match catalog.members.last() {
         Some(newest) => last_block_end(&newest.segment),

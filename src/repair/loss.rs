@@ -1,4 +1,4 @@
-//! What a cut gives up, as far as it can still be read.
+//! [`Loss`]: the data that a truncating repair discards, as far as it is still readable.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,11 +11,11 @@ use crate::wal::codec::Decoder;
 use crate::wal::recovery::{Beyond, KeptSegment};
 use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 
-/// Everything that a cut gives up.
+/// The data that [`Choice::Cut`](super::Choice::Cut) discards.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Loss {
-    /// From the first damage to the highest address that was written.
+    /// The range from the first corruption to the highest LSN that was written.
     pub lsns: Range<Lsn>,
     /// Records in it with valid headers. There may have been more.
     pub records: u64,
@@ -23,9 +23,9 @@ pub struct Loss {
     pub bytes: u64,
     /// Their streams, ascending, with the lowest and the highest sequence number.
     pub streams: Vec<StreamRange>,
-    /// The ranges in which nothing verifies.
+    /// The corrupt ranges within it.
     pub damage: Vec<Corruption>,
-    /// Files of which nothing can be read, not even which log they belong to.
+    /// Files that are completely unreadable, including the page that identifies their log.
     pub unreadable: Vec<String>,
 }
 

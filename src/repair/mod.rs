@@ -1,4 +1,5 @@
-//! Repairs a damaged log: only as requested, only after copying what will change, and with an undo.
+//! Repair of a corrupt log. A repair runs only on request, first saves the files that it will
+//! change, and can be undone.
 //!
 //! ```text
 //!  Plan::of ──> what would be lost; nothing is changed
@@ -7,19 +8,20 @@
 //!           \____ the log as it was, and refused ____/ \______ refused, or the new log; undo gives back the old ______/
 //! ```
 //!
-//! An open refuses a log in which something durable is damaged, because only its owner can know what the loss means.
-//! Without a replica or a backup, this is how to continue with what is left:
+//! Opening refuses a log with corrupt durable data, because only the operator can judge the loss.
+//! Without a replica or a backup, these are the ways to continue with the remaining data:
 //!
-//! * [`Choice::Cut`] gives up everything from the first damage on. What is intact before it stays, with its
-//!   addresses. The last segment that stays is rewritten into a new file up to the damage, so that nothing after the
-//!   damage can come back, neither as blocks nor as evidence that something is missing.
-//! * [`Choice::RebuildFooters`] removes footers with a damaged summary. The next open reads those segments in full
-//!   and writes new ones. No record is lost.
-//! * [`Choice::RebuildSuperblock`] rebuilds the superblock from the segments if the file is gone or both of its slots
-//!   are damaged. No existing record is lost.
+//! * [`Choice::Cut`] truncates the log at the first corruption. Earlier records keep their LSNs.
+//!   The last remaining segment is rewritten into a new file up to the corruption, so that no later
+//!   data can come back, either as blocks or as evidence that something is missing.
+//! * [`Choice::RebuildFooters`] removes footers with a corrupt summary. The next open scans those
+//!   segments and writes new footers. No record is lost.
+//! * [`Choice::RebuildSuperblock`] rebuilds the superblock from the segments if the file is missing
+//!   or both of its slots are corrupt. No existing record is lost.
 //!
-//! **A replica that lost acknowledged records must not continue as the same member**: it may have voted with them, or
-//! counted towards a majority. Remove it from its cluster and add it again under another id.
+//! **A replica that lost acknowledged records must not continue as the same member**: it may have
+//! voted with them, or counted towards a majority. Remove it from its cluster and add it again
+//! under another id.
 
 mod loss;
 mod offline;
@@ -49,20 +51,21 @@ pub use undo::{Undone, undo};
 use undo_dir::copy_to_undo_dir;
 pub use undo_dir::{Layer, UNDO_DIR_PREFIX};
 
-/// How to repair the damage.
+/// The kind of repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Give up everything from the first damage on. Damaged footers before it are removed too.
+    /// Truncate the log at the first corruption. Corrupt footers before it are removed too.
     Cut,
-    /// Remove damaged footers so that they are rewritten; nothing else.
+    /// Only remove corrupt footers, so that they are rewritten.
     RebuildFooters,
-    /// Rebuild the superblock from the segments; nothing else. [`Plan::superblock`] shows the result. Segments that
-    /// the log had released but not yet removed come back.
+    /// Rebuild the superblock from the segments; nothing else. [`Plan::superblock`] shows the
+    /// result. Segments that the log had released but not yet removed come back.
     RebuildSuperblock {
-        /// The owner to pin the directory to ([`Options::owner`](crate::Options::owner)).
-        /// The segments do not record it: without it the log has no owner until it is opened with one.
+        /// The owner to pin the directory to ([`Options::owner`](crate::Options::owner)). The
+        /// segments do not record it: without it the log has no owner until it is opened with one.
         owner: Option<u64>,
-        /// The first segment of the log, if the segments do not determine it. All older ones are given up.
+        /// The first segment of the log, if the segments do not determine it. All older segments
+        /// are discarded.
         oldest: Option<SegmentId>,
     },
 }
@@ -79,13 +82,13 @@ pub struct NewSuperblock {
     pub before: Option<SegmentId>,
     /// The newest segment that has a durable block.
     pub newest: Option<SegmentId>,
-    /// Everything below is durable.
+    /// All data below this LSN is durable.
     pub durable: Lsn,
     /// The owner that the directory is pinned to.
     pub owner: Option<u64>,
 }
 
-/// What a repair would do. Making a plan changes nothing.
+/// A planned repair. Creating a plan changes nothing.
 #[derive(Debug)]
 pub struct Plan {
     dirs: Dirs,
@@ -104,10 +107,11 @@ impl Plan {
     /// Examines the log in `disk` and plans the repair. Takes no lock and changes nothing.
     ///
     /// # Errors
-    /// [`Error::Repair`] when nothing would be left, or when the segments do not reveal enough for a superblock;
-    /// [`Error::Corruption`] when the superblock is missing or damaged and the choice is a different one;
-    /// [`Error::Io`] when something cannot be read: copy the directory to a healthy device and repair the copy.
-    /// [`Error::UnsupportedVersion`], [`Error::Foreign`].
+    /// [`Error::Repair`] when no data would remain, or when the segments do not determine a
+    /// superblock; [`Error::Corruption`] when the superblock is missing or corrupt and `choice`
+    /// does not rebuild it; [`Error::Io`] when a read fails, in which case you should copy the
+    /// directory to a healthy device and repair the copy; [`Error::UnsupportedVersion`],
+    /// [`Error::Foreign`].
     pub fn of(disk: &Arc<dyn Disk>, choice: Choice) -> Result<Plan> {
         let found = SuperblockFile::read(disk);
         let (superblock, rebuilt) = match (choice, found) {
@@ -148,9 +152,9 @@ impl Plan {
         })
     }
 
-    /// Also copies files in this subdirectory of the log's directory. A higher layer keeps them there and may remove
-    /// them once the log has lost the references to them. Only names with this ending are copied, or with this ending
-    /// followed by `.tmp`; other files are left alone.
+    /// Also copies files in this subdirectory of the log's directory. A higher layer keeps them
+    /// there and may remove them once the log has lost the references to them. Only names with this
+    /// ending are copied, or with this ending followed by `.tmp`; other files are left alone.
     #[must_use]
     pub fn with_directory(mut self, name: impl Into<String>, ending: impl Into<String>) -> Self {
         self.directories.push(Layer { directory: name.into(), ending: ending.into() });
@@ -171,26 +175,26 @@ impl Plan {
         Some(NewSuperblock { uuid, oldest, before: rebuilt.before, newest, durable, owner })
     }
 
-    /// What would not verify under the new superblock; it needs a further repair.
+    /// The corruption that remains with the new superblock, and needs a further repair.
     #[must_use]
     pub fn problems_left(&self) -> &[Corruption] {
         &self.problems_left
     }
 
-    /// What does not verify.
+    /// The corruption found in the log.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
         &self.problems
     }
 
-    /// What would be given up; `None` if no record would be.
+    /// The data that the repair would discard; `None` if no record would be lost.
     #[must_use]
     pub fn loss(&self) -> Option<&Loss> {
         self.loss.as_ref()
     }
 
-    /// Whether an open accepts the log as it is. Then only reads of the damaged parts fail, and a cut would give up
-    /// more than that.
+    /// Whether the log can be opened without a repair. If so, only reads of the corrupt parts fail,
+    /// and truncating would discard more than those.
     #[must_use]
     pub fn opens_as_it_is(&self) -> bool {
         self.accepted
@@ -209,7 +213,7 @@ impl Plan {
         self.footers().map(|k| k.member.segment.name.clone()).collect()
     }
 
-    /// The files that would no longer be part of the log; one of them would be rewritten up to the damage.
+    /// The files that would leave the log. One of them would first be copied up to the corruption.
     #[must_use]
     pub fn files_to_remove(&self) -> Vec<String> {
         match (&self.loss, self.prefix.kept.last()) {
@@ -221,13 +225,14 @@ impl Plan {
         }
     }
 
-    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new directory `repair-<n>`
-    /// in the log's directory, then changes the log.
+    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new
+    /// directory `repair-<n>` in the log's directory, then changes the log.
     ///
     /// # Errors
-    /// [`Error::Locked`] beside a writer; [`Error::Repair`] when the log has changed since the plan was made, or
-    /// `undo_dir` is in use: nothing was changed. [`Error::Io`]: nothing was changed if the copies were not complete
-    /// yet; otherwise [`undo`] restores the earlier state.
+    /// [`Error::Locked`] when the log is open; [`Error::Repair`] when the log has changed since the
+    /// plan was made, or `undo_dir` is in use. Nothing is changed in these cases. After
+    /// [`Error::Io`], nothing was changed if the copies were incomplete; otherwise [`undo`]
+    /// restores the earlier state.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
         let lock = take_lock(&self.dirs)?;
         let again =
@@ -253,7 +258,7 @@ impl Plan {
         (self.superblock, self.prefix.end(), self.files_to_remove(), self.footers_to_rebuild())
     }
 
-    /// The segments that stay as they are, with a damaged footer.
+    /// The retained segments that have a corrupt footer and are not rewritten.
     fn footers(&self) -> impl Iterator<Item = &KeptSegment> {
         let wanted = !matches!(self.choice, Choice::RebuildSuperblock { .. });
         // The last one is rewritten without a footer.
@@ -282,7 +287,8 @@ impl Plan {
     /// Changes the log. Returns the file that the last segment was rewritten into.
     fn change(&self) -> Result<Option<String>> {
         let disk = self.dirs.disk();
-        // The following steps depend on names that an earlier run may have left in the cache only.
+        // An earlier run may have left directory entries unsynced, and the following steps depend
+        // on them.
         sync_names(&**disk)?;
         for kept in self.footers() {
             let segment = &kept.member.segment;
@@ -291,7 +297,8 @@ impl Plan {
             clear_footer(&*file, segment, kept.end)?;
         }
         if self.rebuilt.is_some() {
-            // Half written, it is as damaged as before, and refused.
+            // A crash halfway leaves the superblock as corrupt as before, so the log is still
+            // refused.
             let pair = self.dirs.pair();
             let version = if pair.is_some() { VERSION } else { self.superblock.version };
             let mut made = SuperblockFile::create(&self.dirs, Superblock { version, ..self.superblock })?;
@@ -306,9 +313,9 @@ impl Plan {
         }
     }
 
-    /// Until the superblock is written, its content and the files after the damage are evidence that something is
-    /// missing. The new segment has the highest number, so in whichever order files are removed, the log is refused
-    /// or cut.
+    /// Truncates the log. Until the superblock is updated, it and the files after the corruption
+    /// are evidence that data is missing. The new segment has the highest id, so a crash leaves the
+    /// log either refused or fully truncated, in whatever order the files are removed.
     fn cut(&self, last: &KeptSegment) -> Result<Arc<Segment>> {
         let disk = self.dirs.disk();
         let segment = &last.member.segment;

@@ -1,4 +1,4 @@
-//! For a higher layer that repairs its own data in a log.
+//! [`OfflineLog`]: locking, saving and reopening a log, for a higher layer that repairs its own data.
 //!
 //! ```text
 //!  lock ── read the log again ── save ── open, with the lock held ── append the repair ── close
@@ -32,19 +32,21 @@ impl OfflineLog {
     /// Takes the lock of the log in `disk`.
     ///
     /// # Errors
-    /// [`Error::Locked`](crate::Error::Locked) beside a writer; [`Error::Io`](crate::Error::Io).
+    /// [`Error::Locked`](crate::Error::Locked) when the log is open;
+    /// [`Error::Io`](crate::Error::Io).
     pub fn lock(disk: &Arc<dyn Disk>) -> Result<OfflineLog> {
         let dirs = Dirs::of(disk);
         Ok(OfflineLog { lock: take_lock(&dirs)?, dirs })
     }
 
-    /// Copies what a repair may change into `undo_dir`, which must be empty, or into a new directory `repair-<n>` in
-    /// the log's directory, so that [`undo`](super::undo) can restore it: all files of the log except the `untouched`
-    /// ones, which neither the repair nor later use of the log writes to, and those of the `layers`.
+    /// Copies what a repair may change into `undo_dir`, which must be empty, or into a new
+    /// directory `repair-<n>` in the log's directory, so that [`undo`](super::undo) can restore it:
+    /// all files of the log except the `untouched` ones, which neither the repair nor later use of
+    /// the log writes to, and those of the `layers`.
     ///
     /// # Errors
-    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use; [`Error::Io`](crate::Error::Io). Nothing
-    /// was changed.
+    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use;
+    /// [`Error::Io`](crate::Error::Io). Nothing was changed.
     pub fn save(
         &self,
         view: &LogView,
@@ -56,8 +58,9 @@ impl OfflineLog {
         Ok(Repaired { undo_dir: Some(at), copied, ..Repaired::nothing() })
     }
 
-    /// Opens the log under the held lock, so that no other process can open it in between, if `accept` has no objection.
-    /// Segments are made like those of the view. Of `options`, those for writing have no effect.
+    /// Opens the log with the lock already held, so that no other process can open it in between.
+    /// `accept` may refuse the log. New segments get the size and alignment of those in `view`,
+    /// overriding `options`.
     ///
     /// # Errors
     /// As [`Options::open_if`].

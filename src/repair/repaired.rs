@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// What a repair did.
+/// A summary of a completed repair.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Repaired {

@@ -1,8 +1,8 @@
 //! Undo: restores every file to its state before the repair, bit for bit.
 //!
-//! First everything is checked: the copies against the manifest, and the files that were not copied against their
-//! earlier state. Then the copies are written under temporary names and synced, the files are renamed, and newer
-//! files are removed. After an interruption, run it again.
+//! First everything is checked: the copies against the manifest, and the files that were not copied
+//! against their earlier state. Then the copies are written under temporary names and synced, the
+//! files are renamed, and newer files are removed. After an interruption, run it again.
 
 use std::sync::Arc;
 
@@ -24,13 +24,13 @@ pub struct Undone {
     pub removed: Vec<String>,
 }
 
-/// Restores what [`Plan::apply`](super::Plan::apply) copied into `undo_dir`, and removes newer segments: whatever was
-/// written to the repaired log is lost. Afterwards `undo_dir` counts as used.
+/// Restores the files that [`Plan::apply`](super::Plan::apply) saved in `undo_dir`, and removes
+/// newer segments. All data written to the repaired log is lost. `undo_dir` cannot be used again.
 ///
 /// # Errors
-/// [`Error::Locked`] beside a writer; [`Error::Repair`] when there is no complete copy, when it does not verify, or
-/// when a file that was not copied has changed because the repaired log released it: nothing was changed.
-/// [`Error::Io`]: run it again.
+/// [`Error::Locked`] when the log is open; [`Error::Repair`] when the saved copy is incomplete or
+/// corrupt, or when the repaired log has since released a file that was not saved. Nothing is
+/// changed in these cases. After [`Error::Io`], run the undo again.
 pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     let dirs = Dirs::of(disk);
     let lock = take_lock(&dirs)?;
@@ -87,7 +87,7 @@ fn restore(
     let temporary = |name: &str| format!("{name}{UNDO}{TEMPORARY}");
     let restored = copied().try_for_each(|e| copy(&from, &to, &e.name, &temporary(&e.name)).map(drop));
     if restored.is_err() {
-        // They may be what fills the disk. The copies are still there.
+        // Remove the temporary files, which may have filled the disk. The saved copies remain.
         copied().for_each(|e| drop(to.remove(&temporary(&e.name))));
     }
     restored?;
@@ -98,7 +98,7 @@ fn restore(
     }
     for name in names(&*to)? {
         let known = here.iter().any(|e| e.name == name);
-        // What cannot be read may be anybody's.
+        // An unreadable file may belong to someone else, so leave it alone.
         let foreign = || layer.is_none() && is_foreign(&to, &name, manifest.uuid).unwrap_or(true);
         if !known && is_ours(layer, &name) && !foreign() {
             to.remove(&name).map_err(Error::at("remove", to.path().join(&name)))?;

@@ -1,4 +1,5 @@
-//! The undo directory: copies of what a repair changes, and a manifest of the earlier state.
+//! The undo directory: copies of the files that a repair changes, and a manifest of the earlier
+//! state.
 //!
 //! ```text
 //! repair-1/
@@ -7,11 +8,11 @@
 //!   manifest              written last: with it, the copy is complete
 //! ```
 //!
-//! Until then the manifest has a temporary name. By that a copy is known that was interrupted: nothing was changed yet, so
-//! the next one takes its place.
+//! Until the copy is complete, the manifest has a temporary name, which marks an interrupted copy.
+//! The log is unchanged at that point, so the next repair replaces that copy.
 //!
-//! Ended segments with a good footer are not copied, because nothing writes to them any more. The manifest records
-//! their length and checksum, so that an undo can tell whether they are unchanged.
+//! Sealed segments with a valid footer are not copied, because they are immutable. The manifest
+//! records their length and checksum, so that an undo can check that they are unchanged.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -75,7 +76,8 @@ impl Layer {
     }
 }
 
-/// Whether a file of this name may belong to the log and matters, in its own directory or in that of a higher layer.
+/// Whether a file with this name must be saved and restored, in the log's directory or in that of
+/// `layer`.
 pub(super) fn is_ours(layer: Option<&Layer>, name: &str) -> bool {
     match layer {
         None => name == FILE_NAME || parse_file_name(name).is_some() || is_temporary(name),
@@ -101,9 +103,10 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
     }
 }
 
-/// Copies what will be changed, so that [`undo`](super::undo()) can restore it: every file of the log except the
-/// `untouched` ones, and these directories. Copies into `undo_dir`, which must be empty, or into a new directory in the
-/// log's. Returns that directory and the copied files; all of it is durable then. The lock must be held.
+/// Saves the files that [`undo`](super::undo()) must restore: all files of the log except the
+/// `untouched` ones, and those in `directories`. The target is `undo_dir`, which must be empty, or
+/// a new subdirectory of the log. Returns that directory and the copied files, all synced. The lock
+/// must be held.
 pub(super) fn copy_to_undo_dir(
     disk: &Arc<dyn Disk>,
     undo_dir: Option<&Arc<dyn Disk>>,
@@ -117,11 +120,12 @@ pub(super) fn copy_to_undo_dir(
     Ok((undo_dir.path().to_owned(), copied))
 }
 
-/// After so many numbers without a directory there are no more.
+/// The search for undo directories stops after this many consecutive unused numbers.
 const MOST_REMOVED: u32 = 100;
 
-/// `repair-1`, `repair-2`, ... in the log's directory: the last one if it is empty, else the next, created here. The highest number is always that of
-/// the last repair, also if earlier ones were removed.
+/// Picks an undo directory among `repair-1`, `repair-2`, ...: the last one if it is empty,
+/// otherwise a new one. The latest repair always has the highest number, even if earlier
+/// directories were removed.
 fn fresh_undo_dir(disk: &Arc<dyn Disk>, directories: &[Layer]) -> Result<Arc<dyn Disk>> {
     let name = |number: u32| format!("{UNDO_DIR_PREFIX}{number}");
     let (mut last, mut number) = (1, 1);
@@ -143,7 +147,8 @@ fn fresh_undo_dir(disk: &Arc<dyn Disk>, directories: &[Layer]) -> Result<Arc<dyn
     Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::UndoDirInUse })
 }
 
-/// Copies what a repair may change; returns the files. On failure all copies are removed again.
+/// Copies the files that a repair may change, and returns their names. On failure, removes all
+/// copies.
 pub(super) fn save(
     disk: &Arc<dyn Disk>,
     undo_dir: &Arc<dyn Disk>,
@@ -157,12 +162,12 @@ pub(super) fn save(
         return Err(Error::Repair { path, problem: RepairProblem::UndoDirInUse });
     }
     let mut manifest = Manifest { uuid, directories: directories.to_vec(), entries: Vec::new() };
-    // Removed last, so that what remains of a failed copy is known for what it is.
+    // The temporary manifest is removed last, so that it marks any leftovers of a failed copy.
     let mut begun = vec![(None, unfinished_manifest())];
     let saved = copy_all(disk, undo_dir, untouched, &mut manifest, &mut begun);
     if let Err(e) = saved {
         for (directory, name) in begun.into_iter().rev() {
-            // A failure to remove a copy adds nothing to the reason.
+            // Best effort: the original error is the one to report.
             drop(existing(undo_dir, directory.as_deref()).map(|d| d.map(|d| d.remove(&name))));
         }
         return Err(e);
@@ -188,7 +193,7 @@ fn copy_all(
 ) -> Result<()> {
     let unfinished = undo_dir.create(&unfinished_manifest());
     let unfinished = unfinished.map_err(Error::at("create", undo_dir.path().join(MANIFEST)))?;
-    // It is there whatever else a crash leaves.
+    // Sync first, so that any crash leaves the temporary manifest as a marker.
     sync_names(&**undo_dir)?;
     let inner = manifest.directories.clone();
     for layer in std::iter::once(None).chain(inner.into_iter().map(Some)) {
@@ -219,7 +224,7 @@ fn unfinished_manifest() -> String {
     format!("{MANIFEST}{TEMPORARY}")
 }
 
-/// Removes what an interrupted copy left.
+/// Removes the leftovers of an interrupted copy.
 fn remove_interrupted(undo_dir: &Arc<dyn Disk>, directories: &[Layer]) -> Result<()> {
     let found = names(&**undo_dir)?;
     let unfinished = unfinished_manifest();
@@ -248,7 +253,7 @@ pub(super) fn print_of(disk: &Arc<dyn Disk>, name: &str) -> Result<Print> {
     read_through(&*file, |_, _| Ok(())).map_err(Error::at("read", path))
 }
 
-/// Copies a file to another name or directory and syncs it, but not its name. Overwrites an existing file.
+/// Copies a file and syncs the copy, but not its directory. Overwrites an existing file.
 pub(super) fn copy(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str, new_name: &str) -> Result<Print> {
     let path = from.path().join(name);
     let source = from.open(name, Access::Read).map_err(Error::at("open", &path))?;

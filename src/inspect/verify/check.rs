@@ -1,4 +1,4 @@
-//! One pass over everything.
+//! One verification pass over the whole log.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::wal::recovery::{
 };
 use crate::wal::segment::{Segment, SuperblockFile, last_block_end, load_footer};
 
-/// Reads everything and reports all that is wrong. A concurrent writer's changes may look wrong.
+/// Reads the whole log and reports all faults. A concurrent writer's changes may appear as faults.
 pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<VerifyReport> {
     let sb = match SuperblockFile::read(disk) {
         Ok(sb) => sb,
@@ -62,7 +62,7 @@ pub(super) fn check_under(
     Ok(report)
 }
 
-/// What an open would cut now; ended segments are not read.
+/// The torn tail that recovery would truncate now. Sealed segments are not read.
 pub(super) fn cuts_now(disk: &Arc<dyn Disk>) -> Result<Vec<Cut>> {
     let sb = SuperblockFile::read(disk)?;
     let catalog = Catalog::read(disk, &sb, Access::Read, false)?;
@@ -73,14 +73,15 @@ fn newest_only() -> Look {
     Look { policy: TailPolicy::Truncate, mmap: false, cores: Cores::available(true), newest_only: true }
 }
 
-/// Files in the log's directory with names that the log never uses. Nothing more can be said if no segment names its log.
+/// The files in the directory with names that the log never uses. Only names can be checked if no
+/// segment identifies the log.
 fn foreign(disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
     let mut names = names(&**disk)?;
     names.retain(|name| !is_given(name));
     Ok(names)
 }
 
-/// A segment released during the pass is no longer part of the log: its file may be in use again.
+/// Drops the results for segments released during the pass, whose files may have been recycled.
 fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
     report.problems.retain(|p| Place::of(p).rests_on().is_none_or(|id| id >= oldest));
     report.segments.retain(|s| s.id >= oldest);
@@ -100,7 +101,8 @@ fn in_order(
     report.foreign.clone_from(&catalog.foreign);
     report.foreign.sort();
     let ended: u64 = catalog.ended().map(|(member, end)| extent(&member.segment, end.end)).sum();
-    // Beyond the last block of the newest segment, the rest is searched for evidence of further blocks.
+    // Beyond the last block of the newest segment, the rest is searched for evidence of further
+    // blocks.
     let room = catalog.members.last().map_or(0, |m| extent(&m.segment, m.segment.limit()));
     meter.begin(ended.saturating_add(room));
     for (member, end) in catalog.ended() {
@@ -119,7 +121,7 @@ fn extent(segment: &Segment, end: Lsn) -> u64 {
     end.since(segment.first_lsn())
 }
 
-/// Checks every byte of an ended segment, footer included.
+/// Checks every byte of a sealed segment, including its footer.
 fn check_ended(member: &ChainSegment, end: &Predecessor, report: &mut VerifyReport) -> Result<()> {
     let segment = &member.segment;
     let footer = load_footer(segment, end.end, false)?;
@@ -134,7 +136,7 @@ fn check_ended(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRepo
         if footer.footer.digest == end.digest {
             segment.set_footer(footer);
         } else {
-            // An open refuses the log for this, whatever else there is.
+            // Report this first: recovery refuses the log because of it.
             report.add(segment.damage(end.end, end.end, CorruptionReason::Footer));
         }
     }
@@ -154,7 +156,7 @@ fn check_ended(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRepo
     Ok(())
 }
 
-/// What an open would do about the newest segment, and all damage in it.
+/// Reports the torn tail and all corruption in the newest segment.
 fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
     let newest = catalog.members.last();
     match survey(catalog, sb, newest_only()) {
@@ -224,7 +226,7 @@ fn check_loose(loose: &LooseSegment, sb: &Superblock, report: &mut VerifyReport)
     Ok(())
 }
 
-/// Reports all damage up to `end`; returns the numbers of intact blocks and records.
+/// Reports all corruption up to `end`, and returns the numbers of intact blocks and records.
 fn all_damage(
     segment: &Segment,
     previous: Option<u32>,

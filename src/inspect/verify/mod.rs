@@ -1,11 +1,12 @@
-//! Checking a log without opening it: no lock, no change, also beside a running writer.
+//! Full verification of a log without locking or changing it, even while a writer has it open.
 //!
-//! A verification is stricter than an open, which reads only the footer of an ended segment. What an open refuses, a
-//! verification calls damaged; what an open cuts, it calls cut; what it calls whole can be opened and read to the
-//! end. It may also find damage in a log that opens: damage that a read would have met.
+//! Verification is stricter than opening, which reads only the footer of a sealed segment. A log
+//! that opening refuses is reported as `Damaged`, and one that opening truncates as `Cuts`. A log
+//! reported as `Whole` can be opened and read to the end. Verification may also find corruption in
+//! a log that opens, which a later read would have hit.
 //!
-//! It does not stop at the first damage. `check` finds everything in one pass; further passes tell whether a writer
-//! caused it ([`crate::inspect::recheck`]).
+//! It does not stop at the first corruption. `check` finds all faults in one pass, and further
+//! passes tell whether a concurrent writer caused them ([`crate::inspect::recheck`]).
 
 mod check;
 mod progress;
@@ -30,15 +31,16 @@ pub use report::{SegmentCheck, Verdict, VerifyReport};
 /// Reads and verifies everything in the log in `dir`. Takes no lock and never changes anything.
 ///
 /// # Errors
-/// [`Error::Io`](crate::Error::Io) when something cannot be read, or when a writer changes the log faster than it can
-/// be read;
-/// [`Error::UnsupportedVersion`](crate::Error::UnsupportedVersion), [`Error::Foreign`](crate::Error::Foreign). Damage is not an error here: the report describes it.
+/// [`Error::Io`](crate::Error::Io) when a read fails, or when a writer changes the log faster than
+/// it can be read; [`Error::UnsupportedVersion`](crate::Error::UnsupportedVersion),
+/// [`Error::Foreign`](crate::Error::Foreign). Corruption is not an error here; the report describes
+/// it.
 pub fn verify(dir: impl AsRef<Path>) -> Result<VerifyReport> {
     verify_with(dir, |_| {})
 }
 
-/// Like [`verify`], and reports progress: at the beginning and after each segment, and so also at the end. Progress
-/// never goes backwards.
+/// Like [`verify`], and reports progress: at the beginning and after each segment, and so also at
+/// the end. Progress never goes backwards.
 ///
 /// # Errors
 /// As [`verify`].
@@ -66,12 +68,13 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
     Ok(report)
 }
 
-/// All damage. What an open would cut is not damage.
+/// All corruption in the log. A torn tail is not corruption.
 pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
     look(disk, |_| {}).map(|report| report.problems)
 }
 
-/// What would be damaged if this were the superblock. A log without a superblock has no writer.
+/// The corruption that the log would have with this superblock. One pass is enough, because a log
+/// without a superblock has no writer.
 pub(crate) fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<Corruption>> {
     check_under(disk, sb, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
 }
@@ -93,11 +96,12 @@ fn look(disk: &Arc<dyn Disk>, mut progress: impl FnMut(VerifyProgress)) -> Resul
     }
 }
 
-/// A block that is being written reads as torn, but only for a moment. It is looked at again after each of these
-/// times, in milliseconds, without reading the whole log.
+/// The delays, in milliseconds, after which a torn tail is rechecked. A block that is being written
+/// reads as torn, but only briefly.
 const WAITS: [u64; 4] = if cfg!(fuzzing) { [0; 4] } else { [5, 10, 20, 40] };
 
-/// Whether what an open would cut changes over time: then a writer is at work, and an open would find something else.
+/// Whether the torn tail changes over time, which means that a writer is active and the tail is not
+/// really torn.
 fn is_being_written(disk: &Arc<dyn Disk>, torn: &[Cut]) -> bool {
     let places = |cuts: &[Cut]| -> Vec<_> { cuts.iter().map(|c| (c.file.clone(), c.lsns.clone())).collect() };
     WAITS.into_iter().any(|wait| {

@@ -6,8 +6,8 @@
 pub struct VerifyProgress {
     /// Bytes read.
     pub done: u64,
-    /// Bytes to read. Grows when something was found and everything is read once more, to tell damage from what a
-    /// running writer is doing.
+    /// Bytes to read. This grows if a fault makes another pass necessary, to tell corruption from a
+    /// concurrent writer's changes.
     pub total: u64,
 }
 
@@ -22,7 +22,8 @@ impl<'a> Meter<'a> {
         Meter { tell, at: VerifyProgress::default() }
     }
 
-    /// Starts a pass over this many bytes. What an earlier pass left unread stays unread.
+    /// Starts a pass over this many bytes. Bytes that an earlier pass left unread are dropped from
+    /// the total.
     pub(super) fn begin(&mut self, bytes: u64) {
         self.at.total = self.at.done.saturating_add(bytes);
         (self.tell)(self.at);

@@ -1,4 +1,4 @@
-//! What a verification found.
+//! The result types of a verification.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use crate::error::{Corruption, LogUuid};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::observe::recovery_report::Cut;
 
-/// What [`verify`](super::verify) found.
+/// The result of [`verify`](super::verify).
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -19,15 +19,16 @@ pub struct VerifyReport {
     pub first_lsn: Lsn,
     /// Where it ends.
     pub end_lsn: Lsn,
-    /// Its segments, oldest first, including damaged ones.
+    /// The log's segments, oldest first, including corrupt ones.
     pub segments: Vec<SegmentCheck>,
-    /// Everything that does not verify although it is proven to have been durable. Reasons for an open to refuse the
-    /// log come first.
+    /// All corruption of data that is proven to have been durable. Problems that prevent opening
+    /// the log come first.
     pub problems: Vec<Corruption>,
-    /// What an open would cut off. Beside a running writer, this may be a block that is being written.
+    /// The torn tail that opening would truncate. With a concurrent writer, this may be a block
+    /// that is being written.
     pub torn: Vec<Cut>,
-    /// Names of files in the log's directory that do not belong to the log. They do no harm, and the log's guarantees
-    /// do not cover them.
+    /// Names of files in the log's directory that do not belong to the log. They do no harm, and
+    /// the log's guarantees do not cover them.
     pub foreign: Vec<String>,
 }
 
@@ -38,17 +39,17 @@ pub struct VerifyReport {
 pub struct SegmentCheck {
     /// The file's name.
     pub file: String,
-    /// The segment's number.
+    /// The segment's id.
     pub id: SegmentId,
-    /// The address of its first byte.
+    /// The LSN of its first byte.
     pub first_lsn: Lsn,
-    /// The address after its last block that verifies.
+    /// The LSN after its last valid block.
     pub end_lsn: Lsn,
-    /// Blocks that verify.
+    /// The number of intact blocks.
     pub blocks: u64,
-    /// Records that verify.
+    /// The number of intact records.
     pub records: u64,
-    /// Whether it has a footer. Without one, an ended segment only costs time when the log is opened.
+    /// Whether it has a footer. A sealed segment without one only makes opening slower.
     pub footer: bool,
 }
 
@@ -56,13 +57,13 @@ pub struct SegmentCheck {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Verdict {
-    /// An open accepts the log as it is, and everything in it can be read.
+    /// The log opens unchanged, and all of it can be read.
     Whole,
-    /// An open accepts the log and cuts off a tail that nothing proves durable. With
-    /// [`TailPolicy::Refuse`](crate::TailPolicy::Refuse) it refuses.
+    /// The log opens after truncating a torn tail that is not proven durable. With
+    /// [`TailPolicy::Refuse`](crate::TailPolicy::Refuse), opening fails instead.
     Cuts,
-    /// Something durable is damaged. Either an open refuses the log, or it accepts it and a read of the damaged part
-    /// returns the error: an open does not read everything, a verification does.
+    /// Durable data is corrupt. Either opening fails, or it succeeds and reading the corrupt part
+    /// fails, because opening does not read everything.
     Damaged,
 }
 
@@ -77,8 +78,8 @@ impl VerifyReport {
         }
     }
 
-    /// Whether every byte that is proven to have been durable verifies. An open may still cut something off; see
-    /// [`VerifyReport::verdict`].
+    /// Whether all data that is proven to have been durable is intact. Opening may still truncate a
+    /// torn tail; see [`VerifyReport::verdict`].
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.problems.is_empty()

@@ -1,8 +1,9 @@
-//! The catalog: which files are segments of the log, and in which order.
+//! The catalog: determines which files are segments of the log, and their order.
 //!
-//! A file is part of the log if its header page verifies. The chain is followed from the newest segment back, each
-//! header naming its predecessor, to the oldest segment that the superblock says is kept. Files that the chain or the
-//! superblock names must exist; files they do not name must not claim to be part of the log.
+//! A file is part of the log if its header page is valid. Each header records its predecessor, and
+//! this chain is followed from the newest segment back to the oldest segment in the superblock.
+//! Every file that the chain or the superblock refers to must exist, and no other file may claim to
+//! be part of the log.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,9 +31,9 @@ pub(crate) struct ChainSegment {
 #[derive(Debug)]
 pub(crate) struct Stray {
     pub(crate) segment: Arc<Segment>,
-    /// Address of the first one, and the address after it.
+    /// The LSN range of its first valid block.
     pub(crate) block: (Lsn, Lsn),
-    /// What its blocks prove.
+    /// The durability evidence in its blocks.
     pub(crate) witness: Witness,
 }
 
@@ -45,14 +46,14 @@ pub(crate) struct Catalog {
     pub(crate) strays: Vec<Stray>,
     /// Files that do not belong to the log and can be reused.
     pub(crate) junk: Vec<String>,
-    /// Files that once belonged to the log and have been replaced. They may be removed, but not renamed: under
-    /// another name they would still claim to be what they were.
+    /// Former segments that were replaced. They may be removed but not renamed, because their
+    /// header would still claim the old position under the new name.
     pub(crate) replaced: Vec<String>,
     /// Unfinished files of an interrupted open.
     pub(crate) temporaries: Vec<String>,
     /// Files that do not belong to the log, whatever their names.
     pub(crate) foreign: Vec<String>,
-    /// All numbers up to this one may be taken.
+    /// The highest segment id that may be in use.
     pub(crate) highest_id: SegmentId,
     /// The directory, for messages.
     pub(super) dir: PathBuf,
@@ -61,7 +62,7 @@ pub(crate) struct Catalog {
 /// A segment that must exist, and the evidence for it.
 struct Promise {
     id: SegmentId,
-    /// The file that names it, and the position in that file.
+    /// The file that refers to the segment, and the offset of the reference.
     by: PathBuf,
     at: u64,
     witness: Witness,
@@ -73,14 +74,14 @@ impl Promise {
         Promise { id, by: disk.path_of(superblock::FILE_NAME), at: 0, witness }
     }
 
-    /// What a segment's header says about the preceding segment.
+    /// The predecessor that a segment's header refers to.
     fn of_successor(member: &ChainSegment) -> Option<Self> {
         let p = member.header.predecessor?;
         let witness = Witness { source: WitnessSource::Successor, durable: p.end };
         Some(Promise { id: p.id, by: member.segment.path.clone(), at: PAGE as u64, witness })
     }
 
-    /// The segment is missing.
+    /// The error for the segment being missing.
     fn broken(self) -> Result<()> {
         let Promise { id, by, at, witness } = self;
         decide(Facts::of_files(Found::Missing))
@@ -112,7 +113,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// The segments that a successor ends, with what the successor says about their end.
+    /// The sealed segments, each with its end as recorded by its successor.
     pub(crate) fn ended(&self) -> impl Iterator<Item = (&ChainSegment, Predecessor)> {
         let pairs = self.members.iter().zip(self.members.iter().skip(1));
         pairs.filter_map(|(member, next)| Some((member, next.header.predecessor?)))
@@ -141,7 +142,8 @@ impl Catalog {
             wanted = Promise::of_successor(&member).filter(|promise| promise.id >= sb.oldest);
             self.members.push(member);
         }
-        // It has a durable block and is not released, so every chain of this log includes it.
+        // The superblock's newest segment has a durable block and is not released, so the chain
+        // must include it.
         let is_member = |id: &SegmentId| self.members.iter().any(|m| m.segment.id() == *id);
         if let Some(id) = sb.newest.filter(|id| !is_member(id)) {
             Promise::of_superblock(disk, sb, id).broken()?;
@@ -151,14 +153,16 @@ impl Catalog {
         Ok(())
     }
 
-    /// Whether a member replaced this file. Recovery writes a tail of which nothing is proven into a file with a
-    /// higher number and the same predecessor, then removes the old file, which a crash may bring back.
+    /// Whether a chain member replaced this file. If none of a segment is proven durable, recovery
+    /// rewrites it into a file with a higher id and the same predecessor, and removes the old file.
+    /// A crash may undo that removal.
     fn supersedes(&self, id: SegmentId, candidate: &Candidate) -> bool {
         let Ok(header) = candidate.header else { return false };
         self.members.iter().any(|m| m.segment.id() > id && m.header.predecessor == header.predecessor)
     }
 
-    /// The remaining files are not part of the log: they are junk unless they claim to be part of it.
+    /// Classifies the files outside the chain. They can be recycled unless they claim to be part of
+    /// the log.
     fn sort_rest(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -188,9 +192,9 @@ impl Catalog {
     }
 }
 
-/// The segment that the superblock names as ready was complete before it was named, and so was the one prepared
-/// before it. If such a file is gone or has lost its first page, it may have held acknowledged blocks. Where headers
-/// exist, the chain decides.
+/// Checks the preallocated segments. The one in the superblock was complete before it was recorded,
+/// and so was each one before it. If such a file is missing or has lost its first page, it may have
+/// held acknowledged blocks. Segments that have a header are checked by the chain instead.
 fn check_ready(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
@@ -213,7 +217,7 @@ fn check_ready(
 }
 
 impl Candidate {
-    /// The segment that this file must be according to the witness.
+    /// Opens this file as a chain member, which `witness` proves it to be.
     fn into_member(self, disk: &Arc<dyn Disk>, witness: Witness, mmap: bool) -> Result<Option<ChainSegment>> {
         let path = disk.path_of(&self.name);
         let (generation, header) = match (self.generation, self.header) {
@@ -239,9 +243,9 @@ impl Candidate {
     }
 }
 
-/// Whether a segment and the one that names it as its predecessor are consistent. A segment begins where its
-/// predecessor ended, if that was when the log was opened; otherwise at the limit of the predecessor. An empty
-/// predecessor ended at an open.
+/// Checks that a segment and its successor are consistent. The successor begins at the
+/// predecessor's end if recovery sealed the predecessor, and otherwise at the predecessor's limit.
+/// Only recovery seals an empty segment.
 pub(super) fn check_neighbours(earlier: &ChainSegment, later: &ChainSegment) -> Result<()> {
     let Some(p) = later.header.predecessor else { return Ok(()) };
     let fits = p.id < later.segment.id()
@@ -258,8 +262,9 @@ pub(super) fn check_neighbours(earlier: &ChainSegment, later: &ChainSegment) -> 
     refuse_overlap(Corruption::new(&later.segment.path, PAGE as u64, lsns, reason))
 }
 
-/// Finds blocks or a footer in a file whose header page does not verify: the page was lost in the crash or damaged
-/// since. The first block may be damaged as well; anything that verifies counts as evidence.
+/// Searches a file with an invalid header page for blocks or a footer. The page was either lost in
+/// the crash or corrupted since. The first block may be corrupt as well, so any valid structure
+/// counts as evidence.
 fn find_stray(
     disk: &Arc<dyn Disk>,
     generation: Generation,
@@ -269,7 +274,8 @@ fn find_stray(
     let path = disk.path_of(&candidate.name);
     let io = |e| Error::io("read", &path, e);
     let end = candidate.file.len().map_err(io)?;
-    // Blocks are written from the start. A fresh file that begins with this many zeros was never written to.
+    // Blocks are written from the start. A fresh file that begins with this many zeros was never
+    // written to.
     let mut window = Window::new(&*candidate.file, end);
     if !generation.recycled && is_zero(window.get(DATA_START, 1 << 20).map_err(io)?) {
         return Ok(None);

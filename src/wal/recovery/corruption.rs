@@ -1,7 +1,7 @@
-//! Finds all damage in a segment, not only the first, and counts what verifies.
+//! Finds all corruption in a segment, not only the first, and counts the intact blocks and records.
 //!
-//! Checksums are independent of each other: after a damaged block the next valid one can be found, and in a block
-//! with one damaged record the others can be read.
+//! This is possible because checksums are independent: the next valid block after a corrupt one can
+//! be found, and one corrupt payload does not affect the other records of its block.
 
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness};
 use crate::format::block::BlockHeader;
@@ -19,16 +19,16 @@ use super::tail::streams;
 /// The contents of a segment.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
-    /// Blocks that verify completely.
+    /// Blocks that are fully intact.
     pub(crate) blocks: u64,
-    /// Records that verify, including those in damaged blocks.
+    /// Intact records, including those in corrupt blocks.
     pub(crate) records: u64,
-    /// Everything that does not verify, ascending.
+    /// All corruption, in ascending order.
     pub(crate) damage: Vec<Corruption>,
 }
 
-/// Reads the segment from its first block up to `end`; `previous` is the digest of the preceding block, if known. All
-/// of it was durable according to `witness`.
+/// Reads the segment from its first block up to `end`; `previous` is the digest of the preceding
+/// block, if known. All of it was durable according to `witness`.
 pub(crate) fn walk(
     segment: &Segment,
     previous: Option<u32>,
@@ -73,14 +73,14 @@ impl Walker<'_> {
         self.found.damage.push(damage.witnessed(self.witness));
     }
 
-    /// Bytes that no header describes.
+    /// Reports a range that no valid header describes.
     fn stretch(&mut self, from: Lsn, to: Lsn, reason: CorruptionReason) -> Result<()> {
         let hit = streams(self.segment, from, to)?;
         self.add(self.segment.damage(from, to, reason).hitting(hit));
         Ok(())
     }
 
-    /// The records of a block that goes to `end`. If the file ends before that, it is reported once.
+    /// Checks the records of a block that ends at `end`. A file that ends earlier is reported once.
     fn block(&mut self, bytes: &[u8], header: &BlockHeader, end: Lsn) -> Result<()> {
         let (start, segment) = (header.lsn, self.segment);
         let unpacked = match packed_in(bytes, header, &segment.identity) {
@@ -111,7 +111,8 @@ impl Walker<'_> {
         }
     }
 
-    /// The records of a packed block. Nobody knows which ones a damaged piece had.
+    /// Checks a compressed block piece by piece. The records in a corrupt piece cannot be
+    /// identified.
     fn pieces(&mut self, bytes: &[u8], header: &BlockHeader, pieces: &[Piece]) {
         for piece in pieces {
             let stored = stored_in(bytes, piece).ok();
@@ -126,7 +127,7 @@ impl Walker<'_> {
         }
     }
 
-    /// A record with a valid header, and damage behind that.
+    /// Reports a record with a valid header and a corrupt payload or padding.
     fn record(&mut self, lsn: Lsn, record: &RecordHeader, at: Lsn, reason: CorruptionReason) {
         let hit = record.label.map(|l| StreamRange { stream: l.stream, first: l.sequence, last: l.sequence });
         let mut damage = self.segment.damage(lsn, lsn.plus(record.padded_len()), reason);
@@ -135,9 +136,10 @@ impl Walker<'_> {
     }
 }
 
-/// The highest address that anything in the segment proves durable.
+/// The highest LSN that any evidence in the segment proves durable.
 pub(crate) fn proven_by(segment: &Segment, previous: Option<u32>) -> Result<Lsn> {
-    // If the preceding block is unknown, the scan may stop at the first one; what follows is evidence all the same.
+    // If the preceding digest is unknown, the scan may stop at the first block, but later blocks
+    // still count as evidence.
     let found = scan(segment, previous.unwrap_or(0), None, Cores::ONE)?;
     Ok(found.witness.map_or(Lsn::ZERO, |w| w.durable))
 }

@@ -1,15 +1,15 @@
-//! The intact prefix of a damaged log: the longest run of segments, from the oldest on, in which everything verifies.
+//! The intact prefix of a corrupt log: the longest run of valid data from the oldest segment on.
 //!
-//! [`Catalog`](super::Catalog) goes from the newest segment back and refuses at the first contradiction, because it
-//! must not lose anything. Here the direction is reversed, and the first contradiction ends the prefix: what follows
-//! is what a repair gives up.
+//! [`Catalog`](super::Catalog) walks from the newest segment backwards and fails at the first
+//! inconsistency, because it must not lose data. This module walks forwards, and the first
+//! inconsistency ends the prefix. A repair discards everything after it.
 //!
 //! ```text
-//!   oldest ──> ... ──> last, up to its first damage  |  its rest, its successors, whatever else claims addresses
+//!   oldest ──> ... ──> last, up to its corruption    |  its rest, its successors, any other file that claims LSNs
 //!   \____________________ members _________________/ | \______________________ beyond ______________________/
 //! ```
 //!
-//! Nothing is changed here.
+//! This module only reads.
 
 use std::sync::Arc;
 
@@ -27,11 +27,11 @@ use crate::wal::segment::{Segment, load_footer, look_around};
 /// The state of a kept segment's footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Footing {
-    /// It has a footer that agrees with it.
+    /// The footer is valid and matches the segment.
     Good,
     /// It has no footer.
     Missing,
-    /// It has a footer with a damaged summary.
+    /// The footer's summary is corrupt.
     Damaged,
 }
 
@@ -43,11 +43,11 @@ pub(crate) struct KeptSegment {
     pub(crate) footing: Footing,
 }
 
-/// A file after the damage that claims to be part of the log.
+/// A file after the corruption that claims to be part of the log.
 #[derive(Debug)]
 pub(crate) struct Beyond {
     pub(crate) name: String,
-    /// `None` if not even its generation page verifies: then nothing in it can be read.
+    /// `None` if even its generation page is invalid, which makes the whole file unreadable.
     pub(crate) segment: Option<Arc<Segment>>,
 }
 
@@ -56,9 +56,9 @@ pub(crate) struct Beyond {
 pub(crate) struct Prefix {
     /// Oldest first; the last one is not empty.
     pub(crate) kept: Vec<KeptSegment>,
-    /// By name.
+    /// Sorted by name.
     pub(crate) beyond: Vec<Beyond>,
-    /// All numbers up to this one may be taken.
+    /// The highest segment id that may be in use.
     pub(crate) highest_id: SegmentId,
 }
 
@@ -80,7 +80,8 @@ impl Prefix {
             kept.push(KeptSegment { member, end: found.end, footing });
             next = whole.and_then(|(id, _)| candidates.take(id));
         }
-        // A segment may have ended before its first block; as the last one it would hold nothing.
+        // A segment may have been sealed before its first block. Do not end the prefix with such an
+        // empty segment.
         while let Some(empty) = kept.pop_if(|k| k.end == k.member.segment.first_lsn()) {
             candidates.members.push(empty.member);
         }
@@ -103,7 +104,7 @@ fn footing(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<Footi
     })
 }
 
-/// Files not yet assigned a place.
+/// Files that are not yet classified as inside or beyond the prefix.
 struct Candidates {
     members: Vec<ChainSegment>,
     rest: Vec<Beyond>,
@@ -139,7 +140,8 @@ impl Candidates {
         Ok(())
     }
 
-    /// The first segment of the log. If two files claim to be it, the one with the higher number replaced the other.
+    /// The first segment of the log. If two files claim to be first, the one with the higher id
+    /// replaced the other.
     fn oldest(&mut self, oldest: SegmentId) -> Option<ChainSegment> {
         let begins = self.members.iter().filter(|m| m.header.predecessor.is_none_or(|p| p.id < oldest));
         let id = begins.map(|m| m.segment.id()).max()?;

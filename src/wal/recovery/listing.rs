@@ -1,5 +1,4 @@
-//! The listing: the files in a log's directory, by what the log may do with them. Whatever looks for segments begins
-//! here.
+//! Lists and classifies the files in a log's directory. Every search for segments starts here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +19,17 @@ pub(super) struct Candidate {
     pub(super) first_lsn: Lsn,
     pub(super) generation: std::result::Result<Generation, Invalid>,
     pub(super) header: std::result::Result<SegmentHeader, Invalid>,
-    /// Whether it begins like a segment file at all. If not, it is foreign, unless the log names its number: then it is
-    /// that segment, damaged.
+    /// Whether the file begins like a segment. If not, it is foreign, unless the log refers to its
+    /// id, in which case it is that segment, corrupted.
     pub(super) ours: bool,
 }
 
 /// See the module's documentation.
 #[derive(Default)]
 pub(super) struct Listing {
-    /// One file for each number.
+    /// One file per segment id.
     pub(super) candidates: BTreeMap<SegmentId, Candidate>,
-    /// Files of the log that claim the number or the addresses of another one.
+    /// Files of the log that claim another segment's id or LSNs.
     pub(super) contradictions: Vec<(String, Corruption)>,
     /// Files of released segments, which can be reused.
     pub(super) junk: Vec<String>,
@@ -38,11 +37,11 @@ pub(super) struct Listing {
     pub(super) temporaries: Vec<String>,
     /// Files that do not belong to the log, whatever their names.
     pub(super) foreign: Vec<String>,
-    /// All numbers up to this one may be taken.
+    /// The highest segment id that may be in use.
     pub(super) highest_id: SegmentId,
 }
 
-/// What a file with the name of a kept segment turns out to be.
+/// The classification of a file that is named like a retained segment.
 enum Named {
     Candidate(Candidate),
     Contradiction(Corruption),
@@ -50,10 +49,10 @@ enum Named {
 }
 
 impl Listing {
-    /// Looks at the first pages of each file. Changes nothing.
+    /// Reads the header pages of each file. Changes nothing.
     pub(super) fn read(disk: &Arc<dyn Disk>, sb: &Superblock, access: Access) -> Result<Self> {
         let mut listing = Listing::default();
-        // Segments come in the order of their numbers.
+        // Sorted names list the segments in id order.
         for name in names(&**disk)? {
             let Some((id, first_lsn)) = parse_file_name(&name) else {
                 match is_temporary(&name) {
@@ -80,14 +79,14 @@ impl Listing {
     fn add_released(&mut self, disk: &Arc<dyn Disk>, sb: &Superblock, name: String) {
         match is_foreign(disk, &name, sb.uuid) {
             Ok(false) => self.junk.push(name),
-            // The writer beside which we look has removed it.
+            // A concurrent writer has removed it.
             Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
-            // What cannot be read may be anybody's.
+            // An unreadable file may belong to someone else, so leave it alone.
             Ok(true) | Err(_) => self.foreign.push(name),
         }
     }
 
-    /// Of two files with the same number, one may be foreign.
+    /// Adds a candidate. If two files have the same id, one of them may be foreign.
     fn add(&mut self, disk: &Arc<dyn Disk>, id: SegmentId, candidate: Candidate) {
         let Some(other) = self.candidates.remove(&id) else {
             self.candidates.insert(id, candidate);
@@ -106,7 +105,7 @@ impl Listing {
     }
 }
 
-/// The one log that the segments say they belong to.
+/// The UUID in the segments' generation pages, which must all agree.
 pub(super) fn identity(disk: &Arc<dyn Disk>) -> Result<Option<LogUuid>> {
     let mut found: Option<LogUuid> = None;
     for name in segments_from(SegmentId::default(), disk)? {
@@ -123,12 +122,12 @@ pub(super) fn identity(disk: &Arc<dyn Disk>) -> Result<Option<LogUuid>> {
     Ok(found)
 }
 
-/// A file claims addresses that another one has.
+/// The corruption for a file that claims another segment's LSNs.
 pub(super) fn overlap(disk: &Arc<dyn Disk>, name: &str, lsn: Lsn) -> Corruption {
     Corruption::new(disk.path_of(name), 0, lsn..lsn, CorruptionReason::SegmentChain)
 }
 
-/// The predecessors of the segments that came after `newest`; `None` for one with which the log begins.
+/// The predecessors of the segments newer than `newest`; `None` for a segment that begins the log.
 pub(crate) fn predecessors_since(
     disk: &Arc<dyn Disk>,
     uuid: LogUuid,
@@ -143,7 +142,7 @@ pub(crate) fn predecessors_since(
             Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => continue,
             Err(e) => return Err(e),
         };
-        // A file that is used again has the header of an earlier segment until its first block is written.
+        // A recycled file keeps an earlier segment's header until its first block is written.
         let header = SegmentHeader::decode(&first.header, uuid).ok();
         let header = header.filter(|h| parse_file_name(&name) == Some((h.id, h.first_lsn)));
         predecessors.extend(header.map(|h| h.predecessor));
@@ -161,19 +160,20 @@ fn open(
     let Some((file, first)) = open_named(disk, name, access)? else { return Ok(Named::Foreign) };
     let generation = generation(disk, sb, &first, name)?;
     let header = SegmentHeader::decode(&first.header, sb.uuid);
-    // A file is recycled only when its segment is below the oldest kept one, so a kept segment has its own name.
+    // A file is recycled only when its segment is below the oldest kept one, so a kept segment has
+    // its own name.
     if let Ok(h) = header
         && (h.id, h.first_lsn) != named
         && h.id >= sb.oldest
     {
         return Ok(Named::Contradiction(overlap(disk, name, h.first_lsn)));
     }
-    // A recycled file still carries its earlier generation until the page of the new one is written: until then the
-    // name disagrees.
+    // A recycled file still carries its earlier generation until the page of the new one is
+    // written: until then the name disagrees.
     let generation =
         generation.and_then(|l| if (l.id, l.first_lsn) == named { Ok(l) } else { Err(Invalid::Field) });
     let header = header.and_then(|h| {
-        // A generation page that does not verify contradicts nothing; that it does not verify is found later.
+        // An invalid generation page cannot contradict the header; it is reported later.
         let salt_fits = generation.as_ref().ok().is_none_or(|l| l.salt == h.salt);
         if (h.id, h.first_lsn) == named && salt_fits { Ok(h) } else { Err(Invalid::Field) }
     });
@@ -181,7 +181,8 @@ fn open(
     Ok(Named::Candidate(Candidate { name, file, first_lsn, generation, header, ours }))
 }
 
-/// The file's generation page, unless it is one of another version or of another log.
+/// Decodes the file's generation page. Fails if it has an unsupported version or belongs to another
+/// log.
 fn generation(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,

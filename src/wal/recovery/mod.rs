@@ -1,28 +1,35 @@
-//! Recovery: turns a directory in any state into a log that can be trusted, or into an error that says why not.
+//! Crash recovery: turns a directory in any state into a consistent log, or into an error that
+//! explains why it cannot.
 //!
 //! ```text
-//! superblock -> files -> chain -> ended segments: footer, else scan    -> newest: scan -> X
+//! superblock -> files -> chain -> sealed segments: footer, else scan   -> newest: scan -> X
 //!                                                                         evidence     -> D
 //!      X below D ------------------------------> corruption
-//!      X at or above D, something torn there --> cut (reported), or refused: TailPolicy
+//!      X at or above D, something torn there --> truncated (reported), or refused: TailPolicy
 //!      blocks from D to X ---------------------> rewritten into a fresh segment, synced
 //! ```
 //!
-//! X is the first position that does not verify. D is the highest address that any evidence proves durable.
+//! X is the first position that fails verification. D is the highest LSN that any evidence proves
+//! durable.
 //!
-//! **Invariants.** [`open`] changes no record. A layer above looks at the result, and may refuse the log too. Only then does
-//! [`Opened::settle`] make the directory that of the recovered log. What is exposed is on the device. A crash at any point can be
-//! recovered from with the same result: a single rename is the only step that changes what the log is.
+//! **Invariants.** [`open`] changes no record. A higher layer then inspects the result and may
+//! refuse the log. Only after that does [`Opened::settle`] commit the recovered state to the
+//! directory. All data that recovery exposes is durable. A crash during recovery leads to the same
+//! result at the next open, because a single rename is the only step that changes the log's
+//! content.
 //!
-//! When a log is refused, [`open`] may have changed this:
+//! If the log is refused, [`open`] may still have made these changes:
 //!
-//! * The copy of the tail has a temporary name, and takes the place of one that an interrupted open left. It is removed if the log is refused.
-//! * Where there was no log, there is a superblock (`find_superblock`).
-//! * With `Options::give_up_standby`, the segments in the standby were copied into the first directory (`bring_home`).
-//! * If a full disk had no room for the copy, files that hold no record are gone, and the superblock does not name them (`Tail::copy`).
+//! * It wrote a copy of the tail under a temporary name, replacing any copy left by an interrupted
+//!   open. The copy is removed when the log is refused.
+//! * It created a superblock in a directory that had no log (`find_superblock`).
+//! * With `Options::give_up_standby`, it copied the standby's segments to the primary directory
+//!   (see `standby`).
+//! * If the disk was too full for the copy of the tail, it removed files that hold no records, and
+//!   their entries in the superblock (`Tail::copy`).
 //!
-//! A reopened log never appends to an old tail: the segment that was newest ends after its last good block, and new
-//! blocks go to another file.
+//! A reopened log never appends to its old tail. The previously active segment is sealed after its
+//! last valid block, and new blocks go to another file.
 
 mod catalog;
 mod corruption;
@@ -68,38 +75,40 @@ use tail::Tail;
 pub(crate) use tail::{Look, scan_ended, survey};
 pub(crate) use unchained::{Loose, LooseSegment, witness};
 
-/// A recovered log. Its directory is as it was found until [`Opened::settle`].
+/// A recovered log. Its directory is unchanged until [`Opened::settle`].
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) superblock: SuperblockFile,
-    /// Oldest first; all but `current` have ended.
+    /// Oldest first. All but `current` are sealed.
     pub(crate) segments: Vec<Arc<Segment>>,
     /// The current end of the log.
     pub(crate) tip: Tip,
     /// The segment of the tip, if it can be appended to.
     pub(crate) current: Option<Arc<Segment>>,
-    /// The next number never used by any file.
+    /// The next segment id that no file has used.
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
     pub(crate) leftovers: Leftovers,
-    /// Replaced by a segment that has no block and goes, too. They go first: without it they would be part of the log again.
+    /// Files replaced by an empty segment that is itself being dropped. They must be removed first,
+    /// or they would rejoin the log once it is gone.
     excluded: Vec<String>,
-    /// The segments that a successor ends: each with its end and the digest of its last block.
+    /// The sealed segments, each with its end and the digest of its last block.
     ends: Vec<(Arc<Segment>, Lsn, u32)>,
     /// Unfinished files of an interrupted open.
     temporaries: Vec<String>,
-    /// The standby that the log is opened without.
+    /// The standby that is being detached.
     left_standby: Option<StandbyDir>,
-    /// The copy of the unproven tail. It is the last of the segments, and not named yet.
+    /// The copy of the unconfirmed tail. It is the last of `segments`, and still has its temporary
+    /// name.
     copied: Option<Copied>,
     since: Instant,
 }
 
-/// Segment files that are not part of the log. They can be dealt with later: if a crash keeps them, the next open
-/// classifies them the same way.
+/// Segment files that are not part of the log. Cleaning them up can wait: after a crash, the next
+/// open classifies them the same way.
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
-    /// Unused spares and released files: they can start another generation.
+    /// Unused preallocated files and released files, which can be recycled.
     pub(crate) spare: Vec<String>,
     /// Files whose header was valid: they must be removed, without being renamed first.
     pub(crate) replaced: Vec<String>,
@@ -112,11 +121,11 @@ impl Leftovers {
 }
 
 impl Opened {
-    /// Makes the directory the one of the recovered log.
+    /// Commits the recovered state to the directory.
     pub(crate) fn settle(&mut self, dirs: &Dirs, options: &Checked) -> Result<()> {
         self.make_ready_for_changes(dirs)?;
         let version = version_of(dirs, options, self.superblock.content());
-        // Before there is anything in the log that an older release does not know.
+        // Raise the format version before writing anything that the old version cannot express.
         with_room(dirs, &mut self.superblock, |superblock| superblock.update(|sb| sb.version = version))?;
         match dirs.pair() {
             Some(pair) => with_room(dirs, &mut self.superblock, |superblock| {
@@ -135,7 +144,7 @@ impl Opened {
             self.current = Some(named);
         }
         let durable = self.tip.end;
-        // Only a segment with a durable block is named, because the name is evidence.
+        // Record only a segment with a durable block, because this field is evidence of one.
         let newest = self.segments.last().filter(|s| !s.ended_empty()).map(|s| s.id());
         let change = |sb: &mut Superblock| {
             sb.durable = sb.durable.max(durable);
@@ -160,8 +169,9 @@ impl Opened {
         self.superblock.move_in_place(dirs)
     }
 
-    /// The ended segments that lack a footer and may get one: segment, end, and digest of the last block. A footer
-    /// implies that the successor has a durable block, so a segment with an empty successor gets none.
+    /// The sealed segments that lack a footer and may get one, as id, end, and digest of the last
+    /// block. A footer implies that the successor has a durable block, so a segment with an empty
+    /// successor gets none.
     pub(crate) fn without_footer(&self) -> Vec<(SegmentId, Lsn, u32)> {
         let successors = self.segments.iter().skip(1);
         self.ends
@@ -173,7 +183,7 @@ impl Opened {
     }
 }
 
-/// Draws the random numbers of a log. A parameter, so that tests are repeatable.
+/// The source of UUIDs and salts. It is a parameter so that tests are repeatable.
 pub(crate) type Random<'a> = &'a mut dyn FnMut() -> u64;
 
 /// Reads the log in `disk`, or creates one. The lock must be held.
@@ -195,7 +205,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let lost = sb.other.filter(|other| is_lost && other.is_standby && !other.is_unused);
     let lost_standby = lost.map(|other| other.path.path().to_owned());
     let mut report = Recovery { created, lost_standby, ..Recovery::default() };
-    // The next open treats a file below the oldest kept number as junk.
+    // Stay at or above the oldest retained id: the next open treats lower ids as released.
     let next_id = catalog.highest_id.next().max(sb.oldest);
     if !has_room(next_id.next(), survey.tip.end, 0) {
         return Err(Error::Exhausted { dir: disk.path().to_owned(), lsn: survey.tip.end, id: next_id });
@@ -218,7 +228,8 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         since,
     };
     if !created {
-        // A killed process may have left its names in the cache only; the following steps depend on them.
+        // A killed process may have left directory entries unsynced, and the following steps depend
+        // on them.
         sync_names(&**disk)?;
     }
     if mutant!(!survey.dropped.is_empty(), ExcludedLast => false) {
@@ -236,8 +247,8 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     Ok(opened)
 }
 
-/// Makes a change of the superblock. Where a copy of the log shares the file, it needs new space: on a full disk, that of
-/// the reserve. Then both slots get it, so that later changes need none.
+/// Updates the superblock, freeing the reserve if the disk is full. An update needs new space if a
+/// reflink copy shares the file. Both slots are then rewritten, so that later updates need none.
 fn with_room(
     dirs: &Dirs,
     superblock: &mut SuperblockFile,
@@ -274,7 +285,7 @@ fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     Ok((SuperblockFile::create(dirs, content)?, true))
 }
 
-/// Whoever opens a log without its codec would write plain text into it.
+/// Refuses to open a log without its codec, which would append plain text to an encrypted log.
 fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Result<()> {
     match mutant!(sb.codec.filter(|id| !options.decoder.knows(*id)), CodecUnchecked => None) {
         Some(id) => Err(Error::UnknownCodec { file: disk.path_of(FILE_NAME), lsn: sb.durable, id }),
@@ -282,13 +293,13 @@ fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Resu
     }
 }
 
-/// The format that the log goes on in.
+/// The format version that the log will have after this open.
 fn version_of(dirs: &Dirs, options: &Checked, sb: &Superblock) -> u32 {
-    // An earlier one has no place for the name of a standby.
+    // Format version 1 cannot record a standby.
     if options.newest_format || dirs.pair().is_some() { VERSION } else { sb.version }
 }
 
-/// Removes what an interrupted open left unfinished: the names may be needed again.
+/// Removes the temporary files of an interrupted open, whose names may be needed again.
 fn remove_temporaries(disk: &Arc<dyn Disk>, names: &[String]) -> Result<()> {
     if names.is_empty() { Ok(()) } else { remove_files(disk, names) }
 }
@@ -301,7 +312,7 @@ fn remove_files(disk: &Arc<dyn Disk>, names: &[String]) -> Result<()> {
 }
 
 impl Tail {
-    /// Ends the segment and copies its unproven part.
+    /// Seals the segment, and copies its unconfirmed blocks to a new one.
     fn copy(self, dirs: &Dirs, options: &Checked, random: Random<'_>, opened: &mut Opened) -> Result<()> {
         let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
@@ -326,22 +337,23 @@ impl Tail {
             mmap: options.mmap,
             version: version_of(dirs, options, opened.superblock.content()),
         };
-        // An interrupted open may have left one.
+        // An interrupted open may have left a file with the copy's temporary name.
         let (left, others) = opened.temporaries.drain(..).partition(|name| *name == rewrite.temporary());
         opened.temporaries = others;
         remove_temporaries(disk, &left)?;
         let copied = match rewrite.run(SpacePool::Ordinary) {
-            // Only room that holds nothing is given up before anybody could refuse the log.
+            // The log may still be refused, so free only files that hold no records.
             Err(e) if e.is_full() => {
                 opened.make_ready_for_changes(dirs)?;
-                // One of them is the segment that was ready: the next open must not miss it.
+                // The preallocated segment is among them. Clear it from the superblock first, or
+                // the next open would report it missing.
                 with_room(dirs, &mut opened.superblock, |superblock| {
                     superblock.update(|sb| sb.ready = None)
                 })?;
                 remove_files(disk, &std::mem::take(&mut opened.excluded))?;
                 remove_files(disk, &std::mem::take(&mut opened.leftovers).all())?;
                 match rewrite.run(SpacePool::Ordinary) {
-                    // Why the reserve did not help matters less than that the disk is full.
+                    // Report the full disk, rather than the reason why the reserve did not help.
                     Err(e) if e.is_full() => rewrite.run(SpacePool::Reserve).map_err(|_| e)?,
                     done => done?,
                 }

@@ -1,11 +1,11 @@
-//! Ownership: which files in the directory are the log's own.
+//! Decides which files in the directory belong to the log.
 //!
-//! Only a file with a name that the log uses and with content of the log is ever reused or removed. All other files
-//! are foreign, whatever their names: they are left alone, and `verify` lists them.
+//! A file is recycled or removed only if both its name and its content are the log's. All other
+//! files are foreign: the log leaves them alone, and `verify` lists them.
 //!
-//! After a crash, a file that was being prepared reads as zeros or as pages of an earlier generation, both of which
-//! are the log's own. A file whose first sector the device filled with something else cannot be told from a foreign
-//! one, so it is left alone too.
+//! After a crash, a file that was being prepared reads as zeros or as pages of an earlier
+//! generation, both of which are the log's own. A file whose first sector the device filled with
+//! something else cannot be told from a foreign one, so it is left alone too.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) const LOCK: &str = "lock";
 
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
-        // Its last owner may have left a call that hangs.
+        // A timeout counts too: the previous holder may have left a stalled call behind.
         std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut => {
             Error::Locked { dir: dir.to_owned() }
         }
@@ -42,7 +42,8 @@ pub(crate) fn is_temporary(name: &str) -> bool {
     }
 }
 
-/// Whether the log uses such names. Foreign files may have segment names too: see [`First::is_ours`].
+/// Whether the log uses such names. Foreign files may have segment names too: see
+/// [`First::is_ours`].
 pub(crate) fn is_given(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE].contains(&name) || parse_file_name(name).is_some() || is_temporary(name)
 }
@@ -67,7 +68,8 @@ impl First {
     }
 }
 
-/// Opens a file with a segment's name and reads its first pages; `None` if it is not a regular file.
+/// Opens a file with a segment's name and reads its first pages; `None` if it is not a regular
+/// file.
 pub(super) fn open_named(
     disk: &Arc<dyn Disk>,
     name: &str,
@@ -83,7 +85,7 @@ pub(super) fn open_named(
     Ok(Some((file, first)))
 }
 
-/// Whether a file has the name of a segment and is none of this log's.
+/// Whether a file is named like a segment but does not belong to this log.
 pub(crate) fn is_foreign(disk: &Arc<dyn Disk>, name: &str, uuid: LogUuid) -> Result<bool> {
     if parse_file_name(name).is_none() {
         return Ok(false);
@@ -95,7 +97,7 @@ pub(crate) fn is_foreign(disk: &Arc<dyn Disk>, name: &str, uuid: LogUuid) -> Res
     })
 }
 
-/// Refuses a directory in which something unusable has the reserve's name.
+/// Fails if the reserve's name is taken by something that cannot be opened as a regular file.
 pub(super) fn check_reserve(disk: &Arc<dyn Disk>) -> Result<()> {
     match disk.open(RESERVE_FILE, Access::Read) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {

@@ -3,19 +3,20 @@
 //! | field | source |
 //! |---|---|
 //! | log identity | the first page of every segment; all must agree |
-//! | newest segment | the highest number with a valid header, if a witness proves its first block |
+//! | newest segment | the highest id with a valid header, if its first block is proven durable |
 //! | oldest segment | the end of the chain of predecessors, starting from the newest |
-//! | durable LSN | the highest witness: headers, blocks, footers |
+//! | durable LSN | the strongest evidence in headers, blocks and footers |
 //! | owner | none: the operator provides it |
 //!
-//! **The oldest segment** can be wrong. In a log that released segments, the predecessor of the first one is gone; a
-//! log that lost a segment looks the same. So the chain is followed as far as there are files. A segment that was
-//! released but not yet removed comes back: that resurrects records that the log gave up, but loses none. If the
-//! chain ends and there are older segments before the gap, either choice would be a guess: it is refused unless the
-//! operator says which segment is the oldest.
+//! **The oldest segment** can be wrong. In a log that has released segments, the first segment's
+//! predecessor is gone, and a log that lost a segment looks the same. The chain is therefore
+//! followed as far as files exist. A segment that was released but not yet removed rejoins the log,
+//! which resurrects released records but loses none. If older segments exist before a gap in the
+//! chain, either choice would be a guess, so the rebuild is refused unless the operator names the
+//! oldest segment.
 //!
-//! If the newest segment was lost together with the superblock, this is noticed only if another segment shows that it
-//! existed. Nothing is changed here.
+//! If the newest segment was lost together with the superblock, this is noticed only if another
+//! segment shows that it existed. This module only reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::Segment;
 
-/// What the segments reveal.
+/// A superblock reconstructed from the segments.
 #[derive(Clone, Debug)]
 pub(crate) struct Rebuilt {
     pub(crate) superblock: Superblock,
@@ -52,7 +53,8 @@ pub(crate) fn rebuild(
         return refuse(disk, "", RepairProblem::NoSegment);
     };
     let base = Superblock { owner, ..Superblock::of_new_log(uuid) };
-    // A file that claims another's place was being given another generation.
+    // Ignore contradictions: a file that claims another segment's position was in the middle of
+    // being recycled.
     let mut files = Listing::read(disk, &base, Access::Read)?.candidates;
     let Some(newest) = files.iter().rev().find(|(_, c)| c.header.is_ok()).map(|(id, _)| *id) else {
         return refuse(disk, "", RepairProblem::NoSegment);
@@ -108,8 +110,8 @@ pub(crate) fn rebuild(
     }
 }
 
-/// The minimum needed to examine the segments of a log without a superblock; `None` if no file says which log it
-/// belongs to.
+/// The minimum needed to examine the segments of a log without a superblock; `None` if no file says
+/// which log it belongs to.
 pub(crate) fn assumed(disk: &Arc<dyn Disk>) -> Result<Option<Superblock>> {
     match rebuild(disk, None, None) {
         Ok(rebuilt) => Ok(Some(rebuilt.superblock)),
@@ -118,7 +120,8 @@ pub(crate) fn assumed(disk: &Arc<dyn Disk>) -> Result<Option<Superblock>> {
     }
 }
 
-/// Older files that hold something may be released segments, or segments that the chain should lead to.
+/// Refuses if a file older than `first` holds data. It could be a released segment, or one that the
+/// broken chain should have reached.
 fn no_older(disk: &Arc<dyn Disk>, files: BTreeMap<SegmentId, Candidate>, first: SegmentId) -> Result<()> {
     for (_, candidate) in files.into_iter().filter(|(id, _)| *id < first).rev() {
         let (name, path) = (candidate.name.clone(), disk.path_of(&candidate.name));

@@ -1,11 +1,12 @@
-//! Rewrites an unproven tail.
+//! Rewrites the unconfirmed tail of a log into a new segment.
 //!
-//! Blocks at or above the proven LSN verify, but nothing says that they are on the device: after a killed process
-//! they may exist only in the page cache, and so may a clean page after a failed sync. Syncing the file again would
-//! prove nothing. So they are copied with their addresses into a fresh segment under a temporary name, which is
-//! synced and renamed, and the new name is made durable. Until the rename is durable the old segment counts;
-//! afterwards the new one does, and its header ends its predecessor where the copy begins. A crash at any point
-//! leaves one or the other.
+//! Blocks at or above the proven LSN pass their checksums, but may not be on the device. After a
+//! process crash they may exist only in the page cache, and after a failed sync even in pages
+//! marked clean, so syncing the file again would prove nothing. They are therefore copied, with
+//! their LSNs, into a new segment under a temporary name. That file is synced and renamed, and the
+//! directory is synced. Until the rename is durable, the old segment is authoritative. Afterwards
+//! the new one is, and its header seals its predecessor where the copy begins. A crash at any point
+//! leaves one state or the other.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,13 +23,13 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::in_memory;
 use crate::wal::segment::{RESERVE_FILE, Segment, SpacePool, check_block, move_block, unpack_block};
 
-/// What to copy, and into what.
+/// The source range and the target segment of a tail rewrite.
 pub(crate) struct Rewrite<'a> {
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) from: &'a Segment,
     /// The first block to copy.
     pub(crate) start: Lsn,
-    /// The address after the last one.
+    /// The LSN after the last block to copy.
     pub(crate) end: Lsn,
     /// The predecessor named in the new segment's header.
     pub(crate) predecessor: Option<Predecessor>,
@@ -37,12 +38,12 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) id: SegmentId,
     pub(crate) salt: u64,
     pub(crate) mmap: bool,
-    /// The format of the log.
+    /// The log's format version.
     pub(crate) version: u32,
 }
 
-/// A copy that is complete and durable, and no part of the log before it has its name. Dropped without one, its file is
-/// removed.
+/// A complete and synced copy under its temporary name, not yet part of the log. Dropping it before
+/// it is renamed removes the file.
 #[derive(Debug)]
 pub(crate) struct Copied {
     disk: Arc<dyn Disk>,
@@ -56,7 +57,8 @@ pub(crate) struct Copied {
 }
 
 impl Copied {
-    /// Makes the copy a part of the log. Returns its segment again, opened by its name.
+    /// Renames the copy, which makes it part of the log. Returns the segment, reopened under its
+    /// final name.
     pub(crate) fn name(mut self) -> Result<Arc<Segment>> {
         let (disk, made) = (Arc::clone(&self.disk), Arc::clone(&self.segment));
         let temporary = disk.path_of(&self.temporary);
@@ -81,7 +83,7 @@ impl Drop for Copied {
 }
 
 impl Rewrite<'_> {
-    /// The name that the copy has at first.
+    /// The copy's temporary file name.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
     }
@@ -98,11 +100,11 @@ impl Rewrite<'_> {
             id: self.id,
             salt: self.salt,
             first_lsn: self.start,
-            // Space for the copy and no more: an open should not wait until a whole segment is filled.
+            // Allocate only enough for the copy, so that opening does not wait for a whole segment.
             capacity: need,
             block_align: self.from.generation.block_align,
             recycled: false,
-            // It gets its name together with a header that identifies it.
+            // The file gets its final name only with a valid header, so the chain covers it.
             before: None,
         };
         let file = match pool {
@@ -122,7 +124,7 @@ impl Rewrite<'_> {
         };
         let path = self.disk.path_of(&name);
         let segment = Segment::new(generation, file, name, path, self.mmap)?;
-        // No later block may be older.
+        // Later blocks in this segment must not have earlier timestamps.
         segment.date(time);
         Ok(Copied {
             disk: Arc::clone(self.disk),
@@ -172,7 +174,7 @@ impl Rewrite<'_> {
             .map_err(Error::at("read", &self.from.path))?;
         let identity = &self.from.identity;
         let checked = check_block(&bytes, &header, identity);
-        // Packed records cannot be sealed anew.
+        // Decompress the block, because the copy's checksums must be masked anew.
         match checked.and_then(|()| unpack_block(bytes, &header, identity)) {
             Ok(bytes) => Ok((bytes, header)),
             Err(damage) => Err(self.from.damage(at, at.plus(damage.at), damage.reason).into()),

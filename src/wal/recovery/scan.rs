@@ -1,4 +1,4 @@
-//! Scans a segment block by block until something does not verify, then looks for evidence after that.
+//! Scans a segment up to its first invalid block, then searches the rest for durability evidence.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,24 +12,24 @@ use crate::wal::segment::{
     BlockDamage, Segment, Sighting, Window, check_block, look_within, records_end, room_behind,
 };
 
-/// What was found where the scan stopped.
+/// The reason why a scan stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
     /// The given end, or the end of the file.
     End,
     /// Bytes never written in this generation.
     Unwritten,
-    /// Something that does not verify; the position is relative to the stop.
+    /// Invalid data. Its position is relative to the end of the scan.
     Torn(BlockDamage),
 }
 
 /// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// The address after the last valid block: X of the verdict table.
+    /// The LSN after the last valid block: X in the verdict table.
     pub(crate) end: Lsn,
     pub(crate) stop: Stop,
-    /// The end of what was written at and after the stop, as far as can be determined.
+    /// The end of any data written at or after the stop, as far as it can be determined.
     pub(crate) written: Lsn,
     /// The digest of the last valid block.
     pub(crate) digest: u32,
@@ -39,13 +39,12 @@ pub(crate) struct Scan {
     pub(crate) witness: Option<Witness>,
     /// The last block is a marker block.
     pub(crate) ends_with_marker: bool,
-    /// The blocks that no later block in the scan proves: each with its address and the digest of the block before
-    /// it.
+    /// The blocks that no later block proves durable, each as its LSN and its predecessor's digest.
     pub(crate) unproven: VecDeque<(Lsn, u32)>,
 }
 
-/// Scans a segment from its first block to `end`, or to where nothing verifies. What follows is searched with all
-/// allowed cores.
+/// Scans a segment from its first block to `end`, or to the first invalid block. Without `end`, the
+/// rest of the file is then searched in parallel.
 pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Cores) -> Result<Scan> {
     let io = |e| Error::io("read", &segment.path, e);
     let file_end = segment.file.len().map_err(io)?;
@@ -79,7 +78,8 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
         look_beyond(&mut scan, segment, cores)?;
     }
     if end.is_none() && file_end < segment.offset(segment.limit()) {
-        // A file has its full length, durably, before it becomes part of the log, and keeps it until it is sealed.
+        // A file is synced at its full length before it joins the log, and keeps that length until
+        // it gets its footer.
         scan.tear(segment.limit(), CorruptionReason::ShortFile);
     } else if end.is_none() && scan.blocks == 0 && matches!(scan.stop, Stop::Unwritten | Stop::End) {
         // The header page was written together with the first block.
@@ -89,7 +89,7 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
 }
 
 impl Scan {
-    /// What looked unwritten was written after all.
+    /// Marks the tail as torn, with data written up to `written`.
     fn tear(&mut self, written: Lsn, reason: CorruptionReason) {
         self.stop = Stop::Torn(BlockDamage { at: 0, reason });
         self.written = self.written.max(written);
@@ -105,7 +105,7 @@ impl Scan {
         self.ends_with_marker = header.kind == BlockKind::Marker;
     }
 
-    /// Takes the evidence of a valid block.
+    /// Records the durability evidence in a valid block header.
     fn testify(&mut self, header: &BlockHeader) {
         let heard = Witness { source: WitnessSource::Block(header.lsn), durable: header.durable };
         self.witness = Some(heard.better(self.witness));
@@ -123,7 +123,8 @@ fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32
         Some(Ok(block)) => block,
         None => return Ok(Err(Stop::End)),
         Some(Err(Invalid::Unwritten)) => return Ok(Err(Stop::Unwritten)),
-        // In a recycled file, unwritten places hold bytes of an earlier generation, which cannot be told from damage.
+        // In a recycled file, unwritten space holds bytes of an earlier generation, which look like
+        // corruption.
         Some(Err(_)) if segment.generation.recycled => return Ok(Err(Stop::Unwritten)),
         Some(Err(_)) => return torn(0, CorruptionReason::BlockHeader),
     };
@@ -139,11 +140,13 @@ fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32
     }
 }
 
-/// Searches everything after the stop for blocks and a footer that are evidence, and for the end of what was written.
+/// Searches everything after the stop for blocks and a footer that are evidence, and for the end of
+/// what was written.
 fn look_beyond(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
     let align = segment.generation.block_align;
     let mut written = None;
-    // The block at the stop itself may have a valid header: it is evidence too, and gives its length.
+    // The block at the stop itself may have a valid header: it is evidence too, and gives its
+    // length.
     for (sightings, last) in
         cores.map(&stretches(segment, scan.end, cores), |lsns| seen_within(segment, lsns))?
     {
@@ -173,7 +176,7 @@ fn look_beyond(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
     Ok(())
 }
 
-/// Divides what follows `at` into one part for each core, unless there is little to search.
+/// Divides the segment after `at` into one range per core, unless there is little to search.
 fn stretches(segment: &Segment, at: Lsn, cores: Cores) -> Vec<Range<Lsn>> {
     const LEAST: u64 = 2 << 20;
     let room = room_behind(&segment.generation, at);
@@ -196,8 +199,9 @@ fn seen_within(segment: &Segment, lsns: &Range<Lsn>) -> Result<Seen> {
     Ok((sightings, last))
 }
 
-/// The end of the records after `at` that no block header leads to. In a recycled file a damaged block header looks
-/// like a remnant of an earlier generation, but the records after it are of this one. A bounded search.
+/// The end of any valid records shortly after `at`. In a recycled file, a corrupt block header
+/// looks like a remnant of an earlier generation, but valid records after it show that it was
+/// written in this one. The search is bounded.
 fn records_behind(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
     const MOST: usize = 256 << 10;
     let io = |e| Error::io("read", &segment.path, e);
@@ -215,7 +219,8 @@ mod tests {
     use crate::{Options, Wal};
     use std::sync::Arc;
 
-    /// A segment of 16 MiB, full enough that each stretch has blocks, and where those begin.
+    /// Writes a 16 MiB segment, full enough that each search range has blocks. Returns the records'
+    /// LSNs.
     fn written(dir: &tempfile::TempDir) -> Vec<Lsn> {
         let options = Options::new().segment_size(16 << 20).first_segment_size(16 << 20);
         let log: Wal = options.open(dir.path()).unwrap();

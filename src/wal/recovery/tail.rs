@@ -1,4 +1,5 @@
-//! Reads what must be read of every segment and decides about the tail of the newest one. Nothing is changed here.
+//! The tail scan: reads footers and unsummarized segments, and decides where the log ends. This
+//! module only reads.
 
 use std::sync::Arc;
 
@@ -17,13 +18,13 @@ use crate::wal::options::TailPolicy;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, Tip, find_streams, load_footer};
 
-/// What reading the log revealed. Nothing has been changed yet.
+/// The result of the tail scan. Nothing has been changed on disk yet.
 pub(crate) struct Survey {
     pub(super) tip: Tip,
     pub(super) tail: Option<Tail>,
-    /// The newest files, if nothing in them is proven or usable; the newest first.
+    /// The newest files, newest first, that hold nothing proven or usable.
     pub(super) dropped: Vec<String>,
-    /// What they prove of the segments before them.
+    /// The evidence that the dropped files give for earlier segments.
     told: Option<Witness>,
     cuts: Vec<Cut>,
     clean: bool,
@@ -34,14 +35,14 @@ pub(crate) struct Survey {
     newest: Option<(u64, u64)>,
 }
 
-/// The newest segment: its end, and what must be rewritten.
+/// The newest segment, its end, and the part that must be rewritten.
 pub(super) struct Tail {
     pub(super) segment: Arc<Segment>,
     pub(super) end: Lsn,
     /// The first block that is not proven durable, and the digest of the preceding block.
     pub(super) unproven: Option<(Lsn, u32)>,
-    /// What the segment's own header names as its predecessor, if that header is not proven durable either: then the
-    /// rewritten segment replaces it.
+    /// The segment's header, if even that is not proven durable. The rewritten segment then
+    /// replaces this one and takes over its predecessor.
     pub(super) replaces: Option<SegmentHeader>,
 }
 
@@ -68,7 +69,8 @@ impl Survey {
         self.newest = Some((scan.blocks, scan.records));
     }
 
-    /// Determines where the log ends and what of its newest segment must be rewritten. Returns whether that has to be asked of the segment before it.
+    /// Determines where the log ends and which part of the newest segment must be rewritten.
+    /// Returns `true` if the previous segment must be examined as the newest instead.
     fn settle_end(
         &mut self,
         newest: &ChainSegment,
@@ -89,7 +91,7 @@ impl Survey {
         Ok(false)
     }
 
-    /// The log ends where the segment before the newest one ended.
+    /// Drops the newest segment, so that the log ends where its predecessor does.
     fn drop_newest(&mut self, newest: &ChainSegment, witness: Witness) -> Result<()> {
         self.dropped.push(newest.segment.name.clone());
         self.told = Some(witness);
@@ -97,7 +99,7 @@ impl Survey {
             Some(p) => Tip { segment: Some(p.id), end: p.end, digest: p.digest },
             None => Tip { segment: None, end: newest.segment.first_lsn(), digest: 0 },
         };
-        // Rotation skips addresses between two segments; none of them was ever durable.
+        // Rotation skips LSNs between two segments, and none of those was ever durable.
         let (end, durable) = (self.tip.end, witness.durable);
         let proof = if end < durable { Proof::Below } else { Proof::Beyond };
         let facts =
@@ -123,7 +125,7 @@ impl Survey {
         self.clean
     }
 
-    /// The pieces to cut off.
+    /// The parts of the torn tail to truncate.
     pub(crate) fn into_cuts(self) -> Vec<Cut> {
         self.cuts
     }
@@ -145,17 +147,18 @@ impl Survey {
     }
 }
 
-/// How to look at a log.
+/// The options of a tail scan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Look {
     pub(crate) policy: TailPolicy,
     pub(crate) mmap: bool,
     pub(crate) cores: Cores,
-    /// The ended segments were already read, and those with a footer have it.
+    /// The caller has already read the sealed segments and loaded their footers.
     pub(crate) newest_only: bool,
 }
 
-/// Reads what must be read of every segment and decides about the tail of the newest one. Changes nothing on disk.
+/// Reads the footer of each sealed segment, or scans it, and decides where the newest segment ends.
+/// Changes nothing on disk.
 pub(crate) fn survey(catalog: &Catalog, sb: &Superblock, look: Look) -> Result<Survey> {
     let mut survey = Survey::nothing();
     let mut members = &catalog.members[..];
@@ -180,12 +183,14 @@ pub(crate) fn survey(catalog: &Catalog, sb: &Superblock, look: Look) -> Result<S
     Ok(survey)
 }
 
-/// Whether a segment is ready for what comes next. It is before anything is written, and not after a close.
+/// Whether the superblock records an unused preallocated segment. It does before any write, and not
+/// after a clean close.
 fn awaits_records(sb: &Superblock) -> bool {
     sb.ready.is_some_and(|(id, _)| Some(id) > sb.newest)
 }
 
-/// Decides about the tail of the newest segment. Returns whether the one before it is the newest after all.
+/// Decides where the newest segment ends. Returns `true` if it is dropped and the previous segment
+/// must be examined instead.
 fn look_at_newest(
     catalog: &Catalog,
     newest: &ChainSegment,
@@ -209,8 +214,9 @@ fn look_at_newest(
     survey.settle_end(newest, before, &scan, witness)
 }
 
-/// Whether a segment has a block where the one after it says that it ended. It does if its disk failed or hung, and the log went on in another
-/// directory: if nothing became durable there, the block counts again.
+/// Whether a segment has a valid block at the end that its successor records. That happens when a
+/// write stalled or failed and the log failed over. If nothing became durable after the failover,
+/// that block is part of the log again.
 fn goes_on_behind(segment: &Segment, end: Lsn) -> Result<bool> {
     if end >= segment.limit() {
         return Ok(false);
@@ -222,7 +228,7 @@ fn goes_on_behind(segment: &Segment, end: Lsn) -> Result<bool> {
     }
 }
 
-/// A log without segments: a new one, unless something was durable.
+/// Checks a log without segments. It is valid only if nothing was ever durable.
 fn no_segment(catalog: &Catalog, sb: &Superblock, policy: TailPolicy, survey: &mut Survey) -> Result<()> {
     let witness = of_superblock(sb);
     decide(Facts::of_newest(Lsn::ZERO, sb.durable, Found::Unwritten, policy)).refuse(|| {
@@ -250,16 +256,17 @@ fn best_witness(
     mutant!(best, Witness => Witness { durable: Lsn::ZERO, ..best })
 }
 
-/// A footer is written only when a successor is durable, so there was one.
+/// The error for a newest segment that has a footer. A footer is written only after the successor
+/// is durable, so that successor is missing.
 fn successor_missing(segment: &Segment, end: Lsn) -> Result<()> {
     let witness = Witness { source: WitnessSource::Footer, durable: end };
     decide(Facts::of_files(Found::Missing))
         .refuse(|| segment.damage(end, end, CorruptionReason::MissingSegment).witnessed(Some(witness)))
 }
 
-/// Evidence that a segment's first block was durable: the superblock names the segment as having one, or the
-/// preceding segment got its footer, which happens later. A file truncated to its final length is about to get its
-/// footer.
+/// Evidence that a segment's first block was durable: the superblock names the segment as having
+/// one, or the preceding segment got its footer, which happens later. A file truncated to its final
+/// length is about to get its footer.
 fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superblock) -> Option<Witness> {
     let durable = member.segment.first_lsn().plus(1);
     let source = if sb.newest == Some(member.segment.id()) {
@@ -272,13 +279,15 @@ fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superb
     Some(Witness { source, durable })
 }
 
-/// Whether a segment has a footer or was about to get one: before that, a file keeps its full length.
+/// Whether a segment has a footer or was about to get one: before that, a file keeps its full
+/// length.
 fn was_sealed(segment: &Segment) -> bool {
     segment.footer().is_some() || segment.file_bytes() < segment.offset(segment.limit())
 }
 
-/// A segment that its successor says is empty had no durable block. If that successor were left out, this one would
-/// be the newest, and the evidence would count against it.
+/// Checks that no evidence claims a durable block in a segment that its successor records as empty.
+/// If the successor were dropped, this segment would be the newest, and that evidence would make it
+/// look corrupt.
 fn check_empty(catalog: &Catalog, sb: &Superblock) -> Result<()> {
     let mut before = None;
     for (member, end) in catalog.ended() {
@@ -294,16 +303,16 @@ fn check_empty(catalog: &Catalog, sb: &Superblock) -> Result<()> {
     Ok(())
 }
 
-/// Whether the newest segment's header page is on the device. It is written with the first block, so it is durable if
-/// that block is proven. The same holds if it is all that remains of a longer log: what came before was released, and
-/// a log that forgot its position would begin again at 0.
+/// Whether the newest segment's header page is durable. It is written with the first block, so it
+/// is durable if that block is. It also counts as durable if all earlier segments were released,
+/// because dropping it would restart the log at LSN 0.
 fn header_is_proven(newest: &ChainSegment, before: Option<&ChainSegment>, durable: Lsn) -> bool {
     let first = newest.segment.first_lsn();
     durable > first || (before.is_none() && first > Lsn::ZERO)
 }
 
-/// Where the log ends, and the digest there. A marker block at the very end that nothing proves contains nothing:
-/// instead of rewriting it, the log ends before it.
+/// The end of the log and the digest there. A final marker block that is not proven durable holds
+/// no data, so it is dropped instead of rewritten.
 fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> (Lsn, u32) {
     match scan.unproven.back() {
         Some((lsn, previous)) if scan.ends_with_marker && *lsn >= proven => (*lsn, *previous),
@@ -311,7 +320,7 @@ fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> (Lsn, u32) {
     }
 }
 
-/// Reads ended segments by their footers, the others in full.
+/// Loads the footers of the sealed segments, and scans those that have none.
 fn read_ended(catalog: &Catalog, look: Look, survey: &mut Survey) -> Result<()> {
     let mut without = Vec::new();
     for (member, end) in catalog.ended() {
@@ -321,7 +330,8 @@ fn read_ended(catalog: &Catalog, look: Look, survey: &mut Survey) -> Result<()> 
                 survey.records += footer.footer.records;
                 member.segment.set_footer(footer);
             }
-            // Both verify, but they contradict each other about the segment's last block.
+            // The footer and the successor's header are both valid, but disagree about the
+            // segment's last block.
             Some(_) => {
                 let contradiction = member.segment.damage(end.end, end.end, CorruptionReason::Footer);
                 decide(Facts::of_ended(Found::Torn)).refuse(|| contradiction)?;
@@ -337,7 +347,8 @@ fn read_ended(catalog: &Catalog, look: Look, survey: &mut Survey) -> Result<()> 
     Ok(())
 }
 
-/// Everything in a segment that a successor ends must verify, up to that end and to the digest in the successor.
+/// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
+/// records.
 pub(crate) fn scan_ended(member: &ChainSegment, end: &Predecessor) -> Result<(u64, u64)> {
     let segment = &member.segment;
     let scan = scan(segment, member.header.previous_digest(), Some(end.end), Cores::ONE)?;
@@ -410,10 +421,10 @@ fn damaged(
     Ok(corruption)
 }
 
-/// The streams named by record headers between two addresses; a bounded search.
+/// The streams in the record headers between two LSNs. The search is bounded.
 pub(super) fn streams(segment: &Segment, from: Lsn, to: Lsn) -> Result<Vec<crate::lsn::StreamRange>> {
     const MOST: usize = 16 << 20;
-    // What is proven may lie before what is damaged: then there is nothing in between.
+    // The proven LSN `to` may lie before the corruption at `from`; the range is then empty.
     let len = at_most(MOST, to.distance_from(from).unwrap_or(0));
     let file_len = segment.file.len().map_err(Error::at("stat", &segment.path))?;
     let mut bytes = vec![0; at_most(len, file_len.saturating_sub(segment.offset(from)))];
@@ -423,7 +434,8 @@ pub(super) fn streams(segment: &Segment, from: Lsn, to: Lsn) -> Result<Vec<crate
     Ok(find_streams(&bytes, &segment.identity, from))
 }
 
-/// A file without a valid header that holds blocks: torn by the crash, or damaged below what is proven.
+/// Judges the files that hold blocks but no valid header: each is a torn write, or corruption if it
+/// is proven durable.
 fn check_strays(
     catalog: &Catalog,
     end: Lsn,

@@ -1,8 +1,9 @@
-//! The segments of a log whose chain is broken, each taken separately.
+//! Reads the segments of a log with a broken chain, each file on its own.
 //!
-//! [`Catalog`](super::Catalog) refuses at the first contradiction, and [`Prefix`](super::Prefix) ends there. To find
-//! *all* damage, or to read whatever can be read, each file is taken at its word: its first page says where it
-//! belongs in the log, and any segment that names it as its predecessor says where it ended.
+//! [`Catalog`](super::Catalog) fails at the first inconsistency, and [`Prefix`](super::Prefix) ends
+//! there. To find *all* corruption, or to read whatever is readable, this module trusts each file
+//! separately: its first page gives its position in the log, and any segment that records it as its
+//! predecessor gives its end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,24 +17,24 @@ use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Segment, last_block_end};
 
-/// A file that identifies itself.
+/// A segment with a valid generation page.
 #[derive(Debug)]
 pub(crate) struct LooseSegment {
     pub(crate) segment: Arc<Segment>,
-    /// `None` if its header page is damaged.
+    /// `None` if its header page is corrupt.
     pub(crate) header: Option<SegmentHeader>,
     /// Where a later segment says that this one ended.
     pub(crate) ended: Option<Predecessor>,
-    /// The address after its last readable content.
+    /// The LSN after its last readable block.
     pub(crate) end: Lsn,
 }
 
 /// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Loose {
-    /// In ascending order of number.
+    /// In ascending order of id.
     pub(crate) segments: Vec<LooseSegment>,
-    /// Damage in pages and names; the contents of blocks were not examined.
+    /// Corrupt header pages and missing files. Blocks are not examined.
     pub(crate) damage: Vec<Corruption>,
     /// Files that do not belong to the log, whatever their names.
     pub(crate) foreign: Vec<String>,
@@ -53,7 +54,7 @@ impl Loose {
         Ok(loose)
     }
 
-    /// Segments that other files name must exist.
+    /// Reports the segments that other files refer to and that do not exist.
     fn add_missing(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -85,7 +86,8 @@ impl Loose {
             self.damage.push(damage.witnessed(ended.map(witness)));
         };
         let Ok(generation) = candidate.generation else {
-            // A file that nothing names and that identifies nothing is one that was being prepared, or foreign.
+            // A file that nothing refers to and that has no valid page was being preallocated, or
+            // is foreign.
             if header.is_some() || ended.is_some() {
                 damaged(0, CorruptionReason::GenerationPage);
             } else if promised.is_none() && !candidate.ours {
@@ -121,17 +123,18 @@ pub(crate) fn witness(ended: Predecessor) -> Witness {
     Witness { source: WitnessSource::Successor, durable: ended.end }
 }
 
-/// Evidence that a segment must exist: like `Promise` of the catalog, but of files of which some may be damaged, so it names no file that must be there.
+/// Evidence that a segment must exist. It is the counterpart of the catalog's type for files that
+/// may be corrupt, so it holds a file name instead of an open segment.
 struct Promised {
-    /// The file that names it, and the position in that file.
+    /// The file that refers to the segment, and the offset of the reference.
     by: String,
     at: u64,
     /// Where it ended, if it has a successor.
     ended: Option<Predecessor>,
 }
 
-/// The segments that must exist. Of two files with the same predecessor, the one with the higher number replaced the
-/// other.
+/// The segments that must exist. Of two files with the same predecessor, the one with the higher id
+/// replaced the other.
 fn promises(sb: &Superblock, candidates: &BTreeMap<SegmentId, Candidate>) -> BTreeMap<SegmentId, Promised> {
     let mut promised = BTreeMap::new();
     let by = superblock::FILE_NAME.to_owned();

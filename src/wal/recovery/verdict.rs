@@ -1,11 +1,13 @@
-//! The verdict about the first position that does not verify: a table.
+//! The verdict table, which decides whether the first invalid position is a clean end, a torn tail
+//! or corruption.
 //!
-//! *X* is that position. *D* is the highest LSN that any surviving evidence proves durable: a later block, a footer,
-//! a successor's header, the superblock. A read that fails with an I/O error never gets here: the result is that
-//! error, not the end of the log. The same holds for a file of a newer version or of another log.
+//! *X* is that position. *D* is the highest LSN that any surviving evidence proves durable: a later
+//! block, a footer, a successor's header, the superblock. A read that fails with an I/O error never
+//! gets here: the result is that error, not the end of the log. The same holds for a file of a
+//! newer version or of another log.
 //!
-//! Recovery asks here what a finding means and adds where it is: `catalog` for files that are missing or contradict
-//! each other, `survey` for their contents.
+//! Recovery looks up each finding here and adds its location: `catalog` for missing or inconsistent
+//! files, and `tail` for their contents.
 
 use crate::error::{Corruption, Result};
 use crate::lsn::Lsn;
@@ -14,9 +16,9 @@ use crate::wal::options::TailPolicy;
 /// The segment that X lies in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Within {
-    /// In a segment that a successor ends, before that end.
+    /// A sealed segment, before the end that its successor records.
     Ended,
-    /// In the newest segment.
+    /// The newest segment.
     Newest,
 }
 
@@ -29,23 +31,23 @@ pub(crate) enum Proof {
     Beyond,
 }
 
-/// What was found at X.
+/// The finding at X.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// Bytes never written in this generation of the file.
     Unwritten,
     /// Something that was written and is incomplete.
     Torn,
-    /// A segment promised by the chain or the superblock is missing.
+    /// A segment that the chain or the superblock refers to is missing.
     Missing,
-    /// A segment claims addresses that another one has.
+    /// A segment claims another segment's LSNs.
     Overlap,
-    /// The file is shorter than before it had a block: no crash shortens a file.
+    /// The file is shorter than its preallocated length, which no crash can cause.
     Short,
 }
 
-/// What is known about X. Facts that are unknown or irrelevant are left out; then only rows match that do not ask for
-/// them.
+/// The known facts about X. An unknown or irrelevant fact is `None`, and matches only rows that do
+/// not require it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub(crate) within: Option<Within>,
@@ -60,7 +62,7 @@ impl Facts {
         Facts { within: None, proof: None, found, policy: None }
     }
 
-    /// Something found in a segment that a successor ends, below that end.
+    /// A finding in a sealed segment, before its end.
     pub(crate) const fn of_ended(found: Found) -> Self {
         Facts { within: Some(Within::Ended), proof: Some(Proof::Below), found, policy: None }
     }
@@ -72,16 +74,16 @@ impl Facts {
     }
 }
 
-/// What to do.
+/// The action that recovery takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The log ends here, as it should.
     CleanEnd,
-    /// The log ends here; what lies beyond is cut off and reported.
+    /// The log ends here; the rest is truncated and reported.
     Cut,
     /// Corruption: refuse and change nothing.
     Refuse,
-    /// The evidence does not decide, and the policy is not to guess: refuse and change nothing.
+    /// The evidence is inconclusive and the policy forbids truncating: refuse and change nothing.
     RefuseUnproven,
 }
 
@@ -149,22 +151,24 @@ mod tests {
                 for found in FOUND {
                     for policy in [None, Some(TailPolicy::Truncate), Some(TailPolicy::Refuse)] {
                         let expected = if matches!(found, Found::Missing | Found::Overlap | Found::Short) {
-                            // A promised segment is missing, two claim the same LSNs, or a file was cut short.
+                            // A promised segment is missing, two claim the same LSNs, or a file was
+                            // cut short.
                             Verdict::Refuse
                         } else if within == Some(Within::Ended) {
-                            // A bad byte in a segment that a successor ends.
+                            // A bad byte in a sealed segment.
                             Verdict::Refuse
                         } else if proof == Some(Proof::Below) {
                             // X below D.
                             Verdict::Refuse
                         } else if within.is_none() || proof.is_none() {
-                            // Nothing is given up that is not known to be an unproven tail.
+                            // Data is discarded only if it is known to be an unconfirmed tail.
                             Verdict::Refuse
                         } else if found == Found::Unwritten {
                             // Everything verifies, then unwritten or stale bytes.
                             Verdict::CleanEnd
                         } else {
-                            // X at or above D: torn tail. The one undecidable case follows the policy.
+                            // X at or above D: torn tail. The one undecidable case follows the
+                            // policy.
                             match policy {
                                 Some(TailPolicy::Truncate) => Verdict::Cut,
                                 Some(TailPolicy::Refuse) => Verdict::RefuseUnproven,
@@ -181,7 +185,7 @@ mod tests {
         assert_eq!(seen, 135);
     }
 
-    /// Every row is needed: for each one there is a question of recovery for which it is the first to match.
+    /// Every row is needed: each is the first match for some query that recovery makes.
     #[test]
     fn every_row_is_reached() {
         let mut asked = FOUND.map(Facts::of_files).to_vec();

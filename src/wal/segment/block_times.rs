@@ -1,8 +1,8 @@
-//! When the blocks of a segment were written.
+//! Block timestamps, and binary search for a time within a segment.
 //!
-//! **Invariant.** Within a segment times never fall, whatever the clock does. So the first block since a time is found by
-//! halving, and little of a segment is read. A block can be recognized wherever a search begins: its checksum is sealed with its
-//! position.
+//! **Invariant.** Timestamps never decrease within a segment, even if the clock does. The first
+//! block at or after a time can therefore be found by binary search. The search can start at any
+//! position, because a block's checksum is masked with its LSN.
 
 use std::sync::atomic::Ordering;
 
@@ -16,21 +16,21 @@ use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 
-/// Blocks are read one after the other in a stretch of this many bytes.
+/// Below this many bytes, the search scans blocks sequentially.
 const NEAR: u64 = 64 << 10;
 
-/// The block that was looked at last, for records that are read in order.
+/// A cache of the last block's timestamp, for records that are read in order.
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct LastBlock {
     lsns: Range<Lsn>,
     time: u32,
-    /// No block counts as older than this.
+    /// A lower bound for the timestamps that are reported.
     earliest: u32,
 }
 
 impl LastBlock {
-    /// None yet; all of them were written after this time, in seconds since 1970.
+    /// An empty cache that reports no timestamp before `earliest`, in seconds since 1970.
     #[must_use]
     pub fn after(earliest: u32) -> Self {
         LastBlock { earliest, ..LastBlock::default() }
@@ -38,18 +38,20 @@ impl LastBlock {
 }
 
 impl SegmentReader {
-    /// When the last block of this segment was written, in seconds since 1970; 0 if that is not known.
+    /// When the last block of this segment was written, in seconds since 1970; 0 if that is not
+    /// known.
     #[must_use]
     #[doc(hidden)]
     pub fn last_time(&self) -> u32 {
         self.segment.times(self.end_lsn()).map_or(0, |(_, last)| last)
     }
 
-    /// When a record of this segment was first written, in seconds since 1970; 0 if that is not known.
+    /// When a record of this segment was first written, in seconds since 1970; 0 if that is not
+    /// known.
     #[doc(hidden)]
     pub fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
         if record.date.is_none() && !last.lsns.contains(&record.lsn) {
-            // The record is whole, whatever has become of its block's header.
+            // The record is intact, so a corrupt block header only makes its time unknown.
             (last.lsns, last.time) = match self.segment.block_around(record.lsn) {
                 Ok(Around::Block(block)) => (block.lsn..block.end(self.block_align()), block.time),
                 Ok(Around::Unknown(_)) | Err(_) => Default::default(),
@@ -63,7 +65,8 @@ impl SegmentReader {
 }
 
 impl Segment {
-    /// The time of the next block: that of the clock, but never before the last one's. 0 in a format without times.
+    /// The timestamp for the next block: `now`, but never earlier than the previous block's. 0 in a
+    /// format version without timestamps.
     pub(crate) fn date(&self, now: u32) -> u32 {
         if self.generation.version < WITH_TIMES {
             return 0;
@@ -71,12 +74,14 @@ impl Segment {
         mutant!(self.newest_time.fetch_max(now, Ordering::Relaxed).max(now), TimeFalls => now)
     }
 
-    /// The time of the newest block that was written since the segment was opened, or copied into it.
+    /// The time of the newest block that was written since the segment was opened, or copied into
+    /// it.
     pub(crate) fn newest_time(&self) -> u32 {
         self.newest_time.load(Ordering::Relaxed)
     }
 
-    /// The times of the first and the last block below `end`, where the segment ends; 0 if they have none.
+    /// The timestamps of the first and last blocks of the segment, which ends at `end`; 0 if
+    /// unknown.
     pub(crate) fn times(&self, end: Lsn) -> Result<(u32, u32)> {
         if let Some(loaded) = self.footer() {
             return Ok(loaded.footer.times);
@@ -85,11 +90,11 @@ impl Segment {
             return Ok((0, 0));
         }
         let first = self.read_block_header(self.first_lsn(), end)?.time;
-        // Not `newest_time`: the block that had it may have gone to another directory.
+        // `newest_time` cannot be used: a failover may have moved its block to another segment.
         Ok((first, self.time_at(Lsn::new(end.get() - 1))?))
     }
 
-    /// The time of the block that the byte at `lsn` lies in; 0 if its header is damaged.
+    /// The timestamp of the block that contains `lsn`; 0 if its header is corrupt.
     pub(crate) fn time_at(&self, lsn: Lsn) -> Result<u32> {
         Ok(match self.block_around(lsn)? {
             Around::Block(block) => block.time,
@@ -100,7 +105,8 @@ impl Segment {
     /// The first record in a block written at `time` or later, if there is one below `end`.
     pub(crate) fn first_since(&self, time: u32, end: Lsn) -> Result<Option<Lsn>> {
         let align = u64::from(self.generation.block_align);
-        // A block begins at `from`, and those before it are older. None of those from `to` on is.
+        // Invariant: a block begins at `from`, all blocks before it are older than `time`, and no
+        // block at or after `to` is.
         let (mut from, mut to) = (self.first_lsn(), end);
         while let Some(stretch) = to.distance_from(from).filter(|stretch| *stretch > NEAR) {
             let middle = from.plus((stretch / 2) & !(align - 1));
@@ -119,7 +125,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// The first block that begins in this stretch and can be read.
+    /// The first readable block that begins in `from..to`.
     fn next_block(&self, mut from: Lsn, to: Lsn) -> Result<Option<BlockHeader>> {
         let mut unreadable = 0;
         while from < to {

@@ -1,6 +1,7 @@
-//! Examines blocks in a file whose content is not trusted yet, for recovery and verification.
+//! Parsing and verification of blocks in an untrusted file, for recovery and `verify`.
 //!
-//! Reads go through the file, not the mapping: there a failing device is an error distinct from damage.
+//! Reads use `pread` rather than the mapping, so that a device failure is an I/O error, distinct
+//! from corruption.
 
 use std::ops::Range;
 
@@ -25,13 +26,14 @@ pub(crate) struct Window<'a> {
     buf: Vec<u8>,
 }
 
-/// The header of a block with all that has joined it, and its digest.
+/// A block header and its digest. A partial block's header is extended to all its records.
 type Header = std::result::Result<(BlockHeader, u32), Invalid>;
 
-/// The same with the block's bytes, which are not verified; fewer only where the window or the file ends.
+/// A block header, its digest, and the block's unverified bytes, which are cut short only by the
+/// end of the window or the file.
 type Headed<'a> = std::result::Result<(BlockHeader, u32, &'a [u8]), Invalid>;
 
-/// Minimum size of a read: what fits a processor's own cache.
+/// The minimum read size, chosen to fit into a CPU core's own cache.
 const WINDOW: usize = 256 << 10;
 
 impl<'a> Window<'a> {
@@ -50,19 +52,19 @@ impl<'a> Window<'a> {
             let got = read_full_at(self.file, &mut self.buf, offset)?;
             self.buf.truncate(got);
         }
-        // Either it was already there, or the buffer now begins with it.
+        // The buffer contains `offset`: either it already did, or it was just refilled from there.
         let (_, rest) = self.buf.split_at(in_memory(offset - self.start));
         Ok(rest.split_at(len.min(rest.len())).0)
     }
 
-    /// Whether the file has these bytes now.
+    /// Whether the file still has these bytes at `offset`.
     fn is_still(&self, offset: u64, bytes: &[u8; BLOCK_HEADER]) -> std::io::Result<bool> {
         let mut now = [0; BLOCK_HEADER];
         Ok(read_full_at(self.file, &mut now, offset)? == now.len() && now == *bytes)
     }
 
-    /// The header with all that has joined a growing block since it was written. Of the records only headers are read:
-    /// they may be long, and their writer goes on.
+    /// Extends a partial block's header to the records appended since it was written. Only record
+    /// headers are read, because payloads may be long and the writer may still be appending.
     fn grown(
         &mut self,
         mut header: BlockHeader,
@@ -76,7 +78,7 @@ impl<'a> Window<'a> {
                 (header.body_len, header.records) = (tally.body_len, tally.records);
                 return Ok(header);
             }
-            // Records without a tally behind them are those of a write that the process did not survive.
+            // Records that no trailer follows belong to a write that a process crash interrupted.
             let Ok(record) = RecordHeader::decode(behind, identity, header.lsn.plus(at as u64)) else {
                 return Ok(header);
             };
@@ -97,7 +99,8 @@ impl<'a> Window<'a> {
                 Ok(header) => header,
                 Err(invalid) => return Ok(Some(Err(invalid))),
             };
-            // Its writer may have moved the end from behind the records into the header, between two reads.
+            // Between our two reads, the writer may have moved the block's length from the trailer
+            // into the header. Retry if the header has changed.
             if header.kind != BlockKind::Growing || self.is_still(offset, &head)? {
                 return Ok(Some(Ok((header, BlockHeader::digest(&head)))));
             }
@@ -105,7 +108,7 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// What is at `lsn`; `None` at the end of the window or the file.
+    /// The block at `lsn`; `None` at the end of the window or the file.
     pub(crate) fn block(&mut self, lsn: Lsn, generation: &Generation) -> std::io::Result<Option<Headed<'_>>> {
         let (header, digest) = match self.header(lsn, generation)? {
             Some(Ok(found)) => found,
@@ -118,7 +121,7 @@ impl<'a> Window<'a> {
     }
 }
 
-/// Position in a block of the first byte that does not verify.
+/// The position of the first corrupt byte in a block, and the failed check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockDamage {
     /// Relative to the block's first byte.
@@ -126,8 +129,8 @@ pub(crate) struct BlockDamage {
     pub(crate) reason: CorruptionReason,
 }
 
-/// Verifies a whole block, `bytes`, with the header `header`: the header and payload of every record, and all
-/// padding that means something.
+/// Verifies a whole block: the header and payload of every record, and all padding that must be
+/// zero.
 pub(crate) fn check_block(
     bytes: &[u8],
     header: &BlockHeader,
@@ -138,7 +141,7 @@ pub(crate) fn check_block(
     }
     let unpacked;
     let bytes = if packed_in(bytes, header, identity).is_some() {
-        // The checksums of the records were made before they were compressed.
+        // Record checksums cover the uncompressed records.
         unpacked = unpack_block(bytes.to_vec(), header, identity)?;
         &unpacked
     } else {
@@ -152,7 +155,7 @@ pub(crate) fn check_block(
     first.map_or(behind, Err)
 }
 
-/// The pieces of a block, if its records are packed.
+/// The pieces of a block, if it is compressed.
 pub(crate) fn packed_in(
     bytes: &[u8],
     header: &BlockHeader,
@@ -165,18 +168,19 @@ pub(crate) fn packed_in(
     Some(pieces.ok_or(BlockDamage { at: BLOCK_HEADER as u64, reason: CorruptionReason::RecordHeader }))
 }
 
-/// What is stored of a piece.
+/// The stored bytes of a piece, verified.
 pub(crate) fn stored_in<'a>(bytes: &'a [u8], piece: &Piece) -> std::result::Result<&'a [u8], BlockDamage> {
     let stored = bytes.get(piece.at..).and_then(|rest| rest.get(..piece.stored));
     stored.filter(|stored| piece.verifies(stored)).ok_or(damage_of(piece))
 }
 
-/// A piece is damaged where it is stored, which is not where its records would be.
+/// Reports a corrupt piece at its stored offset, which differs from the uncompressed offset of its
+/// records.
 fn damage_of(piece: &Piece) -> BlockDamage {
     BlockDamage { at: piece.at as u64, reason: CorruptionReason::Payload }
 }
 
-/// A whole block, as it is when its records are not packed.
+/// Returns a block in its uncompressed form.
 pub(crate) fn unpack_block(
     bytes: Vec<u8>,
     header: &BlockHeader,
@@ -195,8 +199,9 @@ pub(crate) fn unpack_block(
     Ok(block)
 }
 
-/// Passes each record of a block to `see`, with its position, its header, and what is wrong with it, until that returns `false`. A record whose
-/// header does not verify ends it, because nobody knows where the next one begins; the result says so, and what is wrong behind the records.
+/// Calls `see` with the offset, header and corruption, if any, of each record in a block, until it
+/// returns `false`. An invalid record header ends the walk with an error, because the next record's
+/// position is then unknown. Bad padding after the records is also returned as an error.
 #[inline]
 pub(crate) fn examine_block(
     bytes: &[u8],
@@ -222,7 +227,7 @@ pub(crate) fn examine_block(
             }
             (Some(_), Some(padding)) if is_zero(padding) => None,
             (Some(_), Some(_)) => Some(damage(at + end, CorruptionReason::Padding)),
-            // It does not end in the block, or the file ends in it.
+            // The record extends past the end of the block or the file.
             _ => return Err(damage(at, CorruptionReason::RecordHeader)),
         };
         if !see(at, &record, wrong) {
@@ -240,7 +245,7 @@ pub(crate) fn examine_block(
     }
 }
 
-/// Binds a block to another generation; returns its new digest.
+/// Rewrites a block's checksums for another generation, and returns its new digest.
 pub(crate) fn move_block(
     bytes: &mut [u8],
     mut header: BlockHeader,
@@ -264,22 +269,23 @@ pub(crate) fn move_block(
     BlockHeader::digest(&encoded)
 }
 
-/// Something valid found beyond the end of what could be read in order.
+/// A valid structure found by searching past the point where sequential reading stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sighting {
     /// A block header.
     Block(BlockHeader),
-    /// A footer of a segment that ends here. If that is after the last good block, blocks are missing.
+    /// A footer of a segment that ends here. If that is after the last good block, blocks are
+    /// missing.
     Footer(Lsn),
 }
 
-/// Number of bytes the segment may have after `from`.
+/// The segment's remaining capacity after `from`.
 pub(crate) fn room_behind(generation: &Generation, from: Lsn) -> u64 {
     generation.capacity.saturating_sub(from.since(generation.first_lsn))
 }
 
-/// Examines every position at or after `from` where a block or a footer could be, and passes the valid ones to `see`.
-/// Returns the position of the last non-zero byte.
+/// Searches every aligned position at or after `from` for block headers and footers, and passes the
+/// valid ones to `see`. Returns the LSN after the last non-zero byte.
 pub(crate) fn look_around(
     file: &dyn File,
     generation: &Generation,
@@ -289,7 +295,8 @@ pub(crate) fn look_around(
     look_within(file, generation, from..Lsn::MAX, see)
 }
 
-/// Like [`look_around`], but only at positions in `lsns`. What begins there is examined even if it ends beyond.
+/// Like [`look_around`], but only at positions in `lsns`. What begins there is examined even if it
+/// ends beyond.
 pub(crate) fn look_within(
     file: &dyn File,
     generation: &Generation,
@@ -305,7 +312,7 @@ pub(crate) fn look_within(
         if bytes.len() < BLOCK_HEADER {
             break;
         }
-        // A header cut off by the end of this piece is examined with the next one.
+        // A header that straddles the end of this chunk is examined with the next chunk.
         const WHOLE: usize = WINDOW - FOOTER_HEADER;
         let seen = match bytes.len() {
             WINDOW => WHOLE - WHOLE % generation.block_align as usize,
@@ -331,7 +338,7 @@ pub(crate) fn look_within(
     Ok(last)
 }
 
-/// Examines the positions from `first` up to `end` in one piece whose first byte is at `lsn`.
+/// Searches the offsets `first..end` of one chunk, which begins at `lsn`.
 fn look_at(
     bytes: &[u8],
     first: usize,
@@ -360,8 +367,7 @@ pub(crate) fn stream_of(label: Label) -> StreamRange {
     StreamRange { stream: label.stream, first: label.sequence, last: label.sequence }
 }
 
-/// The valid record headers in `bytes`, at any position, with their addresses. `lsn` is the address of the first
-/// byte.
+/// The valid record headers at any position in `bytes`, which begin at `lsn`, with their LSNs.
 fn records_in<'a>(
     bytes: &'a [u8],
     identity: &'a Identity,
@@ -382,14 +388,14 @@ fn records_in<'a>(
     })
 }
 
-/// The address after the last record in `bytes` with a valid header: something was written there in this generation,
-/// even if no block header says so. Of packed records it is the end of what was written.
+/// The LSN after the last valid record header's record in `bytes`, or after the last compression
+/// table. It shows how far this generation was written, even without a valid block header.
 pub(crate) fn records_end(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let last = records_in(bytes, identity, lsn).last().map(|(lsn, record)| lsn.plus(record.padded_len()));
     last.max(compressed::last_table(bytes, identity, lsn))
 }
 
-/// The streams of the labelled records in `bytes`, packed ones included.
+/// The streams of the labelled records in `bytes`, including compressed records.
 pub(crate) fn find_streams(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Vec<StreamRange> {
     let mut found: std::collections::BTreeMap<u64, StreamRange> = std::collections::BTreeMap::new();
     let mut add = |bytes: &[u8], lsn| {

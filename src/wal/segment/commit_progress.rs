@@ -1,15 +1,16 @@
-//! Progress of the commit path, for the thread that prepares its next segment.
+//! [`Progress`]: lock-free state that the commit path shares with readers and with segment preallocation.
 
 use crate::lsn::Lsn;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// So many blocks count for their average length.
+/// The window, in blocks, of the moving average of the block size.
 const NEWEST: u64 = 16;
 
-/// Written by the commit path and read by the threads that work beside it.
+/// Written by the commit path and read by other threads.
 ///
-/// **Invariants.** The durable LSN only rises. The owner of the flush publishes it after the device has confirmed
-/// everything below. What is written is published by whoever has the log's pen, or flushes the block that all others must let pass first.
+/// **Invariants.** The durable LSN only increases. The flush leader publishes it after the sync
+/// that covers it has succeeded. The written LSN is published by the holder of the write lock, or
+/// by the thread that flushes a block that all other writes must wait for.
 #[derive(Debug)]
 pub(crate) struct Progress {
     durable: AtomicU64,
@@ -18,9 +19,9 @@ pub(crate) struct Progress {
     hurry: AtomicBool,
     largest_batch: AtomicU64,
     in_use: AtomicU64,
-    /// What the newest blocks have on average, times [`NEWEST`].
+    /// The moving average of the block size, times [`NEWEST`].
     newest_blocks: AtomicU64,
-    /// Without threads there are no commits while a segment is prepared.
+    /// Without threads, no commit runs while a segment is preallocated.
     threads: bool,
 }
 
@@ -38,7 +39,7 @@ impl Progress {
         }
     }
 
-    /// Everything below is durable.
+    /// All data below this LSN is durable.
     #[inline]
     pub(crate) fn durable(&self) -> Lsn {
         Lsn::new(self.durable.load(Ordering::Acquire))
@@ -54,44 +55,48 @@ impl Progress {
         self.newest_blocks.store(sum, Ordering::Relaxed);
     }
 
-    /// Bytes that the newest blocks have on average; 0 before the first one.
+    /// The average size of recent blocks; 0 before the first block.
     pub(crate) fn block_len(&self) -> u64 {
         self.newest_blocks.load(Ordering::Relaxed) / NEWEST
     }
 
-    /// The system has everything below: it survives the process, and not yet a power failure.
+    /// All data below this LSN is in the page cache: it survives a process crash, but maybe not a
+    /// power failure.
     #[inline]
     pub(crate) fn written(&self) -> Lsn {
         Lsn::new(self.written.load(Ordering::Acquire))
     }
 
-    /// Publishes that the system has everything below `end`.
+    /// Publishes that all data below `end` is in the page cache.
     #[inline]
     pub(crate) fn publish_written(&self, end: Lsn) {
-        // What was written early stays so when the block before it must be written again.
+        // Never move backwards: unsynced writes stay written when an earlier block has to be
+        // rewritten.
         if end > self.written() {
             self.written.store(end.get(), Ordering::Release);
         }
     }
 
-    /// The system has all blocks below as they are when they are durable; what was written early of a later one does not count.
+    /// All blocks below this LSN are in the page cache in their final form. Unlike `written`, this
+    /// excludes a partial block.
     pub(crate) fn delivered(&self) -> Lsn {
         Lsn::new(self.delivered.load(Ordering::Acquire))
     }
 
-    /// Publishes that the system has the block that ends at `end`, and all before it.
+    /// Publishes that the block ending at `end`, and all earlier blocks, are in the page cache.
     #[inline]
     pub(crate) fn publish_delivered(&self, end: Lsn) {
         self.publish_written(end);
         self.delivered.store(end.get(), Ordering::Release);
     }
 
-    /// A batch of this size needs the next segment.
+    /// Records that a batch of this size is waiting for the next segment.
     pub(crate) fn note_batch(&self, len: u64) {
         self.largest_batch.fetch_max(len, Ordering::Relaxed);
     }
 
-    /// There is no room for it. Smaller ones must not fail for its sake.
+    /// Resets the largest batch size after a segment for it could not be allocated, so that smaller
+    /// batches do not fail because of it.
     pub(crate) fn forget_batches(&self) {
         self.largest_batch.store(0, Ordering::Relaxed);
     }
@@ -101,12 +106,12 @@ impl Progress {
         self.largest_batch.load(Ordering::Relaxed)
     }
 
-    /// Commits write to a segment with this much space for blocks.
+    /// Records the capacity of the active segment.
     pub(crate) fn set_in_use(&self, capacity: u64) {
         self.in_use.store(capacity, Ordering::Relaxed);
     }
 
-    /// The space for blocks in the segment that commits write to; 0 if there is none.
+    /// The capacity of the active segment; 0 if there is none.
     pub(crate) fn in_use(&self) -> u64 {
         self.in_use.load(Ordering::Relaxed)
     }

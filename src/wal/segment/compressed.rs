@@ -1,12 +1,13 @@
-//! Reads records that were compressed together.
+//! Reads records from compressed blocks.
 //!
 //! ```text
-//!  address ──> block that it lies in ──> its table ──> piece ──> records, with their headers ──> record
+//!  LSN ──> the block that contains it ─> its table ──> piece ──> records, with their headers ──> record
 //!                                        verified      verified                                  verified
 //! ```
 //!
-//! A record's address does not lead to it here: only the beginning of a packed block is where its address says. So a segment that has one looks for
-//! each record's block first, and a thread remembers what it read last.
+//! An LSN does not map directly to a file offset here: only the start of a compressed block is at
+//! the offset of its LSN. A segment with compressed blocks therefore looks up each record's block
+//! first, and each thread caches the piece that it read last.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -27,17 +28,17 @@ use crate::util::mutant::mutant;
 use crate::util::size::in_memory;
 use crate::util::sync::thread_local;
 
-/// The piece that was read last, or a block whose records are not packed.
+/// The per-thread cache: the last piece that was decompressed, or the last uncompressed block.
 #[derive(Clone, Debug)]
 struct Last {
-    /// The segment: a copy has the same identity.
+    /// The segment's `number`. Its identity would not do, because a copy of the log has the same.
     segment: u64,
     lsns: Range<Lsn>,
-    /// `None` if they are not packed.
+    /// `None` for an uncompressed block.
     records: Option<Bytes>,
 }
 
-/// A thread remembers no more than this.
+/// The largest piece that a thread caches.
 const REMEMBERED: usize = 64 << 10;
 
 thread_local! {
@@ -45,7 +46,8 @@ thread_local! {
 }
 
 impl Last {
-    /// The bytes from `lsn` on, if they are part of this; `None` in the `Some` if they are not packed.
+    /// The cached bytes from `lsn` on: `None` on a cache miss, and `Some(None)` if the block is not
+    /// compressed.
     fn from(&self, segment: &Segment, lsn: Lsn) -> Option<Option<Bytes>> {
         let is_here = self.segment == segment.number && self.lsns.contains(&lsn);
         is_here.then(|| {
@@ -54,13 +56,13 @@ impl Last {
     }
 
     fn remember(self) {
-        // At the end of a thread there is none.
+        // The thread-local is unavailable while the thread exits.
         drop(LAST.try_with(|last| last.replace(Some(self))));
     }
 }
 
 impl Segment {
-    /// The record at `lsn`, if that lies in a packed block.
+    /// The record at `lsn`, if it is in a compressed block.
     #[inline(never)]
     pub(super) fn read_packed(&self, lsn: Lsn, limit: Lsn) -> Result<Option<StoredRecord>> {
         let Some((header, mut record)) = self.packed_record(lsn, limit)? else { return Ok(None) };
@@ -75,13 +77,15 @@ impl Segment {
         Ok(Some(StoredRecord::new(lsn, &header, record.split_off(start))))
     }
 
-    /// The header of the record at `lsn`, if that lies in a packed block, and the address after the record.
+    /// The header of the record at `lsn` and the LSN after the record, if it is in a compressed
+    /// block.
     pub(super) fn read_packed_head(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHead, Lsn)>> {
         let found = self.packed_record(lsn, limit)?;
         Ok(found.map(|(h, _)| (RecordHead::of(lsn, &h), lsn.plus(h.padded_len()))))
     }
 
-    /// A record with its header, and what follows it.
+    /// The header of the record at `lsn`, and the decompressed bytes from that header to the end of
+    /// its piece.
     fn packed_record(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHeader, Bytes)>> {
         if self.generation.version < WITH_PACKED || lsn >= limit {
             return Ok(None);
@@ -98,18 +102,19 @@ impl Segment {
         add_checksum(&mut header);
         match RecordHeader::decode(&header, &self.identity, lsn) {
             Ok(header) => Ok(Some((header, bytes))),
-            // The piece verified: no record begins there.
+            // The piece passed its checksum, so this is not corruption: no record begins at `lsn`.
             Err(_) => Err(Error::NotFound { lsn, next: limit }),
         }
     }
 
-    /// The bytes from `lsn` on to the end of its piece; `None` if they are not packed.
+    /// The decompressed bytes from `lsn` to the end of its piece; `None` if the block is not
+    /// compressed.
     fn unpack_around(&self, lsn: Lsn, limit: Lsn) -> Result<Option<Bytes>> {
         let not_found = || Error::NotFound { lsn, next: limit };
         let Some((block, pieces)) = self.pieces_around(lsn)? else { return Ok(None) };
         self.has_packed.store(true, Ordering::Relaxed);
         let next = pieces.partition_point(|piece| piece.lsn <= lsn);
-        // Before the first record there is the block's header, and behind the last one nothing.
+        // No piece covers the block header or the padding after the last record.
         let piece = next.checked_sub(1).and_then(|n| pieces.get(n)).filter(|piece| lsn < piece.end());
         let piece = piece.ok_or_else(not_found)?;
         let stored = self.fetch(block.plus(piece.at as u64), piece.stored)?;
@@ -122,14 +127,14 @@ impl Segment {
         let unpacked =
             Last { segment: self.number, lsns: piece.lsn..piece.end(), records: Some(records.into()) };
         let bytes = unpacked.from(self, lsn).flatten();
-        // A long record has a piece to itself, and nobody comes back for it.
+        // A large piece holds a single record, so caching it would not help.
         if piece.len as usize <= REMEMBERED {
             unpacked.remember();
         }
         Ok(bytes)
     }
 
-    /// The packed block that the byte at `lsn` lies in: where it begins, and its pieces.
+    /// The LSN and pieces of the compressed block that contains `lsn`.
     fn pieces_around(&self, lsn: Lsn) -> Result<Option<(Lsn, Vec<Piece>)>> {
         let mut block = match self.around(lsn)? {
             Around::Block(header) => {
@@ -142,7 +147,8 @@ impl Segment {
             }
             Around::Unknown(start) => start,
         };
-        // A table is enough, as other records, too, can be read without their block's header. It also says where the next block begins.
+        // The block header is corrupt, but the table is enough: uncompressed records are readable
+        // without their block header too. The table also gives the start of the next block.
         while block <= lsn
             && let Ok(Some(pieces)) = self.pieces_of(block, None)
         {
@@ -156,7 +162,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// Whether it is certain that the records of this block are not packed.
+    /// Whether this block is certainly not compressed.
     fn has_plain_records(&self, block: &BlockHeader) -> bool {
         let first = block.lsn.plus(BLOCK_HEADER as u64);
         let record = self.fetch(first, LABELLED_HEADER).ok();
@@ -164,11 +170,12 @@ impl Segment {
             && record.is_some_and(|bytes| RecordHeader::decode(&bytes, &self.identity, first).is_ok())
     }
 
-    /// The pieces of the block at `block`, with its header if that verifies; `None` if it is not packed.
+    /// The pieces of the block at `block`, whose header is passed if valid; `None` if it is not
+    /// compressed.
     fn pieces_of(&self, block: Lsn, header: Option<&BlockHeader>) -> Result<Option<Vec<Piece>>> {
         let read = |lsn, len| match header {
             Some(_) => self.fetch(lsn, len),
-            // Where the header is unreadable, the mapping would end the process.
+            // If the header's sector is unreadable, touching the mapping would raise `SIGBUS`.
             None => self.fetch_from_file(self.offset(lsn), len),
         };
         let table = block.plus(BLOCK_HEADER as u64);
@@ -184,8 +191,8 @@ impl Segment {
         }
     }
 
-    /// Where the file has bytes that are not the log's between two of its blocks: behind the pieces of packed ones. In a file that was used before,
-    /// they are of that time.
+    /// The unwritten file ranges after the pieces of compressed blocks. In a recycled file they
+    /// hold data of an earlier generation.
     pub(crate) fn gaps(&self, from: Lsn, end: Lsn) -> Result<Vec<Range<u64>>> {
         let (mut gaps, mut at) = (Vec::new(), from);
         while at < end && self.generation.version >= WITH_PACKED {

@@ -1,10 +1,13 @@
-//! Which block an address lies in.
+//! Block lookup: finds the block that contains an LSN.
 //!
-//! A block can be recognized wherever a search begins: its checksum is sealed with its position, and no block begins inside another one. So the
-//! search goes back from the address to the first header that verifies, and what lies before that may be slow to read, or damaged. It reads the file
-//! and not the mapping: a sector that cannot be read is an error there, and may be one that nobody needs.
+//! A block header can be recognized without context, because its checksum is masked with its LSN
+//! and blocks do not nest. The search therefore goes backwards from the LSN to the first valid
+//! header, and never touches earlier data, which may be slow to read or corrupt. It uses `pread`
+//! rather than the mapping, so that an unreadable sector, which may not even be needed, is an error
+//! instead of a `SIGBUS`.
 //!
-//! Of a long stretch its beginning is remembered, but not what was found there: what does not verify may verify the next time.
+//! For a long range without a header, the start is cached. The header is not cached: a read that
+//! fails its checksum may succeed next time.
 
 use std::collections::BTreeMap;
 
@@ -18,22 +21,22 @@ use crate::io::read_full_at;
 use crate::lsn::Lsn;
 use crate::util::size::in_memory;
 
-/// What an address lies in.
+/// The result of a block lookup.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Around {
     /// The block with this header.
     Block(BlockHeader),
-    /// No header that verifies says what it is. The last block that is known ends here.
+    /// No valid header covers the LSN. The last known block ends here.
     Unknown(Lsn),
 }
 
-/// Bytes that are read at once. Whoever searched further than this remembers where the stretch begins.
+/// The largest read. The start of a range is cached if the search covered more than this.
 const AT_ONCE: u64 = 64 << 10;
 
-/// A disk of which so many pages cannot be read is not asked for more.
+/// A search stops after this many unreadable pages.
 pub(super) const MOST_UNREADABLE: usize = 16;
 
-/// Where long stretches without a header begin.
+/// A cache of long ranges that contain no further block header.
 #[derive(Debug, Default)]
 pub(super) struct Stretches(RwLock<BTreeMap<Lsn, Stretch>>);
 
@@ -41,12 +44,12 @@ pub(super) struct Stretches(RwLock<BTreeMap<Lsn, Stretch>>);
 struct Stretch {
     start: Lsn,
     end: Lsn,
-    /// Two searches found no header for it, and it ends with the next one.
+    /// Two searches found no header for this range, which extends to the next valid header.
     is_damaged: bool,
 }
 
 impl Stretches {
-    /// The last one that begins at or before `lsn`.
+    /// The last cached range that begins at or before `lsn`.
     fn before(&self, lsn: Lsn) -> Option<Stretch> {
         self.0.read().range(..=lsn).next_back().map(|(_, stretch)| *stretch)
     }
@@ -61,7 +64,8 @@ impl Stretches {
 }
 
 impl Segment {
-    /// What the byte at `lsn` lies in. Of a growing block, the header says how far that had come when it began.
+    /// Finds the block that contains `lsn`. For a partial block, the header is as stored and may
+    /// not cover all records.
     pub(super) fn around(&self, lsn: Lsn) -> Result<Around> {
         let (align, first, lsn) = (self.generation.block_align, self.first_lsn(), lsn.max(self.first_lsn()));
         let known = self.stretches.before(lsn);
@@ -73,13 +77,13 @@ impl Segment {
             None => self.header_at(known.start).ok().flatten(),
         };
         let (around, start, end) = match header {
-            // It ends with what was written last.
+            // A partial block extends to the end of the written data.
             Some(header) if header.kind == BlockKind::Growing => {
                 (Around::Block(header), header.lsn, lsn.plus(1))
             }
             Some(header) if lsn < header.end(align) => (Around::Block(header), header.lsn, header.end(align)),
             Some(header) if header.end(align) < known.end => {
-                // It was damaged, and verifies now.
+                // The header failed its checksum earlier, but is valid now.
                 self.stretches.forget(known);
                 return self.around(lsn);
             }
@@ -93,7 +97,8 @@ impl Segment {
         Ok(around)
     }
 
-    /// Like [`Segment::around`], but of a growing block the header says how far that has come, and what cannot be read is an error.
+    /// Like [`Segment::around`], but a partial block's header is extended to all its records, and
+    /// an unreadable header is an error.
     pub(super) fn block_around(&self, lsn: Lsn) -> Result<Around> {
         let start = match self.around(lsn)? {
             Around::Block(header) if header.kind != BlockKind::Growing => return Ok(Around::Block(header)),
@@ -113,7 +118,8 @@ impl Segment {
         })
     }
 
-    /// The block that the byte at `lsn` lies in, or the damage, up to the next block or `limit`.
+    /// The block that contains `lsn`, or the corrupt range around it, up to the next block or
+    /// `limit`.
     pub(super) fn block_or_damage(
         &self,
         lsn: Lsn,
@@ -125,7 +131,7 @@ impl Segment {
             if stretch.is_damaged {
                 return Ok(Err(self.damage(stretch.start, stretch.end, CorruptionReason::BlockHeader)));
             }
-            // It may have been read wrong.
+            // The cached range may come from a bad read, so search again.
             self.stretches.forget(stretch);
             around = self.block_around(lsn)?;
         }
@@ -141,7 +147,8 @@ impl Segment {
                 Ok(None) => end.plus(align),
                 Err(_) => {
                     unreadable += 1;
-                    // The next block may begin there, if that is not before `lsn`.
+                    // The next block may begin in this unreadable page, unless that is before
+                    // `lsn`.
                     if end > lsn || unreadable > MOST_UNREADABLE {
                         break;
                     }
@@ -149,14 +156,14 @@ impl Segment {
                 }
             };
         }
-        // A header that cannot be read now may be read the next time.
+        // Do not cache after a read error, which may be transient.
         if unreadable == 0 {
             self.stretches.remember(Stretch { start, end, is_damaged: true });
         }
         Ok(Err(self.damage(start, end, CorruptionReason::BlockHeader)))
     }
 
-    /// Where the page after that of `lsn` begins.
+    /// The LSN at which the page after the one containing `lsn` begins.
     pub(super) fn next_page(&self, lsn: Lsn) -> Lsn {
         lsn.plus(PAGE as u64 - self.offset(lsn) % PAGE as u64)
     }
@@ -165,7 +172,7 @@ impl Segment {
     fn last_header(&self, from: Lsn, lsn: Lsn) -> Result<Option<BlockHeader>> {
         let (align, page) = (u64::from(self.generation.block_align), PAGE as u64);
         let Some(last) = lsn.distance_from(from) else { return Ok(None) };
-        // Offsets in the file. Blocks that begin at `end` or later were looked for.
+        // These are file offsets. Positions at or after `end` have already been searched.
         let begin = self.offset(from);
         let (mut end, mut len) = (begin + last / align * align + align, page);
         let (mut bytes, mut unreadable) = (Vec::new(), 0);
@@ -185,7 +192,7 @@ impl Segment {
                     }
                     (end, len) = (start, (4 * len).min(AT_ONCE));
                 }
-                // Page by page: what cannot be read hides nothing beside it.
+                // Retry page by page, so that one unreadable page does not hide its neighbours.
                 Err(_) if len > page => len = page,
                 Err(e) if unreadable == MOST_UNREADABLE => return Err(Error::at("read", &self.path)(e)),
                 Err(_) => (end, unreadable) = (start, unreadable + 1),

@@ -1,26 +1,28 @@
-//! Segment files: the one being written, the sealed ones, and the next one that is ready.
+//! Segment files: [`Segment`], its life cycle, and reading records from it.
 //!
 //! ```text
 //!            prepare                first block            rotation           footer
-//! (nothing) --------> ready, empty -------------> active ------------> ended ---------> sealed --> removed
+//! (nothing) --------> ready, empty -------------> active ------------> sealed -------> + footer --> removed
 //!      ^                                                                                   |
 //!      +------------------------------------ recycled -------------------------------------+
 //! ```
 //!
-//! | arrow | function |
+//! | transition | performed by |
 //! |---|---|
-//! | prepare | [`prepare`], called by `prepare_segment` (`upkeep/ready.rs`) |
-//! | first block | `put` (`commit/flush.rs`), which writes the header page with it |
-//! | rotation | `started` (`upkeep/work.rs`), as soon as the first block of the next segment is durable |
-//! | footer | [`seal`], called by `write_footer` (`upkeep/work.rs`) |
-//! | removed, recycled | `release` (`upkeep/manager.rs`), which passes each file to `reuse_or_discard` |
+//! | prepare | [`prepare`], called from `manager/preallocate.rs` |
+//! | first block | `commit/flush.rs`, which writes the header page with that block |
+//! | rotation | `manager/work.rs`, as soon as the first block of the next segment is durable |
+//! | footer | [`seal`], called from `manager/work.rs` |
+//! | removed, recycled | the segment manager's `release`, through `manager/recycler.rs` |
 //!
-//! [`Segment`] is the file and what never changes about it, shared by all readers. The right to write belongs first
-//! to [`prepare`], before the file is part of the log; then to the owner of the flush, at rising addresses; then,
-//! after the last append, to [`seal`], beyond the end.
+//! A segment is *sealed* once it is closed to appends. Its footer is written later.
 //!
-//! `read_mapped`, which finds nearly all records, is inlined whole, from the header's checksum to the record. Passing results between functions in
-//! memory would take a quarter of the time of reading entries.
+//! A [`Segment`] is the open file and its metadata, shared by all readers. One party at a time may
+//! write to the file: first [`prepare`], before the file is part of the log; then the flush leader,
+//! at increasing LSNs; and after the last append [`seal`], past the end.
+//!
+//! `read_mapped`, the fast path for nearly all records, is fully inlined. Passing its intermediate
+//! results through memory would cost a quarter of the time of reading entries.
 
 mod block_times;
 mod blocks;
@@ -81,7 +83,7 @@ pub use walk::{SegmentReader, Summarizer};
 pub(crate) struct Tip {
     /// The segment of that block; `None` before the first block of the log.
     pub(crate) segment: Option<SegmentId>,
-    /// The address after it.
+    /// The LSN after that block.
     pub(crate) end: Lsn,
     /// Its digest.
     pub(crate) digest: u32,
@@ -94,13 +96,15 @@ impl Tip {
     }
 }
 
-/// What a higher layer keeps in a segment's footer so that opening the log need not read the segment.
+/// Data that a higher layer stores in a segment's footer, so that opening the log need not read the
+/// segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Summary {
     /// Read and verified when the log is opened.
     pub head: Bytes,
-    /// Mapped and used in place. Not verified at open, so each use must be checked against the data it leads to.
+    /// Mapped and used in place. It is not verified on open, so each use must be checked against
+    /// the data that it points to.
     pub body: Bytes,
 }
 
@@ -112,12 +116,12 @@ pub(crate) struct LoadedFooter {
 }
 
 impl LoadedFooter {
-    /// Whether the summary is intact and the footer's counts match what the segment was found to hold.
+    /// Whether the summary is intact and the footer's counts equal these.
     pub(crate) fn agrees_with(&self, blocks: u64, records: u64) -> bool {
         self.footer.blocks == blocks && self.footer.records == records && self.is_whole()
     }
 
-    /// Whether the part of the summary that is used in place verifies.
+    /// Whether the summary's body passes its checksum.
     pub(crate) fn is_whole(&self) -> bool {
         crc32(&self.summary.body) == self.footer.body_crc
     }
@@ -132,25 +136,25 @@ pub(crate) struct Segment {
     pub(crate) name: String,
     /// The file's full path, for messages.
     pub(crate) path: PathBuf,
-    /// The space that the file was made from.
+    /// The pool that the file's space came from.
     pub(crate) pool: SpacePool,
     map: Option<Mapping>,
     /// Held by this value and by everything mapped from the file, footer included.
     uses: UseCount,
-    /// `u64::MAX` until the segment has ended.
+    /// `u64::MAX` until the segment is sealed.
     end: AtomicU64,
-    /// See [`Segment::seen`]; `u64::MAX` if the last block does not grow.
+    /// See [`Segment::seen`]; `u64::MAX` if the last block is not partial.
     seen: AtomicU64,
     /// As of the last change or query by the log.
     file_len: AtomicU64,
     footer: OnceLock<LoadedFooter>,
     /// The time of the newest block, if any was written since the segment was opened.
     newest_time: AtomicU32,
-    /// Differs from that of every other segment that was opened.
+    /// A process-wide unique number for this `Segment` value.
     number: u64,
     stretches: Stretches,
-    /// Whether a block with packed records was seen. Then each record is looked for in such blocks first: nothing says what lies where its address
-    /// points.
+    /// Whether a compressed block has been seen. If so, each read first looks for a compressed
+    /// block, because the file offset of a compressed record's LSN may hold anything.
     has_packed: AtomicBool,
 }
 
@@ -164,8 +168,8 @@ fn tell_unmapped(path: &Path, e: &std::io::Error) {
 }
 
 impl Segment {
-    /// A segment over an open file that has at least the two pages. Maps it if `mmap` is set; if mapping fails, it is
-    /// read with `pread`.
+    /// A segment over an open file that has at least the two pages. Maps it if `mmap` is set; if
+    /// mapping fails, it is read with `pread`.
     pub(crate) fn new(
         generation: Generation,
         file: Arc<dyn File>,
@@ -209,7 +213,7 @@ impl Segment {
         self.generation.first_lsn
     }
 
-    /// The end of the address range that the file has space for.
+    /// The end of the LSN range that the file has space for.
     pub(crate) fn limit(&self) -> Lsn {
         self.generation.first_lsn.plus(self.generation.capacity)
     }
@@ -217,11 +221,12 @@ impl Segment {
     /// Whether the byte at `lsn` belongs to this segment and not to a later one.
     #[inline]
     pub(crate) fn holds(&self, lsn: Lsn) -> bool {
-        // Until the segment has ended nothing lies beyond it; afterwards another segment may begin at its end.
+        // Nothing lies beyond an active segment. Once it is sealed, the next segment may begin at
+        // its end.
         self.first_lsn() <= lsn && lsn.get() < self.end.load(Ordering::Acquire).min(self.limit().get())
     }
 
-    /// Where the segment ended, if it has.
+    /// The segment's end, if it is sealed.
     pub(crate) fn end(&self) -> Option<Lsn> {
         match self.end.load(Ordering::Acquire) {
             u64::MAX => None,
@@ -229,25 +234,26 @@ impl Segment {
         }
     }
 
-    /// Ends the segment: nothing is appended after this.
+    /// Seals the segment at `end`: nothing is appended after this.
     pub(crate) fn set_end(&self, end: Lsn) {
         self.end.store(end.get(), Ordering::Release);
     }
 
-    /// Notes how far the last block had come when it was looked at.
+    /// Records the extent of the last block at the time it was read.
     pub(crate) fn note_seen(&self, last: &BlockHeader) {
         let seen = if last.kind == BlockKind::Growing { last.records_end() } else { Lsn::MAX };
         self.seen.store(seen.get(), Ordering::Relaxed);
     }
 
-    /// Where the last block's records ended when it was looked at, if others may have joined them since.
+    /// The end of the last block's records at the time it was read, if that block was partial and
+    /// may have grown since.
     pub(crate) fn seen(&self) -> Option<Lsn> {
         let seen = self.seen.load(Ordering::Relaxed);
         (seen < u64::MAX && self.end().is_none()).then_some(Lsn::new(seen))
     }
 
-    /// Whether the segment ended without a block. No evidence may then claim that it has one: neither the footer of
-    /// the preceding segment nor its name in the superblock.
+    /// Whether the segment was sealed without any block. Neither the preceding segment's footer nor
+    /// the superblock may then imply that it has one.
     pub(crate) fn ended_empty(&self) -> bool {
         self.end() == Some(self.first_lsn())
     }
@@ -266,7 +272,8 @@ impl Segment {
         self.file_len.load(Ordering::Relaxed)
     }
 
-    /// Queries the file's size: an operation that changed it may have failed halfway.
+    /// Refreshes the cached file size, after an operation that may have changed it or failed
+    /// halfway.
     pub(crate) fn note_file_len(&self) {
         if let Ok(len) = self.file.len() {
             self.file_len.store(len, Ordering::Relaxed);
@@ -282,7 +289,8 @@ impl Segment {
         self.uses.watch()
     }
 
-    /// Offset in the file of the byte at `lsn`. For an address outside the segment, the bytes there will not verify.
+    /// The file offset of `lsn`. For an LSN outside the segment, the bytes there will fail their
+    /// checksum.
     #[inline]
     pub(crate) fn offset(&self, lsn: Lsn) -> u64 {
         DATA_START.saturating_add(lsn.get().saturating_sub(self.generation.first_lsn.get()))
@@ -311,8 +319,8 @@ impl Segment {
         Ok(buf.into())
     }
 
-    /// Hints that a record at `lsn` will be read soon. Fetches its header and the beginning of its payload; the
-    /// processor prefetches the rest.
+    /// Hints that the record at `lsn` will be read soon. Prefetches its header and the start of its
+    /// payload; the CPU's own prefetcher does the rest.
     #[inline]
     pub(crate) fn prefetch(&self, lsn: Lsn) {
         const BEGINNING: usize = 320;
@@ -376,7 +384,8 @@ impl Segment {
         Ok(Record { lsn, label, payload, stored_len })
     }
 
-    /// The record at `lsn`, if it is as most are: mapped, whole, and stored as it was given.
+    /// The fast path: returns the record at `lsn` if it is mapped, intact, and neither encoded,
+    /// compressed nor dated.
     #[inline(always)]
     fn read_mapped(&self, lsn: Lsn, limit: Lsn) -> Option<Record> {
         let map = self.map.as_ref().filter(|_| !self.has_packed.load(Ordering::Relaxed))?;
@@ -400,7 +409,8 @@ impl Segment {
             return Ok(record);
         }
         match self.record_header(lsn, limit)? {
-            // A write that failed may have left a part of this record where it is packed now.
+            // A failed uncompressed write may have left a valid header here, in a block that was
+            // then rewritten compressed.
             Ok(header) => {
                 self.read_payload(lsn, limit, &header).or_else(|e| self.read_packed(lsn, limit)?.ok_or(e))
             }
@@ -446,8 +456,8 @@ impl Segment {
         }
     }
 
-    /// Like [`Segment::read_block_header`], where a writer may be at work: if the block has grown since its records
-    /// ended at `limit`, the header is that of the records up to there.
+    /// Like [`Segment::read_block_header`], but tolerates a concurrent writer: if the block has
+    /// grown past `limit`, the returned header covers only the records up to `limit`.
     fn read_block_seen(&self, lsn: Lsn, limit: Lsn) -> Result<BlockHeader> {
         if self.end().is_some() {
             return self.read_block_header(lsn, limit);
@@ -470,7 +480,7 @@ impl Segment {
         Ok(block)
     }
 
-    /// The header of the block at `lsn`, wherever that ends; `None` if it does not verify.
+    /// The header of the block at `lsn`, without a limit on its end; `None` if it is invalid.
     fn any_block_header(&self, lsn: Lsn) -> Result<Option<BlockHeader>> {
         let bytes = self.fetch(lsn, BLOCK_HEADER)?;
         let header = bytes.first_chunk().and_then(|b| BlockHeader::decode(b, &self.identity, lsn).ok());
@@ -496,7 +506,8 @@ impl Segment {
         }
     }
 
-    /// Why no record verifies at `lsn`: either none starts there, or one does and is damaged.
+    /// The error for a failed read at `lsn`: `NotFound` if no record starts there, otherwise the
+    /// corruption.
     #[cold]
     fn explain(&self, lsn: Lsn, limit: Lsn) -> Error {
         let not_found = Error::NotFound { lsn, next: limit };
@@ -516,7 +527,7 @@ impl Segment {
         while at <= lsn && at.plus(PLAIN_HEADER as u64) <= end {
             match self.record_header(at, end) {
                 Ok(Ok(h)) => at = at.plus(h.padded_len()),
-                // After the first header that does not verify, it is unknown where records start.
+                // Record boundaries are unknown after the first invalid header.
                 Ok(Err(_)) => return Some(self.damage(at, end, CorruptionReason::RecordHeader).into()),
                 Err(e) => return Some(e),
             }

@@ -1,9 +1,9 @@
-//! Prepares the next segment before its first block is due, off the commit path.
+//! Segment preallocation: creates the next segment's file off the commit path.
 //!
-//! When [`prepare`] returns, the file is complete as far as durability is concerned: space is allocated, the generation
-//! page is on the device, and the file's name is in the directory. Where it pays, every byte was written once, so that
-//! later syncs have no metadata to write. Only the header page is missing. It makes the file part of the log and is written
-//! with the first block.
+//! When [`prepare`] returns, the space is allocated, and the generation page and the directory
+//! entry are synced. Where it pays off, the file is also zero-filled, so that later syncs have no
+//! metadata to write. Only the header page is missing. It is written with the first block, and
+//! makes the file part of the log.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::wal::stall_detector::CallTracker;
 /// The segment to prepare.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// The format of the log.
+    /// The log's format version.
     pub(crate) version: u32,
     pub(crate) uuid: LogUuid,
     pub(crate) id: SegmentId,
@@ -34,26 +34,28 @@ pub(crate) struct Plan {
     pub(crate) salt: u64,
     pub(crate) mmap: bool,
     pub(crate) pool: SpacePool,
-    /// Whether every byte is written once before commits come. Without that it is ready sooner.
+    /// Whether to zero-fill the file. Skipping that makes the segment ready sooner.
     pub(crate) fill: bool,
 }
 
-/// Segment numbers reserved for opens, each of which may have to rewrite a tail.
+/// Segment ids reserved for recovery, which may need one per open to rewrite the tail.
 const LEFT_FOR_OPENS: u64 = 1 << 16;
 
-/// Why a segment could not be prepared, and what was left in the directory.
+/// A failed preallocation: the error, and the files that it left behind.
 #[derive(Debug)]
 pub(crate) struct Unprepared {
     pub(crate) error: Error,
-    /// Name and size of files that belong to nothing and could not be removed, or that a call may still make which did not return in time.
+    /// The names and sizes of orphaned files that could not be removed, or that a timed-out call
+    /// may still create.
     pub(crate) left: Vec<(String, u64)>,
 }
 
-/// Prepares a segment, from the file called `recycled` if one is given. The reserve is such a file too: the content
-/// of its bytes is unknown as well. Leaves the device to commits as long as `progress` shows that there is time.
+/// Preallocates a segment, reusing the file `recycled` if given. The reserve is treated as a
+/// recycled file, since its content is arbitrary too. The I/O is throttled in favour of commits
+/// while `progress` shows that there is time.
 ///
 /// # Errors
-/// Nothing of the new segment remains unless the error says so. The file called `recycled` may be gone.
+/// The new file is removed, unless the error lists it. The file `recycled` may be gone.
 pub(crate) fn prepare(
     disk: &Arc<dyn Disk>,
     plan: &Plan,
@@ -72,7 +74,8 @@ pub(crate) fn prepare(
         None => caller.call("create", &path, || create_in_place(&**disk, &name)).map(Some),
     };
     let created = made.map_err(|error| {
-        // Whether a failed rename took effect is unknown. After a failed creation, the name may be somebody else's.
+        // A failed rename or a timed-out call may have taken effect. After any other failed
+        // creation, the name may belong to someone else's file.
         let may_be_there = recycled.is_some() || error.io_kind() == Some(ErrorKind::TimedOut);
         let may_come = may_be_there.then_some(&*name);
         let left = recycled.into_iter().chain(may_come);
@@ -135,10 +138,10 @@ fn make_ready(
         caller.call("truncate", path, || file.set_len(full))?;
     }
     let is_reserved = caller.call("allocate", path, || file.allocate(full))? == Allocated::Reserved;
-    // The header page of an earlier generation is overwritten in the first pass; its blocks stay, but do not verify
-    // in this one.
+    // An earlier generation's header page is overwritten below. Its blocks stay, but fail their
+    // checksums in this generation.
     let from = if generation.recycled { had.clamp(DATA_START, full) } else { DATA_START };
-    // Without a reservation, filling it is what makes sure of its space.
+    // If the file system cannot reserve space, zero-filling is the only way to claim it.
     if filled || !is_reserved {
         let blank = Blank { from, is_reserved };
         fill(file, path, blank, generation, progress, caller, std::thread::sleep)?;

@@ -1,4 +1,4 @@
-//! Records as readers get them.
+//! The record types that readers get: [`Record`], [`StoredRecord`] and [`RecordHead`].
 
 use std::num::NonZeroU16;
 
@@ -19,7 +19,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// The record's address.
+    /// The record's LSN.
     #[must_use]
     pub fn lsn(&self) -> Lsn {
         self.lsn
@@ -37,8 +37,8 @@ impl Record {
         &self.payload
     }
 
-    /// The payload without a copy. In a mapped log the bytes are part of the mapping and keep it alive, unless a
-    /// codec decoded them.
+    /// The payload without a copy. In a mapped log the bytes are part of the mapping and keep it
+    /// alive, unless a codec decoded them.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.payload
@@ -59,18 +59,18 @@ pub struct StoredRecord {
     pub(crate) label: Option<Label>,
     pub(crate) codec: Option<NonZeroU16>,
     pub(crate) bytes: Bytes,
-    /// When the record that this one repeats was written: see [`DATE`].
+    /// The original write time of a relocated record: see [`DATE`].
     pub(crate) date: Option<u32>,
 }
 
 impl StoredRecord {
-    /// The record with this header and these bytes behind it.
+    /// Builds a record from its header and stored payload.
     pub(crate) fn new(lsn: Lsn, header: &RecordHeader, mut bytes: Bytes) -> Self {
         let date = if header.dated { take_date(&mut bytes) } else { None };
         StoredRecord { lsn, label: header.label, codec: header.codec, bytes, date }
     }
 
-    /// The record's address.
+    /// The record's LSN.
     #[must_use]
     pub fn lsn(&self) -> Lsn {
         self.lsn
@@ -100,7 +100,7 @@ pub(super) fn is_intact(payload: &[u8], header: &RecordHeader) -> bool {
     mutant!(crc32(payload) == header.payload_crc, Payload => true)
 }
 
-/// Cuts the date off a payload that ends with one.
+/// Removes the trailing timestamp from a dated payload and returns it.
 #[cold]
 fn take_date(bytes: &mut Bytes) -> Option<u32> {
     let date = bytes.split_off(bytes.len().checked_sub(DATE)?);
@@ -111,7 +111,7 @@ fn take_date(bytes: &mut Bytes) -> Option<u32> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordHead {
-    /// The record's address.
+    /// The record's LSN.
     pub lsn: Lsn,
     /// The record's label, if it was written with one.
     pub label: Option<Label>,

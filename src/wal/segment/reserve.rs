@@ -1,19 +1,22 @@
-//! The reserve: space for operations that free space on a full disk.
+//! The reserve: disk space set aside so that the log can still free space on a full disk.
 //!
-//! A file beside the segments that does nothing but occupy space. On a full disk an open writes an unproven tail into
-//! it, and records that free space go into a segment made from it.
+//! The reserve is a file next to the segments whose only purpose is to occupy space. On a full
+//! disk, recovery rewrites the unconfirmed tail into it, and records that free space go into a
+//! segment created from it.
 //!
 //! ```text
 //!              full disk: a tail must be rewritten, or space must be freed
 //!   reserve ------------------------------------------------------------------> segment, or copy of a tail
 //!      ^                                                                            |
-//!      +------------------- made again, before the next ordinary segment -----------+
+//!      +------------------- recreated before the next ordinary segment -------------+
 //! ```
 //!
-//! The rest of its space becomes a smaller reserve. It must be complete again before ordinary segments get any space.
+//! The unused part of its space becomes a smaller reserve. The reserve is restored to full size
+//! before any ordinary segment is allocated.
 //!
-//! A crash may lose the file's name or bring it back: the next open makes the file or finds it. Where there is no room
-//! for it, an empty file stays: it shows that a directory without segments has a log, if the superblock is lost.
+//! A crash may lose or resurrect the file's directory entry; the next open creates or finds the
+//! file. If there is no space for it, an empty file remains. If the superblock is lost, that file
+//! shows that a directory without segments belongs to a log.
 
 use std::sync::Arc;
 
@@ -24,17 +27,17 @@ use crate::util::mutant::mutant;
 use crate::util::size::at_most;
 use crate::wal::stall_detector::CallTracker;
 
-/// The space that a segment is made from, or that a batch may use.
+/// The disk space that a segment is created from, or that a batch may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SpacePool {
-    /// What all writes use.
+    /// Space that all writes may use.
     Ordinary,
     /// Also the reserve; only for operations that free space.
     Reserve,
 }
 
 impl SpacePool {
-    /// Whether a user of this pool may write to a segment made from `other`.
+    /// Whether a user of this pool may write to a segment created from `other`.
     pub(crate) fn may_use(self, other: SpacePool) -> bool {
         self == SpacePool::Reserve || other == SpacePool::Ordinary
     }
@@ -43,11 +46,12 @@ impl SpacePool {
 /// The reserve's file name.
 pub(crate) const RESERVE_FILE: &str = "reserve";
 
-/// Minimum useful size: the pages of a segment, and a block.
+/// The smallest useful reserve: a segment's header pages and one block.
 const LEAST: u64 = DATA_START + PAGE as u64;
 
-/// Makes sure that the reserve exists, with this many bytes of space if available, otherwise fewer; returns the
-/// number. Whoever syncs the directory soon in any case need not wait for that here.
+/// Creates or resizes the reserve to `bytes`, or less if the disk is too full, and returns its
+/// size. With `is_synced_soon` the syncs are skipped, because the caller is about to sync the
+/// directory.
 pub(crate) fn make_reserve(
     disk: &Arc<dyn Disk>,
     bytes: u64,
@@ -62,13 +66,14 @@ pub(crate) fn make_reserve(
         opened => opened?,
     };
     let was_whole = caller.call("stat", &path, || file.len())? == bytes;
-    // Its size proves nothing: a copy of the directory may have a hole where the space was.
+    // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
     while let Err(e) =
         caller.call("allocate", &path, || mutant!(allocate(&*file, want), ReserveHole => file.set_len(want)))
     {
         if !e.is_full() || want / 2 < LEAST {
-            // The reserve would be useless. A failure to free its space adds nothing to the reason.
+            // A smaller reserve would be useless, so free it. The original error is the one to
+            // report.
             drop(caller.call("truncate", &path, || file.set_len(0)));
             return Err(e);
         }
@@ -97,7 +102,8 @@ fn allocate(file: &dyn File, bytes: u64) -> std::io::Result<()> {
         return Ok(());
     }
     let noise = noise(at_most(PIECE, bytes));
-    // The first pages stay empty: by them a segment is told from a foreign file, also before it has any.
+    // Leave the header pages zero: that identifies the file as the log's while it is becoming a
+    // segment.
     let mut at = DATA_START;
     while at < bytes {
         let (piece, _) = noise.split_at(at_most(noise.len(), bytes - at));
@@ -107,7 +113,7 @@ fn allocate(file: &dyn File, bytes: u64) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Bytes that no file system can compress: zeros might take no space.
+/// Incompressible bytes. On a compressing file system, zeros might take no space.
 fn noise(len: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15u64;
     let draw = || {

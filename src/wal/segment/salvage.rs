@@ -1,7 +1,7 @@
-//! Walks through a segment, skipping damaged parts.
+//! [`Salvage`]: iterates over a segment's records, skipping corrupt ranges.
 //!
-//! Checksums are independent of each other, so the next valid block after a damaged one can be found: a block's
-//! checksum is sealed with its position, and nothing else verifies there.
+//! The next valid block after a corrupt one can be found by searching, because each block header
+//! has its own checksum, masked with its LSN.
 
 use super::blocks::{Sighting, look_around};
 use super::{RecordHead, Segment};
@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::lsn::Lsn;
 
-/// The headers of a segment's records, with an error for each damaged stretch. See
+/// The headers of a segment's records, with one error for each corrupt range. See
 /// [`SegmentReader::salvage`](super::SegmentReader::salvage).
 #[derive(Debug)]
 #[doc(hidden)]
@@ -33,7 +33,7 @@ impl<'a> Salvage<'a> {
         self.blocks
     }
 
-    /// Advances to the next block. An error stands for a stretch that did not verify and was skipped.
+    /// Advances to the next block. An error describes a corrupt range that was skipped.
     fn next_block(&mut self) -> Result<()> {
         let from = self.at;
         match self.segment.read_block_seen(from, self.limit) {
@@ -57,12 +57,13 @@ impl<'a> Salvage<'a> {
     }
 }
 
-/// Where the valid blocks after the first damage begin, ascending. They are searched for once.
+/// The LSNs of the valid blocks after the first corruption, in ascending order. Computed once, on
+/// demand.
 #[derive(Debug, Default)]
 pub(crate) struct GoodBlocks(Option<Vec<Lsn>>);
 
 impl GoodBlocks {
-    /// The first one after `from`, or `limit`.
+    /// The first valid block after `from`, or `limit`.
     pub(crate) fn after(&mut self, from: Lsn, segment: &Segment, limit: Lsn) -> Result<Lsn> {
         let good = match &mut self.0 {
             Some(good) => good,
@@ -73,7 +74,8 @@ impl GoodBlocks {
     }
 }
 
-/// The headers of the valid blocks from `from` on. Of a growing block the header says how far that had come when it began.
+/// The headers of the valid blocks from `from` on. A partial block's header is as stored, and may
+/// not cover all records.
 fn good_blocks(segment: &Segment, from: Lsn) -> Result<Vec<BlockHeader>> {
     let mut good = Vec::new();
     look_around(&*segment.file, &segment.generation, from, |seen| {
@@ -85,7 +87,7 @@ fn good_blocks(segment: &Segment, from: Lsn) -> Result<Vec<BlockHeader>> {
     Ok(good)
 }
 
-/// The end of the last valid block of the segment, whatever lies before it.
+/// The end of the segment's last valid block, even if there is corruption before it.
 pub(crate) fn last_block_end(segment: &Segment) -> Result<Lsn> {
     let first = segment.first_lsn();
     let Some(last) = good_blocks(segment, first)?.pop() else { return Ok(first) };
@@ -99,12 +101,13 @@ impl Iterator for Salvage<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            // After the first invalid record header in a block, it is unknown where records start in it.
+            // After the first invalid record header in a block, it is unknown where records start
+            // in it.
             if let Some((at, end)) = self.in_block.take().filter(|(at, end)| at < end) {
                 let found = self.segment.read_head(at, end);
                 self.in_block = match &found {
                     Ok((_, next)) => Some((*next, end)),
-                    // Of packed records, those behind the damaged piece can be read.
+                    // In a compressed block, the records after a corrupt piece are still readable.
                     Err(Error::Corruption(damage)) if damage.lsns.end > at => Some((damage.lsns.end, end)),
                     Err(_) => None,
                 };

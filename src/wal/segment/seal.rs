@@ -1,4 +1,4 @@
-//! Sealing: writes the footer after the last block, once nothing more will be appended.
+//! Writes and loads the footer of a sealed segment.
 
 use std::sync::Arc;
 
@@ -69,8 +69,8 @@ fn write_footer(
     bytes.resize(in_memory(footer.body_offset()), 0);
     bytes.extend_from_slice(&summary.body);
     let at = footer_offset(segment, input.end);
-    // The body is used without verifying its checksum. So the part that makes it a footer is written when the rest is
-    // durable; until then there are zeros in its place.
+    // The body is used without verifying its checksum, so the fixed part, which makes the footer
+    // valid, is written only after the body is durable. Until then it is zeros.
     let (fixed, summary) = bytes.split_at(FOOTER_HEADER);
     let write = |bytes: &[u8], at| caller.call("write footer of", path, || write_all_at(file, bytes, at));
     write(&[0; FOOTER_HEADER], at)?;
@@ -81,21 +81,22 @@ fn write_footer(
     caller.call("fdatasync", path, || file.sync_data())?;
     match load_footer(segment, input.end, mmap)? {
         Some(loaded) => segment.set_footer(loaded),
-        // It was written and synced just now.
+        // The footer was just written and synced, so failing to read it back is corruption.
         None => return Err(segment.damage(input.end, input.end, CorruptionReason::Footer).into()),
     }
     Ok(())
 }
 
-/// Durably invalidates the footer of a segment that ended at `end`: the next open reads the segment whole and writes
-/// a new one. Even half of the zeros invalidate it.
+/// Durably invalidates the footer of a segment that ends at `end`, so that the next open scans the
+/// segment and writes a new footer. Even a torn write invalidates it.
 pub(crate) fn clear_footer(file: &dyn File, segment: &Segment, end: Lsn) -> Result<()> {
     let io = |op| move |e| Error::io(op, &segment.path, e);
     write_all_at(file, &[0; FOOTER_HEADER], footer_offset(segment, end)).map_err(io("write footer of"))?;
     file.sync_data().map_err(io("fdatasync"))
 }
 
-/// The footer of a segment that ended at `end`; `None` if it is missing or does not verify, which costs a scan.
+/// Loads the footer of a segment that ends at `end`. Returns `None` if it is missing or invalid,
+/// which only costs a scan.
 pub(crate) fn load_footer(segment: &Segment, end: Lsn, mmap: bool) -> Result<Option<LoadedFooter>> {
     let io = |op| move |e| Error::io(op, &segment.path, e);
     let at = footer_offset(segment, end);

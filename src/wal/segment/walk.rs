@@ -1,4 +1,4 @@
-//! Walks through an ended segment record by record, for readers and for the summaries of a higher layer.
+//! [`SegmentReader`]: iterates over the blocks and records of one segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::util::yielding::giving_way;
 use crate::wal::codec::Decoder;
 
-/// A segment that is no longer appended to.
+/// A reader for one segment, up to a fixed end.
 #[derive(Clone, Debug)]
 pub struct SegmentReader {
     pub(super) segment: Arc<Segment>,
     end: Lsn,
-    /// No record that ends behind this is shown: it joined the last block after that was looked at.
+    /// Records that end after this LSN are hidden: they joined a partial block after it was read.
     pub(super) limit: Lsn,
     pub(crate) decoder: Decoder,
 }
@@ -24,14 +24,15 @@ pub struct SegmentReader {
 /// Makes the summaries stored in footers. See [`Summary`].
 #[doc(hidden)]
 pub trait Summarizer: Send + Sync + 'static {
-    /// The summary of a segment with this many records. Called by a background thread after the last append to the segment, when all of
-    /// it is durable; also after a crash, if a footer is missing.
+    /// Builds the summary of a segment with this many records. Called by a background thread once
+    /// the segment is sealed and durable, and after a crash for a segment without a footer.
     ///
     /// # Errors
-    /// The segment is then left without a footer and read whole at the next open.
+    /// The segment is then left without a footer, and the next open scans it in full.
     fn summarize(&self, segment: &SegmentReader, records: u64) -> Result<Summary>;
 
-    /// Not all batches that got their place in `segment` will be there, or others will join them.
+    /// The set of batches in `segment` is about to differ from those that were assigned to it: some
+    /// move out, or others move in.
     fn changes_places(&self, segment: SegmentId) {
         let _ = segment;
     }
@@ -48,19 +49,19 @@ impl SegmentReader {
         SegmentReader { segment, end, limit, decoder }
     }
 
-    /// The segment's number.
+    /// The segment's id.
     #[must_use]
     pub fn id(&self) -> SegmentId {
         self.segment.id()
     }
 
-    /// The address of its first byte.
+    /// The LSN of its first byte.
     #[must_use]
     pub fn first_lsn(&self) -> Lsn {
         self.segment.first_lsn()
     }
 
-    /// The address after its last block.
+    /// The LSN after its last block.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.end
@@ -78,13 +79,14 @@ impl SegmentReader {
         &self.segment.path
     }
 
-    /// Bytes of the file in use: without the footer and without space that was prepared but not used.
+    /// Bytes of the file in use: without the footer and without space that was prepared but not
+    /// used.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.segment.offset(self.end)
     }
 
-    /// Bytes of blocks that its file was made for.
+    /// The space preallocated for blocks, in bytes.
     #[must_use]
     pub fn capacity(&self) -> u64 {
         self.segment.generation.capacity
@@ -96,16 +98,17 @@ impl SegmentReader {
         self.segment.generation.block_align
     }
 
-    /// The summary in its footer; `None` if it had no footer when the log was opened, or one with any byte that does
-    /// not verify. It describes what the segment held even where that can no longer be read.
+    /// The summary in the segment's footer; `None` if there was no footer when the log was opened,
+    /// or if any part of it is corrupt. The summary also describes records that can no longer be
+    /// read.
     #[must_use]
     #[doc(hidden)]
     pub fn summary(&self) -> Option<Summary> {
         self.segment.footer().filter(|f| f.is_whole()).map(|f| f.summary.clone())
     }
 
-    /// Like [`SegmentReader::summary`], but only the head was verified. What the positions in it lead to is verified when it is
-    /// read.
+    /// Like [`SegmentReader::summary`], but only the head is verified. Records that the body points
+    /// to are verified when they are read.
     #[must_use]
     #[doc(hidden)]
     pub fn summary_head(&self) -> Option<Summary> {
@@ -117,29 +120,30 @@ impl SegmentReader {
         Heads { blocks: Blocks::new(&self.segment, self.segment.first_lsn(), self.limit), in_block: None }
     }
 
-    /// Like [`SegmentReader::heads`], starting with the block at this address, or around it.
+    /// Like [`SegmentReader::heads`], starting with the block that contains this LSN.
     pub fn heads_from(&self, block: Lsn) -> impl Iterator<Item = Result<RecordHead>> {
         let start = match self.segment.around(block) {
             Ok(Around::Block(block)) => block.lsn,
             Ok(Around::Unknown(damaged)) => damaged,
-            // The first step says what is wrong there.
+            // The iterator's first item reports the error.
             Err(_) => block,
         };
         Heads { blocks: Blocks::new(&self.segment, start, self.limit), in_block: None }
     }
 
-    /// Like [`SegmentReader::heads`], in the blocks of one of the [`pieces`](SegmentReader::pieces).
+    /// Like [`SegmentReader::heads`], in the blocks of one of the
+    /// [`pieces`](SegmentReader::pieces).
     #[doc(hidden)]
     pub fn heads_within(&self, blocks: &Range<Lsn>) -> impl Iterator<Item = Result<RecordHead>> {
         let (start, end) = (blocks.start.max(self.first_lsn()), blocks.end.min(self.limit));
         Heads { blocks: Blocks::new(&self.segment, start, end), in_block: None }
     }
 
-    /// Splits the segment into at most `most` pieces of whole blocks, in order, each but the last of at least `least`
-    /// bytes. Only block headers are read.
+    /// Splits the segment into at most `most` pieces of whole blocks, in order, each but the last
+    /// of at least `least` bytes. Only block headers are read.
     ///
     /// # Errors
-    /// [`Error::Corruption`](crate::Error::Corruption) when a block header does not verify.
+    /// [`Error::Corruption`](crate::Error::Corruption) when a block header fails its checksum.
     #[doc(hidden)]
     pub fn pieces(&self, most: usize, least: u64) -> Result<Vec<Range<Lsn>>> {
         let (first, end) = (self.first_lsn(), self.end);
@@ -161,8 +165,8 @@ impl SegmentReader {
         Ok(pieces)
     }
 
-    /// Like [`SegmentReader::heads`], but skips damage: each stretch that does not verify yields one error, followed
-    /// by the next valid block.
+    /// Like [`SegmentReader::heads`], but skips corruption: each corrupt range yields one error,
+    /// and iteration resumes at the next valid block.
     #[must_use]
     #[doc(hidden)]
     pub fn salvage(&self) -> Salvage<'_> {
@@ -172,9 +176,11 @@ impl SegmentReader {
     /// A record of this segment, verified.
     ///
     /// # Errors
-    /// [`Error::NotFound`](crate::Error::NotFound) when none starts there, [`Error::Corruption`](crate::Error::Corruption)
-    /// when it does not verify, [`Error::UnknownCodec`](crate::Error::UnknownCodec) and
-    /// [`Error::Undecodable`](crate::Error::Undecodable) when it cannot be decoded, [`Error::Io`](crate::Error::Io).
+    /// [`Error::NotFound`](crate::Error::NotFound) when no record starts there;
+    /// [`Error::Corruption`](crate::Error::Corruption) when it fails its checksum;
+    /// [`Error::UnknownCodec`](crate::Error::UnknownCodec) and
+    /// [`Error::Undecodable`](crate::Error::Undecodable) when it cannot be decoded;
+    /// [`Error::Io`](crate::Error::Io).
     pub fn read(&self, lsn: Lsn) -> Result<Record> {
         self.segment.read_record(lsn, self.limit, &self.decoder)
     }
@@ -188,10 +194,11 @@ impl SegmentReader {
         self.segment.read_stored(lsn, self.limit)
     }
 
-    /// What [`SegmentReader::read`] makes of a record that was read with [`SegmentReader::read_stored`].
+    /// Decodes a record from [`SegmentReader::read_stored`], as [`SegmentReader::read`] would.
     ///
     /// # Errors
-    /// [`Error::UnknownCodec`](crate::Error::UnknownCodec) and [`Error::Undecodable`](crate::Error::Undecodable).
+    /// [`Error::UnknownCodec`](crate::Error::UnknownCodec) and
+    /// [`Error::Undecodable`](crate::Error::Undecodable).
     #[doc(hidden)]
     pub fn decode(&self, record: StoredRecord) -> Result<Record> {
         self.segment.decode(record, &self.decoder)
@@ -208,7 +215,7 @@ impl SegmentReader {
     /// The numbers of blocks and records; block headers are verified, records are not examined.
     ///
     /// # Errors
-    /// [`Error::Corruption`](crate::Error::Corruption) when a block header does not verify.
+    /// [`Error::Corruption`](crate::Error::Corruption) when a block header fails its checksum.
     pub fn count(&self) -> Result<(u64, u64)> {
         let mut total = (0, 0);
         for block in giving_way(Blocks::new(&self.segment, self.segment.first_lsn(), self.limit)) {
@@ -221,9 +228,9 @@ impl SegmentReader {
 /// The position of a block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockSpan {
-    /// The address of its first record.
+    /// The LSN of its first record.
     pub(crate) start: Lsn,
-    /// The address after its last record.
+    /// The LSN after its last record.
     pub(crate) end: Lsn,
     /// Number of its records.
     pub(crate) records: u32,
@@ -243,7 +250,7 @@ impl<'a> Blocks<'a> {
         Blocks { segment, at, limit }
     }
 
-    /// The address of the next block.
+    /// The LSN of the next block.
     pub(crate) fn position(&self) -> Lsn {
         self.at
     }
@@ -274,7 +281,7 @@ impl Iterator for Blocks<'_> {
     }
 }
 
-/// Headers are fetched into the processor's cache this many records ahead.
+/// The prefetch distance for record headers, in records.
 const AHEAD: u64 = 6;
 
 /// The headers of a segment's records. See [`SegmentReader::heads`].
@@ -292,8 +299,8 @@ impl Iterator for Heads<'_> {
                 let segment = self.blocks.segment;
                 return Some(segment.read_head(at, end).map(|(head, next)| {
                     self.in_block = Some((next, end));
-                    // Otherwise each header would be waited for: its address is known only when the one before was
-                    // read. Records often have the same length.
+                    // Each header's position depends on the previous header, so every one would be
+                    // a cache miss. Guess that the next records have the same length, and prefetch.
                     segment.prefetch_header(next.plus(AHEAD * next.since(at)));
                     head
                 }));

@@ -1,16 +1,17 @@
-//! Writes each byte of a new file once, while commits continue.
+//! Zero-filling of a new segment file, throttled so that commits continue.
 //!
-//! A file whose bytes were all written once has no metadata left to write when a commit syncs it. Until released
-//! files are reused, this costs one byte of zeros for each byte of the log, on the same device. So it is worth it for small blocks, and for
-//! larger ones only on a fast device: `cargo bench -p seawall-benches --bench filling` shows where the two are even.
+//! Once every byte of a file has been written, a commit's sync has no metadata to write. Until
+//! files are recycled, this doubles the bytes written to the device. It therefore pays off for
+//! small blocks, and for larger ones only on a fast device:
+//! `cargo bench -p seawall-benches --bench filling` shows the break-even point.
 //!
 //! ```text
-//!  the segment in use   |=======used=======>                                          |
+//!  the active segment   |=======used=======>                                          |
 //!  the next one         |==============filled==============>......................... |
-//!                        far enough ahead:                small pieces, and a rest after each
-//!                        not far enough:                  larger pieces without rests
-//!                        it is not worth it:              the rest is only brought into memory
-//!                        a commit waits for the file:     the rest is left as it is
+//!                        far enough ahead:                small chunks, with a pause after each
+//!                        not far enough:                  larger chunks without pauses
+//!                        filling does not pay:            the rest is only read into the page cache
+//!                        a commit waits for the file:     the rest stays unfilled
 //! ```
 
 use std::ops::Range;
@@ -25,42 +26,44 @@ use crate::util::size::at_most;
 use crate::util::yielding::giving_way;
 use crate::wal::stall_detector::CallTracker;
 
-/// Bytes written and synced at a time. The device needs tens of milliseconds for a whole segment, and a commit
-/// arriving then would have to wait for all of it.
+/// The bytes written and synced at a time. A whole segment would occupy the device for tens of
+/// milliseconds, and a commit would have to wait for all of it.
 const LARGE_PIECE: usize = 256 << 10;
 
-/// The same when there is time: more syncs, but less for a commit to wait for.
+/// The chunk size when filling is ahead of the log: more syncs, but shorter delays for commits.
 const SMALL_PIECE: usize = 128 << 10;
 
-/// What a sync saves in a file that was filled.
+/// The estimated time that each commit's sync saves in a zero-filled file.
 const SAVED: Duration = Duration::from_micros(200);
 
-/// Bytes of one write. Linux keeps what one write has brought together in its cache, and every later write into it goes through all of
-/// that: on ext4 and Linux 6.18 a small write takes 1.7 µs behind writes of this size, and 4.4 µs behind one of a mebibyte.
+/// The size of one write. Linux caches the pages of one write as a unit, and a later write into
+/// that unit costs more the larger it is. On ext4 with Linux 6.18, a small write takes 1.7 µs after
+/// writes of this size, and 4.4 µs after a 1 MiB write.
 const WRITE: usize = 64 << 10;
 
-/// Of a larger segment, only so much is brought into memory before it is used.
+/// The most bytes of a segment that are read into the page cache before it is used.
 const MOST_TOUCHED: u64 = 64 << 20;
 
-/// A rest lasts as long as this many pieces take.
+/// The length of a pause, as a multiple of the time that the last chunk took.
 const REST: u32 = 3;
 
-/// Maximum rest: if the device stalled for a second, a rest of three more would only add to the delay.
+/// The longest pause. After the device stalled for a second, pausing for three more would only add
+/// to the delay.
 const LONGEST_REST: Duration = Duration::from_millis(5);
 
-/// The end of a file that nothing was written to.
+/// The part of a file, from `from` to its end, that was never written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blank {
     pub(super) from: u64,
-    /// Whether it has its space: then it need not be filled.
+    /// Whether its space is reserved, which makes zero-filling optional.
     pub(super) is_reserved: bool,
 }
 
-/// Writes zeros over the blank part of the file while commits continue; `rest` leaves the device to them for the
-/// given time. Stops where that serves the commits better, if it may.
+/// Zero-fills the unwritten part of the file, and calls `rest` to pause in favour of commits. If
+/// the space is reserved, it stops early when a commit needs the file or filling does not pay off.
 ///
-/// The zeros go through the page cache. Past it (`O_DIRECT`) the commits would be the first to touch each page, which takes
-/// longer than filling saves.
+/// The zeros go through the page cache. With `O_DIRECT`, commits would be the first to touch each
+/// page, which costs more than filling saves.
 pub(super) fn fill(
     file: &dyn File,
     path: &Path,
@@ -101,9 +104,9 @@ pub(super) fn fill(
     Ok(())
 }
 
-/// Reads what is not filled. The device has nothing to do for that, but afterwards the pages are in memory. Otherwise a commit
-/// would be the first to need them: on a virtual machine whose host takes back free memory, it would wait several times as
-/// long for them as it takes to write them.
+/// Reads the unfilled part into the page cache, which needs no device I/O. Otherwise commits would
+/// be the first to touch these pages. On a virtual machine whose host reclaims free memory, that
+/// takes several times as long as the write itself.
 fn touch(
     file: &dyn File,
     path: &Path,
@@ -122,19 +125,20 @@ fn touch(
     Ok(())
 }
 
-/// Whether zeros for a block take less of the device than a sync saves then, if a piece of this length took so long.
+/// Whether zero-filling the space of one block takes less device time than that block's sync saves,
+/// given that `piece` bytes took `took`.
 fn is_worth_it(took: Duration, piece: u64, block: u64) -> bool {
     took.as_nanos() * u128::from(block) <= SAVED.as_nanos() * u128::from(piece)
 }
 
-/// Whether enough is filled to leave the device to commits for a while: twice the fraction used of the segment in
-/// use, and a little more.
+/// Whether filling is far enough ahead to pause: the filled fraction is at least twice the used
+/// fraction of the active segment, plus a sixteenth.
 fn is_ahead(generation: &Generation, left: u64, progress: &Progress) -> bool {
     let in_use = progress.in_use();
     let unused = generation.first_lsn.distance_from(progress.durable()).unwrap_or(0);
     let used = in_use.saturating_sub(unused);
     let filled = generation.capacity - left;
-    // The two differ in size while segments grow.
+    // Compare fractions, because the two segments differ in size while the log is growing.
     in_use > 0
         && u128::from(filled) * u128::from(in_use)
             >= u128::from(generation.capacity) * u128::from(2 * used + in_use / 16)
@@ -169,8 +173,8 @@ mod tests {
         }
     }
 
-    /// Fills a file beside a segment of which `used` bytes are in use; returns the length of each piece that was synced by itself, and the
-    /// numbers of syncs and rests.
+    /// Fills a file while `used` bytes of the active segment are in use. Returns the lengths of the
+    /// separately synced chunks, and the numbers of syncs and pauses.
     fn filled(in_use: u64, used: u64, hurry: bool) -> (Vec<u64>, usize, usize) {
         let first_lsn = Lsn::new(10 * CAPACITY);
         let generation = generation(first_lsn);
@@ -234,7 +238,7 @@ mod tests {
         // Half is used: never ahead.
         let (lens, syncs, rests) = filled(CAPACITY, CAPACITY / 2, false);
         assert_eq!((lens.len(), lens[15], syncs, rests), (16, large - 4096, 15, 0));
-        // The same of one that is half as large.
+        // The same fraction of a segment that is half as large.
         assert_eq!(filled(CAPACITY / 2, CAPACITY / 4, false), (lens, syncs, rests));
     }
 
@@ -270,7 +274,7 @@ mod tests {
         }
     }
 
-    /// A file that only notes what is read.
+    /// A file that only records the offsets of reads.
     #[derive(Debug, Default)]
     struct Noting(Mutex<Vec<u64>>);
 

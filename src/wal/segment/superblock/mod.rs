@@ -1,17 +1,18 @@
-//! The superblock file: two slots, written one after the other with a sync in between.
+//! [`SuperblockFile`]: crash-safe updates of the superblock, whose two slots are written and synced in turn.
 //!
 //! ```text
 //!  second slot written ── synced ── first slot written ── synced
 //!  \__ the first is good _______/ \__ the second is good ______/
 //! ```
 //!
-//! At any time one slot is on the device and not being written. A process that was killed, or whose sync failed, may
-//! leave the slot it wrote last in the page cache only. As the order is always the same, an open knows which one that
-//! is and rewrites it before it touches the other. So the second slot never gets what the first one has already: if both
-//! read the same, the second is safe.
+//! At any time, one slot is durable and not being written. A process that was killed, or whose sync
+//! failed, may leave the slot that it wrote last only in the page cache. Because the order is
+//! fixed, recovery knows which slot that is, and rewrites it before touching the other. The second
+//! slot is never written with content that the first already has, so if both read the same, the
+//! second is durable.
 //!
-//! A log with two directories has such a file in each. A change is written into one of them, and the newest content counts: that is enough because
-//! an open needs both.
+//! A log with a standby has a superblock in each directory. An update goes to one of them, and the
+//! higher sequence number wins. That is sufficient because opening the log requires both.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,32 +32,32 @@ use crate::wal::stall_detector::CallTracker;
 /// The open superblock and its current content.
 #[derive(Debug)]
 pub(crate) struct SuperblockFile {
-    /// The file that changes are written into.
+    /// The file that updates are written to.
     here: SlotFile,
-    /// The one in the other directory, if the log has two.
+    /// The peer directory's file, if the log has a standby.
     there: Option<SlotFile>,
     content: Superblock,
-    /// The standby was given up by whoever opens the log.
+    /// The log is being opened with its standby detached.
     is_alone: bool,
-    /// The highest sequence that was ever written, also in vain.
+    /// The highest sequence number of any attempted write, including failed ones.
     attempted: u64,
-    /// Notes each disk call of a change.
+    /// Reports each I/O call to the stall detector.
     pub(crate) caller: Arc<CallTracker>,
 }
 
-/// The file of one directory.
+/// The superblock file of one directory.
 #[derive(Debug)]
 struct SlotFile {
     file: Arc<dyn File>,
     path: PathBuf,
     side: Side,
-    /// What it holds: not always the newest, if there is another one.
+    /// This file's content. The peer's may be newer.
     content: Superblock,
-    /// The sequence that will be on the device whatever happens: both slots have it or a higher one.
+    /// The sequence number that survives any crash: both slots have it or a higher one.
     durable: u64,
-    /// The slots to be written, in this order, until the content is on the device.
+    /// The slots that must still be written, in order, to make the content durable.
     pending: &'static [Slot],
-    /// The second slot holds nothing, or less than the first.
+    /// The second slot is invalid or older than the first.
     is_half: bool,
 }
 
@@ -65,15 +66,16 @@ impl SlotFile {
         self.path.parent().unwrap_or(&self.path)
     }
 
-    /// Makes sure that the content is on the device, so that another one can be written.
+    /// Makes the current content durable, so that the next update can begin.
     fn finish(&mut self, caller: &CallTracker) -> Result<()> {
-        // After a change that came to nothing, the first slot has it, and the second must not get it.
+        // After an update that wrote nothing, the first slot has this content, so it must not be
+        // written to the second.
         let is_safe = self.pending == ORDER && self.durable == self.content.sequence;
         if is_safe { Ok(()) } else { self.settle(self.content, caller) }
     }
 
-    /// Writes the pending slots. After an error they stay pending, and the content is what one of them certainly
-    /// holds.
+    /// Writes and syncs the pending slots. After an error the rest stay pending, and `self.content`
+    /// is the content that one slot certainly holds.
     fn settle(&mut self, content: Superblock, caller: &CallTracker) -> Result<()> {
         while let [slot, rest @ ..] = self.pending {
             let (file, page) = (&*self.file, content.encode());
@@ -112,22 +114,24 @@ pub(crate) enum FoundSuperblock {
     None,
     /// The superblock.
     Some(SuperblockFile),
-    /// There is a file, but neither slot verifies.
+    /// The file exists, but neither slot is valid.
     Damaged(Corruption),
 }
 
 impl FoundSuperblock {
-    /// The log will be opened without its standby, whatever that holds.
+    /// Allows the log to be opened without its standby, even if that holds segments.
     pub(crate) fn without_standby(&mut self) {
         if let FoundSuperblock::Some(file) = self {
             file.is_alone = true;
         }
     }
 
-    /// Interprets the result for this directory. A superblock is durable before the first segment and the reserve have
-    /// names. So without them nothing was ever acknowledged and there is no log; with one of them, a missing superblock
-    /// is damage. All segments may be in a standby that only the superblock knew of, but the reserve stays, if only as
-    /// an empty file. It is missing only from when a segment was to be made from it until the next ordinary one.
+    /// Decides whether a missing superblock means "no log" or corruption. The superblock is durable
+    /// before any segment or the reserve is created. Without those files, nothing was ever
+    /// acknowledged and there is no log; with one of them, the missing superblock is corruption.
+    /// Even if all segments are on a standby that only the superblock recorded, the reserve
+    /// remains, at least as an empty file. It is absent only between its conversion to a segment
+    /// and the next ordinary segment.
     pub(crate) fn in_directory(self, disk: &Arc<dyn Disk>) -> Result<Option<SuperblockFile>> {
         let damage = match self {
             FoundSuperblock::Some(file) => {
@@ -142,14 +146,15 @@ impl FoundSuperblock {
     }
 }
 
-/// The names of the segments in a directory, from `oldest` on. They help to tell whose standby it is:
+/// The names of the segments in a directory, from `oldest` on. They help to decide which log a
+/// standby belongs to:
 ///
-/// | in the directory | it is |
+/// | the directory contains | it is |
 /// |---|---|
 /// | no superblock, no segment and no reserve | free |
-/// | a superblock that calls it a standby of this log | that, if the log has one |
-/// | the same, but the log has none | free; another log's if it has segments from its superblock's oldest on |
-/// | the same, but it names another directory that has the log | the standby of the log that this one is a copy of |
+/// | a superblock that marks it as this log's standby | this log's standby, if the log records one |
+/// | the same, but the log records no standby | free, or another log's if it has segments from its superblock's oldest on |
+/// | the same, but it records another primary that holds the log | the standby of the log that this log was copied from |
 pub(crate) fn segments_from(oldest: SegmentId, disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
     let mut names = names(&**disk)?;
     names.retain(|name| parse_file_name(name).is_some_and(|(id, _)| id >= oldest));
@@ -162,10 +167,11 @@ fn damaged(path: PathBuf) -> Corruption {
 
 type Slots = [std::result::Result<Superblock, Invalid>; 2];
 
-/// The content of the two slots. While the file is being written, one slot may read torn and the other is good; but a
-/// slow reader may have read that one before an earlier write, or catch the next write in it. So a slot counts as bad
-/// when both read the same twice: either a write between two reads of the first slot changed its sequence number, or
-/// there was none. The result is never older than what any reader found before.
+/// Reads both slots, tolerating a concurrent writer. During an update one slot may read torn while
+/// the other is valid, but a slow reader may have read that other slot before an earlier update, or
+/// during the next. A slot therefore counts as invalid only if both slots read the same twice: any
+/// update between two reads of the first slot would have changed its sequence number. The result is
+/// never older than one that any reader saw before.
 fn read_slots(file: &dyn File) -> std::io::Result<Slots> {
     const MOST: usize = 100;
     let mut pages = read_pages(file)?;
@@ -240,14 +246,15 @@ impl SuperblockFile {
         SuperblockFile { here, there: None, content, is_alone: false, attempted, caller: Arc::default() }
     }
 
-    /// The newest content of two directories, if they belong together.
+    /// Reads the superblocks of both directories, checks that they belong together, and returns the
+    /// newer content.
     fn find_in_both(pair: &Pair, access: Access) -> Result<FoundSuperblock> {
         let find = |side| Self::find_in(&*pair.at(side), side, access);
         let (mut first, mut second) = match (find(Side::Primary)?, find(Side::Standby)?) {
             (FoundSuperblock::Some(first), FoundSuperblock::Some(second)) => (first, second),
-            // A standby that is new, or that nothing was in.
+            // The standby is new, or was never used.
             (FoundSuperblock::Some(first), FoundSuperblock::None) => return Ok(FoundSuperblock::Some(first)),
-            // One that was about to become it when the power failed.
+            // The power failed while the standby was being attached.
             (FoundSuperblock::Some(first), FoundSuperblock::Damaged(_))
                 if first.content.other.is_none_or(|other| other.is_unused)
                     && segments_from(SegmentId::default(), &pair.at(Side::Standby))?.is_empty() =>
@@ -266,10 +273,11 @@ impl SuperblockFile {
         if first.content.uuid != second.content.uuid || !is_standby {
             return Err(pair.refuse(StandbyProblem::AnotherLog));
         }
-        // A log that was restored from a backup names no standby, nor does one that gave it up. It writes nothing there, so
-        // what this one says of it may be old.
+        // The primary records no standby: it was restored from a backup, or detached its standby.
+        // It no longer writes there, so the standby's record of it may be stale.
         if first.content.other.is_none() {
-            // What it gave up must not come back, and what was acknowledged there must not be lost unnoticed.
+            // Refuse a standby with segments: discarded data must not come back, and acknowledged
+            // data must not be lost silently.
             return match segments_from(second.content.oldest, &pair.at(Side::Standby))?.is_empty() {
                 true => Ok(FoundSuperblock::Some(first)),
                 false => Err(pair.refuse(StandbyProblem::AnotherLog)),
@@ -286,7 +294,7 @@ impl SuperblockFile {
         Ok(FoundSuperblock::Some(newest))
     }
 
-    /// Refuses one directory of a log that may have records in another one.
+    /// Refuses to open one directory alone if the log may have records in its peer.
     fn check_other_directory(&self) -> Result<()> {
         let Some(other) = self.content.other.filter(|_| self.there.is_none()) else { return Ok(()) };
         let (here, there) = (self.here.directory().to_owned(), other.path.path().to_owned());
@@ -313,7 +321,7 @@ impl SuperblockFile {
         Self::create_as(FILE_NAME, &dirs.at(Side::Primary), content)
     }
 
-    /// The same under another name, which does not make it a log yet.
+    /// Like `create`, under another file name, so that the directory is not a log yet.
     pub(crate) fn create_as(name: &str, disk: &Arc<dyn Disk>, content: Superblock) -> Result<Self> {
         let path = disk.path().join(name);
         let (file, is_new) = match disk.open(name, Access::ReadWrite) {
@@ -326,7 +334,7 @@ impl SuperblockFile {
         file.set_len(2 * PAGE as u64).map_err(Error::at("extend", &path))?;
         for slot in ORDER {
             write_all_at(&*file, &content.encode(), slot.offset()).map_err(Error::at("write", &path))?;
-            // In a new file there is nothing that a torn write could spoil, so one sync is enough for both.
+            // A torn write cannot destroy anything in a new file, so one sync covers both slots.
             if !is_new || *slot == Slot::First {
                 file.sync_all().map_err(Error::at("fsync", &path))?;
             }
@@ -336,19 +344,20 @@ impl SuperblockFile {
             SlotFile { file, path, side: Side::Primary, content, durable, pending: &[], is_half: false };
         let this = Self::of(here, content);
         sync_names(&**disk)?;
-        // Whoever made the directory may not have made its name durable.
+        // The creator of the log's directory may not have synced its entry.
         mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))?, DirectoryPath => ());
         Ok(this)
     }
 
-    /// Makes the second directory a part of the log: first it says so itself, then this one. From now on both are needed.
+    /// Attaches `second` as the standby: first its own superblock is written, then the primary's.
+    /// From then on, opening the log requires both.
     pub(crate) fn join(&mut self, first: &Arc<dyn Disk>, second: &Arc<dyn Disk>) -> Result<()> {
         let of = |disk: &Arc<dyn Disk>, is_standby| {
             let path = PathText::of(disk.path())
                 .ok_or_else(|| Error::InvalidOptions { what: too_long(disk.path()) })?;
             Ok::<_, Error>(OtherDirectory { is_standby, is_unused: false, sequence: 0, path })
         };
-        // A process that was killed before this was done may have left a file that is not on the device.
+        // Recreate the file: a process killed during an earlier attempt may have left it unsynced.
         if self.there.is_none() || self.content.other.is_none() {
             let content = Superblock { other: Some(of(first, false)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
@@ -358,7 +367,8 @@ impl SuperblockFile {
         self.update(|sb| {
             sb.other = Some(sb.other.map_or(other, |sb| OtherDirectory { is_unused: false, ..sb }))
         })?;
-        // Either may have been moved, or be a copy; and neither may go on saying that the log can do without the other.
+        // Update stale peer records: either directory may have been moved or copied, and neither
+        // may still mark the standby as unused.
         for side in [Side::Standby, Side::Primary] {
             self.go_to(side);
             let there = self.there.as_ref().and_then(|there| PathText::of(there.directory()));
@@ -370,20 +380,22 @@ impl SuperblockFile {
         Ok(())
     }
 
-    /// Gives up the standby: also after an error, which leaves the log's own directory naming it until the next change.
+    /// Detaches the standby. After an error it is detached too, but the primary's superblock
+    /// records it until the next update.
     pub(crate) fn part(&mut self) -> Result<()> {
         self.go_to(Side::Primary);
         self.there = None;
-        // The newest content may be in the standby, and says there which directory the log is known by.
+        // The newest content may come from the standby, where `other` refers to the primary.
         self.content.other = None;
-        // One that was half written may name it.
+        // Skip the write only if no half-written update can still record the standby.
         if self.here.content.other.is_none() && self.here.pending.is_empty() && self.is_certain() {
             return Ok(());
         }
         self.write_newer(self.content)
     }
 
-    /// Brings the newest content to the directory that the log is known by. A repair copies that file.
+    /// Writes the newest content to the primary's superblock, which is the file that a repair
+    /// saves.
     pub(crate) fn bring_to_first(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         match Self::find_in_both(pair, Access::ReadWrite)? {
@@ -395,7 +407,7 @@ impl SuperblockFile {
         }
     }
 
-    /// The content in the directory that the log is known by counts, whatever the other one says: an undo has brought it back.
+    /// Makes the primary's superblock win over the standby's, after an undo has restored it.
     pub(crate) fn believe_first(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         let find = |side| Self::find_in(&*pair.at(side), side, Access::ReadWrite);
@@ -413,7 +425,7 @@ impl SuperblockFile {
         self.write(Superblock { sequence: self.attempted, ..content })
     }
 
-    /// The open file of the directory that the log is known by.
+    /// The primary's open superblock file.
     pub(crate) fn file(&self) -> &Arc<dyn File> {
         let first = self.there.as_ref().filter(|there| there.side == Side::Primary);
         &first.unwrap_or(&self.here).file
@@ -424,24 +436,25 @@ impl SuperblockFile {
         &self.content
     }
 
-    /// Whether there is one in each of two directories.
+    /// Whether both the primary and the standby have a superblock.
     pub(crate) fn has_both(&self) -> bool {
         self.there.is_some()
     }
 
-    /// The directory that changes are written into.
+    /// The directory that updates are written to.
     pub(crate) fn side(&self) -> Side {
         self.here.side
     }
 
-    /// Has later changes written into this directory.
+    /// Directs later updates to the directory `side`.
     pub(crate) fn go_to(&mut self, side: Side) {
         if let Some(there) = self.there.as_mut().filter(|there| there.side == side) {
             std::mem::swap(&mut self.here, there);
         }
     }
 
-    /// Changes the content durably. After an error either the old content or the new one is there, and the same call can be made again.
+    /// Updates the content durably. After an error, the file holds either the old or the new
+    /// content, and the call can be retried.
     pub(crate) fn update(&mut self, change: impl FnOnce(&mut Superblock)) -> Result<()> {
         let mut content = self.content;
         change(&mut content);
@@ -451,7 +464,8 @@ impl SuperblockFile {
         self.write_newer(content)
     }
 
-    /// Has the other directory know what this one holds. Until then an older copy of this one would be taken for the newest.
+    /// Records this directory's sequence number in the peer's superblock. Until then, a stale copy
+    /// of this directory would go undetected.
     pub(crate) fn tell_other(&mut self) -> Result<()> {
         let here = self.side();
         self.go_to(here.other());
@@ -460,33 +474,35 @@ impl SuperblockFile {
         told
     }
 
-    /// Whether the content is there whatever happens, and no other. An attempt that failed may have left either in one slot.
+    /// Whether any crash leaves exactly the current content. After a failed update, a slot may hold
+    /// either version.
     fn is_certain(&self) -> bool {
         let is_durable = |file: &SlotFile| file.durable == self.content.sequence;
         self.attempted == self.content.sequence
             && std::iter::once(&self.here).chain(&self.there).any(is_durable)
     }
 
-    /// Makes sure that both slots hold the content and are on the device. Must be called before anything that depends
-    /// on the content is done: until then a torn write may leave the slot with the previous content, and whatever
-    /// that one names must still exist.
+    /// Makes both slots durable with the current content. Call this before acting on the content:
+    /// until then a torn write may expose the previous content, so the files that it refers to must
+    /// still exist.
     pub(crate) fn settle(&mut self) -> Result<()> {
         self.here.finish(&self.caller)?;
         if self.here.is_half { self.write_newer(self.content) } else { Ok(()) }
     }
 
-    /// Puts the superblock into a file that is written in place, if the present one is not and another one would be: an
-    /// earlier release made it. Otherwise each change would need new space.
+    /// Replaces a copy-on-write superblock file by one that is overwritten in place, if the file
+    /// system allows it. Otherwise each update would need new disk space. Older logs may have such
+    /// a file.
     pub(crate) fn move_in_place(&mut self, dirs: &Dirs) -> Result<()> {
         if self.here.file.write_in_place().unwrap_or(true) {
             return Ok(());
         }
         let disk = &dirs.at(self.here.side);
-        // An interrupted open leaves a file that the next one removes.
+        // If this is interrupted, the next open removes the temporary file.
         let temporary = format!("{FILE_NAME}{UNDO}{TEMPORARY}");
         let path = disk.path().join(&temporary);
         let made = match Self::create_as(&temporary, disk, self.content) {
-            // It goes on as it is.
+            // Keep the existing file; it still works.
             Err(e) if e.is_full() => return Ok(()),
             made => made?,
         };
@@ -499,8 +515,8 @@ impl SuperblockFile {
         Ok(())
     }
 
-    /// Writes both slots again. Where a copy of the log shares their blocks, they get their own, so that later
-    /// changes need no space.
+    /// Rewrites both slots. This unshares their extents from any reflink copy, so that later
+    /// updates need no disk space.
     pub(crate) fn write_again(&mut self) -> Result<()> {
         self.write_newer(self.content)
     }
@@ -517,7 +533,7 @@ impl SuperblockFile {
         written
     }
 
-    /// The content with what this directory says about the other one.
+    /// Fills in this directory's record of its peer.
     fn of_here(&self, mut content: Superblock) -> Superblock {
         if let (Some(there), Some(other)) = (&self.there, &mut content.other) {
             let path = PathText::of(there.directory()).unwrap_or(other.path);
@@ -533,8 +549,9 @@ impl SuperblockFile {
 }
 
 impl SlotFile {
-    /// The other directory says what is durable here. If that is the newest slot, it is not written again before the older one has the same:
-    /// a torn write would leave less than the other directory knows of.
+    /// Takes into account the sequence number that the peer records as durable here. If that is the
+    /// newest slot, it is not rewritten before the older slot matches it: a torn write would leave
+    /// an older state than the peer has recorded.
     fn rely_on(&mut self, known: Option<OtherDirectory>) {
         if let [_, older] = self.pending
             && known.is_some_and(|known| known.sequence == self.content.sequence)
@@ -555,12 +572,12 @@ fn too_long(path: &Path) -> String {
 /// The order in which slots are written.
 const ORDER: &[Slot] = &[Slot::Second, Slot::First];
 
-/// Slots that may not be on the device as they read, in the order in which they must be rewritten.
+/// The slots that may be only in the page cache, in the order in which they must be rewritten.
 fn doubtful(slots: &Slots) -> &'static [Slot] {
     match slots {
-        // The newer one was written last, over an older one that is safe.
+        // The second slot was written last; the older first slot is durable.
         [Ok(first), Ok(second)] if first.sequence < second.sequence => ORDER,
-        // A slot is touched only when the other one is safe; only a crash or damage spoils it.
+        // A slot is written only while the other is durable, so the valid one is durable.
         [Ok(_), Err(_)] => &[],
         // The first was written last.
         _ => &[Slot::First],

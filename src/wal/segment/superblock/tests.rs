@@ -1,4 +1,4 @@
-//! What is in the two slots after failures, kills and crashes.
+//! Tests of the two superblock slots after I/O failures, process kills and power failures.
 
 use super::*;
 use crate::error::LogUuid;
@@ -6,7 +6,7 @@ use crate::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 
 const END: Lsn = Lsn::new(4096);
 
-/// A change of which one of two slots was written before the disk was full.
+/// Performs an update that hits a full disk after writing one of the two slots.
 fn half_written(superblock: &mut SuperblockFile, disk: &SimDisk) {
     let full = Fault::Error(std::io::ErrorKind::StorageFull);
     disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 1), full));
@@ -49,8 +49,8 @@ fn a_half_written_change_is_written_whole_in_the_other_directory() {
     assert_eq!(slots_with_the_end(&second), 2);
 }
 
-/// A crash has torn the second slot, and the process that repairs it is killed before its sync. Both slots read well then, but only the first is
-/// on the device.
+/// A crash tore the second slot, and the process that repairs it is killed before its sync. Both
+/// slots then read as valid, but only the first is durable.
 #[test]
 fn a_repaired_slot_is_not_relied_on_before_its_sync() {
     for seed in 0..200 {
@@ -73,7 +73,7 @@ fn a_repaired_slot_is_not_relied_on_before_its_sync() {
     }
 }
 
-/// The same when the repair is made again because the disk was full.
+/// The same hazard, when the update is retried after a full disk.
 #[test]
 fn a_change_that_came_to_nothing_is_not_made_undone_in_the_second_slot() {
     let disk = SimDisk::new();
@@ -89,8 +89,8 @@ fn a_change_that_came_to_nothing_is_not_made_undone_in_the_second_slot() {
     assert!(second > first, "{second} {first}");
 }
 
-/// The other directory says that the newest slot is on the device. If that is written again, a power failure may leave less than the other
-/// directory knows of.
+/// The peer directory records that the newest slot is durable. If that slot were rewritten, a power
+/// failure could leave an older state than the peer has recorded.
 #[test]
 fn what_the_other_directory_relies_on_is_not_written_over() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
@@ -101,7 +101,7 @@ fn what_the_other_directory_relies_on_is_not_written_over() {
     superblock.update(|sb| sb.durable = END).unwrap();
     superblock.go_to(Side::Standby);
     superblock.update(|sb| sb.owner = Some(1)).unwrap();
-    // The slot written last was in the cache only.
+    // The slot written last was only in the page cache.
     let mut found = first.contents(FILE_NAME).unwrap();
     found[..PAGE].copy_from_slice(&older[..PAGE]);
     first.put(FILE_NAME, found);
@@ -119,7 +119,8 @@ fn what_the_other_directory_relies_on_is_not_written_over() {
     assert!(written.contains("at 0 of"), "{written}");
 }
 
-/// The newest content was in the standby, because the first disk was full, and the next write fails too.
+/// The newest content was on the standby because the primary was full, and the next write to the
+/// primary fails too.
 #[test]
 fn a_directory_whose_standby_could_not_be_given_up_is_no_standby() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
