@@ -1,11 +1,12 @@
-//! Committed entries on their way through the state machine, and the resulting configuration.
+//! Tracks committed entries until the state machine has applied them, and the configuration
+//! history.
 //!
 //! ```text
-//!                handed out as Apply            reported by Node::report_applied
-//!   committed ──────────────────────> state machine ──────────────────> applied ──> stored with a later batch
-//!                (by the caller's own thread)          │
-//!                                                      └── configuration changes among them take effect in raft here,
-//!                                                          and the ConfState is stored with the next batch
+//!             handed out as Apply           Node::report_applied
+//! committed ─────────────────────> state machine ──────────> applied ──> stored with a later batch
+//!                               (caller's thread)     │
+//!                                                     └── configuration changes take effect in
+//!                                                         raft; the next batch has the ConfState
 //! ```
 
 use std::collections::VecDeque;
@@ -16,18 +17,20 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::snapshot::incoming::IncomingSnapshot;
 
-/// Work for the state machine, in order. When it is done, report it with
+/// Work for the state machine. Apply it in order, then call
 /// [`Node::report_applied`](super::Node::report_applied).
 #[derive(Clone, Debug)]
 #[must_use = "work that is not applied and reported blocks everything after it"]
 pub enum Apply {
-    /// Committed entries without a gap. This includes entries without a command (empty ones that raft writes itself,
-    /// and configuration changes, which the node handles); [`Apply::commands`] leaves them out.
+    /// Committed entries without a gap. This includes entries without a command (empty ones that
+    /// raft writes itself, and configuration changes, which the node handles); [`Apply::commands`]
+    /// leaves them out.
     Entries(Vec<Entry>),
-    /// A snapshot that replaces the whole state machine. In a group whose snapshots are kept beside the log, it is durable
-    /// there. If the state machine is durable by itself, it must install the snapshot durably and in one step, with
-    /// everything or nothing of it after a crash, and then report
-    /// [`Node::report_durably_applied`](super::Node::report_durably_applied): the group waits for it.
+    /// A snapshot that replaces the whole state machine. If the group stores its snapshots beside
+    /// the log, the snapshot is already durable there. A state machine with its own durable storage
+    /// must install the snapshot atomically and durably, and then call
+    /// [`Node::report_durably_applied`](super::Node::report_durably_applied); the group is blocked
+    /// until it does.
     Snapshot(IncomingSnapshot),
 }
 
@@ -41,33 +44,34 @@ impl Apply {
         }
     }
 
-    /// The entries with a command: the data given to [`Node::propose`](super::Node::propose).
-    /// [`ProposalId::of`](super::ProposalId::of) says which proposal an entry came from, so that its client can be answered.
+    /// The entries that carry a command, that is, data passed to
+    /// [`Node::propose`](super::Node::propose). Use [`ProposalId::of`](super::ProposalId::of) to
+    /// match an entry to its proposal and reply to the client.
     pub fn commands(&self) -> impl Iterator<Item = &Entry> {
         let entries = match self {
             Apply::Entries(entries) => entries.as_slice(),
             Apply::Snapshot(_) => &[],
         };
         entries.iter().filter(|e| {
-            // Raft's own entries have neither.
+            // Entries that raft appends itself have neither data nor context.
             e.get_entry_type() == EntryType::EntryNormal && !(e.data.is_empty() && e.context.is_empty())
         })
     }
 }
 
-/// What was handed out and not yet reported.
+/// Work that was handed to the state machine and is not yet reported as applied.
 #[derive(Debug)]
 pub(super) struct Applying {
-    /// Everything up to here is applied and reported.
+    /// The last index reported as applied.
     pub(super) applied: u64,
-    /// Everything up to here was handed out.
+    /// The last index handed to the state machine.
     pub(super) handed_out: u64,
-    /// Everything up to here was reported as durably applied; none in a group whose snapshots are kept.
+    /// The last index reported as durably applied. `None` under `SnapshotPolicy::Kept`.
     pub(super) durable: Option<u64>,
-    /// Sizes of what was handed out: the last index, and the bytes.
+    /// The last index and the size in bytes of each outstanding [`Apply`].
     sizes: VecDeque<(u64, u64)>,
     unapplied_bytes: u64,
-    /// The configuration changes in it.
+    /// The configuration changes among the outstanding entries.
     changes: VecDeque<Entry>,
 }
 
@@ -121,9 +125,9 @@ impl Applying {
 /// A snapshot must carry the configuration as of its index, not the present one.
 #[derive(Debug)]
 pub(super) struct Configurations {
-    /// Rising indexes; never empty.
+    /// Sorted by index; never empty.
     history: VecDeque<(u64, ConfState)>,
-    /// The newest one in storage.
+    /// The index of the newest configuration that was written to the log.
     stored: u64,
 }
 
@@ -136,7 +140,7 @@ impl Configurations {
         self.history.push_back((index, state));
     }
 
-    /// Starts over from a snapshot's configuration, which storage has already taken over.
+    /// Resets the history to a snapshot's configuration, which is already stored.
     pub(super) fn restart(&mut self, index: u64, state: ConfState) {
         *self = Self::new(index, state);
     }
@@ -155,7 +159,7 @@ impl Configurations {
         self.history.iter().rev().find(|(from, _)| *from <= index).map(|(_, state)| state)
     }
 
-    /// The newest one, if storage does not have it yet.
+    /// The newest configuration, if it has not been written to the log yet.
     pub(super) fn unstored(&self) -> Option<(u64, &ConfState)> {
         self.history.back().filter(|(index, _)| *index > self.stored).map(|(index, state)| (*index, state))
     }
@@ -164,7 +168,7 @@ impl Configurations {
         self.stored = self.stored.max(index);
     }
 
-    /// Indexes below this one will not be asked for again.
+    /// Drops the configurations that are only needed for indexes below `index`.
     pub(super) fn forget_below(&mut self, index: u64) {
         while self.history.get(1).is_some_and(|(from, _)| *from <= index) {
             self.history.pop_front();
@@ -173,11 +177,12 @@ impl Configurations {
 }
 
 impl Node {
-    /// Reports that the state machine has applied everything up to `index`. Proposals up to there complete, and
-    /// configuration changes among the entries take effect.
+    /// Reports that the state machine has applied everything up to `index`. Proposals up to there
+    /// complete, and configuration changes among the entries take effect.
     ///
     /// # Errors
-    /// [`NodeError::AppliedOutOfOrder`] for an index below the last report or beyond what was handed out.
+    /// [`NodeError::AppliedOutOfOrder`] for an index below the last report or beyond what was
+    /// handed out.
     pub fn report_applied(&mut self, index: u64) -> NodeResult<()> {
         self.alive()?;
         let Applying { applied, handed_out, .. } = self.applying;
@@ -189,7 +194,8 @@ impl Node {
         }
         self.applying.report(index);
         let log = &self.raft.raft_log;
-        // After a snapshot raft may already know a higher one; and it is told of a snapshot when the log has it.
+        // After a snapshot, raft's applied index may already be higher. A snapshot itself is
+        // reported to raft only once it is durable in the log.
         if index > log.applied && index <= log.committed.min(log.persisted) {
             self.with_raft(|raft| raft.advance_apply_to(index))?;
         }

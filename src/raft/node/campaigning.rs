@@ -1,8 +1,9 @@
-//! When a node may ask to lead: only with a log that is durable.
+//! Starting elections. A node may campaign only when its whole log is durable.
 //!
-//! `Raft::become_leader` and `RawNode::ready` assert that every entry is. With several voters that holds by itself, because
-//! the requests for votes wait for the disk, and no answer can come before them ([`check`](super::check)). A node that is
-//! its group's only voter asks nobody, and would lead at once.
+//! `Raft::become_leader` and `RawNode::ready` assert that every entry is persisted. With several
+//! voters this holds automatically: vote requests are sent only after the fsync, and no response
+//! can precede its request ([`check`](super::check)). A sole voter sends no requests and would
+//! become leader immediately, so it needs an explicit guard.
 
 use ::raft::StateRole;
 
@@ -14,8 +15,9 @@ impl Node {
     /// Starts an election now.
     ///
     /// # Errors
-    /// [`NodeError::NotNow`] while entries or a snapshot are being written, or if this node is not a voter;
-    /// [`NodeError::HasForgotten`] while it has lost what it acknowledged.
+    /// [`NodeError::NotNow`] while entries or a snapshot are being written, or if this node is not
+    /// a voter; [`NodeError::HasForgotten`] while it is recovering from the loss of acknowledged
+    /// data.
     pub fn campaign(&mut self) -> NodeResult<()> {
         self.alive()?;
         if self.raft.state == StateRole::Leader {
@@ -36,8 +38,9 @@ impl Node {
         self.with_raft(Raw::campaign)?.map_err(|e| self.raft_error(&e))
     }
 
-    /// Whether raft may start an election now without panicking. `Raft::hup` also reads the committed entries above
-    /// `applied`, which are missing until an incoming snapshot is durable and known to raft.
+    /// Whether raft may start an election now without panicking. `Raft::hup` also reads the
+    /// committed entries above `applied`, which are missing until an incoming snapshot is durable
+    /// and known to raft.
     pub(super) fn may_campaign(&self) -> bool {
         if !self.lost.may_vote() || self.is_stuck() {
             return false;
@@ -48,13 +51,13 @@ impl Node {
         !(self.is_only_voter() && self.log_unsettled())
     }
 
-    /// Leads no longer, in the same term.
+    /// Steps down to follower without changing the term.
     pub(super) fn step_down(&mut self) -> NodeResult<()> {
         self.with_raft(|raft| raft.become_follower(raft.term))
     }
 
-    /// Whether nobody else votes. Between two configurations that may be so in both of them, which
-    /// `ProgressTracker::is_singleton` does not see.
+    /// Whether this node is the only voter. Unlike `ProgressTracker::is_singleton`, this also
+    /// covers a joint configuration in which it is the only voter of both halves.
     pub(super) fn is_only_voter(&self) -> bool {
         let voters = self.raft.prs().conf().voters();
         self.raft.promotable() && voters.ids().iter().all(|id| id == self.config.id)
@@ -69,7 +72,7 @@ impl Node {
             || log.persisted != log.last_index()
     }
 
-    /// Why this node may not campaign, if it is because of its log.
+    /// The error for an election that the state of the log prevents.
     pub(super) fn not_now(&self) -> NodeError {
         let why = if self.is_stuck() {
             "the log is stuck: a write has not ended for an election timeout; try again when it has, or at another member"

@@ -1,10 +1,10 @@
-//! Checks messages before raft sees them.
+//! Validates incoming messages before they are passed to raft.
 //!
-//! raft 0.7.0 trusts its peers: entries with a gap, an index at the end of the number
-//! range, or a snapshot without voters makes it panic (`fatal!`), which would take down every group of the process.
-//! Here such a message is an error that names its sender, and raft never sees it. (A heartbeat whose commit index is beyond
-//! the log would, too; what it proves is said in [`forgotten`](super::data_loss).) Where a rule follows from a place
-//! in raft's source, the rule names it.
+//! raft 0.7.0 trusts its peers: non-contiguous entries, an index near `u64::MAX`, or a snapshot
+//! without voters makes it panic (`fatal!`), which would take down every group in the process. Such
+//! a message is rejected here with an error that names its sender. A heartbeat whose commit index
+//! is beyond the log would also panic; [`data_loss`](super::data_loss) handles that case. Each
+//! check that guards a specific function in raft names that function.
 
 use ::raft::StateRole;
 use ::raft::eraftpb::{Message, MessageType};
@@ -13,11 +13,12 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use crate::raft::start::check_conf_state;
 
-/// Real indexes and terms are never above this; below it, sums do not overflow.
+/// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
+/// cannot overflow.
 const HIGHEST: u64 = 1 << 62;
 
 impl Node {
-    /// Whether raft may see this message.
+    /// Returns an error if the message must not be passed to raft.
     pub(super) fn check_message(&self, m: &Message) -> NodeResult<()> {
         self.check_content(m)?;
         if m.get_msg_type() == MessageType::MsgSnapshot && self.is_installing() {
@@ -87,7 +88,7 @@ impl Node {
                 self.refuse(m, "a read index request must not have a term")
             }
             MessageType::MsgReadIndex => Ok(()),
-            // Raft takes a message without a term for one of its own and does not compare terms.
+            // Raft treats a message with term 0 as local and skips the term check.
             _ if m.term == 0 => self.refuse(m, "it has no term"),
             _ => Ok(()),
         }
@@ -108,7 +109,7 @@ impl Node {
         }
     }
 
-    /// `RaftLog::maybe_append`, `Unstable::truncate_and_append`.
+    /// Guards `RaftLog::maybe_append` and `Unstable::truncate_and_append`.
     fn check_append(&self, m: &Message) -> NodeResult<()> {
         if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
             return self.refuse(m, "its previous index and term do not belong together");
@@ -126,7 +127,7 @@ impl Node {
         Ok(())
     }
 
-    /// `Raft::restore`, `RawNode::ready`.
+    /// Guards `Raft::restore` and `RawNode::ready`.
     fn check_snapshot(&self, m: &Message) -> NodeResult<()> {
         let meta = m.get_snapshot().get_metadata();
         if meta.index == 0 || meta.term == 0 || meta.index > HIGHEST || meta.term > m.term {
@@ -142,9 +143,10 @@ impl Node {
         check_conf_state(meta.get_conf_state()).or_else(|why| self.refuse(m, why))
     }
 
-    /// `Progress::maybe_update` accepts any index.
+    /// Guards `Progress::maybe_update`, which accepts any index.
     fn check_append_response(&self, m: &Message) -> NodeResult<()> {
-        // A member that has forgotten entries rejects the one after the last ([`forgotten`](super::data_loss)).
+        // A member that has lost entries may reject the index one past the leader's last (see
+        // `data_loss`).
         let most = self.raft.raft_log.last_index() + u64::from(m.reject);
         if self.raft.state == StateRole::Leader && m.term == self.raft.term && m.index > most {
             return self.refuse(m, "it acknowledges an index that this leader never sent");
@@ -152,8 +154,9 @@ impl Node {
         Ok(())
     }
 
-    /// `Raft::become_leader` and `RawNode::ready` assert that all entries are durable. Vote requests are sent after
-    /// that, so no response can arrive earlier.
+    /// Guards `Raft::become_leader` and `RawNode::ready`, which assert that all entries are
+    /// durable. Vote requests are sent only once they are, so a genuine response cannot arrive
+    /// earlier.
     fn check_vote_response(&self, m: &Message) -> NodeResult<()> {
         // A leader ignores late votes.
         let campaigning = matches!(self.raft.state, StateRole::Candidate | StateRole::PreCandidate);

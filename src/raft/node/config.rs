@@ -1,4 +1,4 @@
-//! Configuration of a [`Node`](super::Node), checked before it starts.
+//! Configuration of a [`Node`](super::Node), and its validation.
 
 use std::ops::Range;
 
@@ -8,26 +8,26 @@ use ::raft::{Config, ReadOnlyOption};
 use super::error::{NodeError, NodeResult};
 use crate::Wal;
 
-/// Bytes that a batch needs in addition to an entry: its record's header, and the records of a HardState, an applied
-/// index and a ConfState with a hundred members.
+/// Bytes that a batch needs in addition to one entry: the entry's record header, and the records
+/// for a HardState, an applied index and a ConfState with a hundred members.
 const BESIDE_AN_ENTRY: u64 = 1024;
 
 /// Bytes before an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;
 
-/// Maximum number of messages in flight to one peer, each of which takes 8 bytes of memory whether it is there or not.
+/// Upper bound for `max_inflight_messages`. Raft preallocates 8 bytes per slot for each peer.
 const MOST_INFLIGHT: usize = 1 << 24;
 
 /// Configuration of a [`Node`](super::Node).
 ///
-/// Times are in ticks; the interval between calls of [`Node::tick`](super::Node::tick) defines the length of a tick.
-/// All members of a group should have the same values.
+/// Times are in ticks; the interval between calls of [`Node::tick`](super::Node::tick) defines the
+/// length of a tick. All members of a group should have the same values.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct NodeConfig {
     pub(super) id: u64,
     pub(super) applied: Option<(u64, u64)>,
-    /// The members that the state machine has, if it keeps them.
+    /// The configuration stored in the state machine, if it stores one.
     pub(super) conf_state: Option<ConfState>,
     pub(super) snapshots: SnapshotLimits,
     pub(super) is_restored: bool,
@@ -45,25 +45,27 @@ pub struct NodeConfig {
     pub(super) max_entry_size: u64,
     pub(super) max_unwritten_size: u64,
     pub(super) max_unapplied_size: u64,
-    /// Bytes of the log that entries waiting to be written may take.
+    /// Maximum encoded size of the entries that are waiting to be written.
     pub(super) room: u64,
 }
 
-/// How long snapshots on their way to members are waited for.
+/// Timeouts and retention limits for outgoing snapshots.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SnapshotLimits {
-    /// Ticks without progress after which one is taken for lost.
+    /// Ticks without progress after which a transfer counts as failed.
     pub(super) deadline: u64,
-    /// Ticks for which one holds compaction back.
+    /// Maximum number of ticks for which a transfer delays compaction.
     pub(super) hold_ticks: u64,
-    /// Bytes of entries that one holds back.
+    /// Maximum bytes of entries retained for a transfer.
     pub(super) hold_bytes: u64,
 }
 
 impl NodeConfig {
-    /// The configuration of the node with this id, which must be the one that the log's directory is pinned to.
+    /// The configuration of the node with this id, which must be the one that the log's directory
+    /// is pinned to.
     ///
-    /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum on.
+    /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
+    /// on.
     // See `Batch::new`.
     #[inline(never)]
     pub fn new(id: u64) -> Self {
@@ -91,65 +93,71 @@ impl NodeConfig {
         }
     }
 
-    /// The index and term of the last entry in the state machine: committed entries above it are handed out.
+    /// The index and term of the last entry in the state machine: committed entries above it are
+    /// handed out.
     ///
-    /// An in-memory state machine starts from the newest snapshot and passes the snapshot's index and term. Without
-    /// this, the node continues from the last index that was reported by
-    /// [`Node::report_applied`](super::Node::report_applied) and stored; as the report is stored with a later batch,
-    /// the state machine may receive entries again after a crash.
+    /// An in-memory state machine starts from the newest snapshot and passes the snapshot's index
+    /// and term. Without this, the node continues from the last index that was reported by
+    /// [`Node::report_applied`](super::Node::report_applied) and stored; as the report is stored
+    /// with a later batch, the state machine may receive entries again after a crash.
     pub fn applied(mut self, index: u64, term: u64) -> Self {
         self.applied = Some((index, term));
         self
     }
 
-    /// For a state machine that is durable by itself: index and term of the last entry in it, which it keeps in the same
-    /// transaction as its content, and the members that the snapshot named which it installed last (or that the group began
-    /// with). Includes [`NodeConfig::applied`].
+    /// For a state machine with its own durable storage: the index and term of its last applied
+    /// entry, which it must store in the same transaction as its data, and the configuration from
+    /// the last snapshot it installed (or the group's initial configuration). Implies
+    /// [`NodeConfig::applied`].
     ///
-    /// The members are needed only when a crash interrupted the installation of a snapshot: the state machine has it, and the
-    /// log does not. The node then completes it.
+    /// The configuration is needed only if a crash interrupted a snapshot installation after the
+    /// state machine had installed it and before the log had. The node then completes the
+    /// installation.
     pub fn state_machine(mut self, index: u64, term: u64, conf_state: ConfState) -> Self {
         self.applied = Some((index, term));
         self.conf_state = Some(conf_state);
         self
     }
 
-    /// Ticks after which a snapshot on its way to a member is taken for lost, if nothing more of it was read and nobody
-    /// has reported what became of it. 100 by default. Raft then sends another one; without this it would wait forever.
+    /// Ticks after which an outgoing snapshot counts as failed if no more of its data was read and
+    /// no outcome was reported. Default: 100. Raft then sends another snapshot; without this
+    /// timeout it would wait forever.
     pub fn snapshot_deadline(mut self, ticks: u64) -> Self {
         self.snapshots.deadline = ticks;
         self
     }
 
-    /// How long compaction keeps the entries behind a snapshot on its way to a member, so that the member needs no other
-    /// snapshot when it has this one: for as many ticks, and until as many bytes of entries were written. 1000 ticks and
-    /// 1 GiB by default.
+    /// Limits how long compaction retains the entries that follow an outgoing snapshot, so that the
+    /// receiver can catch up from the log without a second snapshot. Retention ends after `ticks`
+    /// ticks, or once `bytes` bytes of entries were written. Default: 1000 ticks and 1 GiB.
     pub fn hold_for_snapshots(mut self, ticks: u64, bytes: u64) -> Self {
         (self.snapshots.hold_ticks, self.snapshots.hold_bytes) = (ticks, bytes);
         self
     }
 
-    /// Declares that this node's directory was restored from a backup, or made again under its id, while its group went on.
+    /// Declares that this node's directory was restored from a backup, or recreated under the same
+    /// id, while the rest of the group kept running.
     ///
-    /// The node has then forgotten entries and votes. It follows, but neither votes nor campaigns until a leader has brought
-    /// it up to the commit index that this leader had at first contact. That is recorded durably and ends by itself, so declare it
-    /// for the first start only; each further declaration begins anew. Not for a group whose replicas were all restored: nobody
-    /// could elect a leader.
+    /// The node may have lost acknowledged entries and votes. It replicates as a follower, but
+    /// neither votes nor campaigns until it has caught up to the commit index that the leader had
+    /// at first contact. This state is stored durably and clears itself, so set the option for the
+    /// first start only; setting it again restarts the wait. Do not set it if all replicas of the
+    /// group were restored: no leader could be elected.
     pub fn restored_from_backup(mut self) -> Self {
         self.is_restored = true;
         self
     }
 
-    /// Ticks without hearing from a leader before an election; the actual number is random, from this to twice this.
-    /// At least ten heartbeats.
+    /// Ticks without hearing from a leader before an election; the actual number is random, from
+    /// this to twice this. At least ten heartbeats.
     pub fn election_tick(mut self, ticks: usize) -> Self {
         self.election_tick = ticks;
         self
     }
 
-    /// The range from which the number of ticks before each election is drawn; by default from one to two times
-    /// [`NodeConfig::election_tick`], and never less. A range of one tick is deterministic, for simulations; the
-    /// members must then have different ones.
+    /// The range from which the number of ticks before each election is drawn; by default from one
+    /// to two times [`NodeConfig::election_tick`], and never less. A range of one tick is
+    /// deterministic, for simulations; the members must then have different ones.
     pub fn election_timeout(mut self, ticks: Range<usize>) -> Self {
         self.election_timeout = ticks;
         self
@@ -161,21 +169,24 @@ impl NodeConfig {
         self
     }
 
-    /// Ticks during which a write of the log has not ended, and nothing else became durable, before a leader transfers its
-    /// leadership, or steps down if no other voter is active. It leads again only when something has become durable. By
-    /// default as many as [`NodeConfig::election_tick`]; 0 for never.
+    /// Ticks for which a log write may be outstanding, with nothing else becoming durable, before a
+    /// leader transfers leadership (or steps down if no other voter is active). The node can lead
+    /// again once the log makes progress. Default: [`NodeConfig::election_tick`]. 0 disables the
+    /// check.
     pub fn stuck_tick(mut self, ticks: usize) -> Self {
         self.stuck_tick = Some(ticks);
         self
     }
 
-    /// Whether a node asks whether it could win before it raises the term (Raft thesis, 9.6). On by default.
+    /// Enables pre-vote: a node checks that it could win before it increments its term (Raft
+    /// thesis, 9.6). On by default.
     pub fn pre_vote(mut self, on: bool) -> Self {
         self.pre_vote = on;
         self
     }
 
-    /// Whether a leader that does not hear from a quorum for an election timeout steps down. On by default.
+    /// Whether a leader that does not hear from a quorum for an election timeout steps down. On by
+    /// default.
     pub fn check_quorum(mut self, on: bool) -> Self {
         self.check_quorum = on;
         self
@@ -187,8 +198,8 @@ impl NodeConfig {
         self
     }
 
-    /// Maximum bytes of entries in one append message; a message always has at least one entry. Never more than half
-    /// a segment of the log.
+    /// Maximum bytes of entries in one append message; a message always has at least one entry.
+    /// Never more than half a segment of the log.
     pub fn max_message_size(mut self, bytes: u64) -> Self {
         self.max_message_size = bytes;
         self
@@ -207,35 +218,39 @@ impl NodeConfig {
         self
     }
 
-    /// Maximum bytes of committed entries in one [`Apply`](super::Apply); it always has at least one entry.
+    /// Maximum bytes of committed entries in one [`Apply`](super::Apply); it always has at least
+    /// one entry.
     pub fn max_apply_size(mut self, bytes: u64) -> Self {
         self.max_apply_size = bytes;
         self
     }
 
-    /// Maximum bytes of one entry, proposed here or received. 8 MiB by default, and never more than fits into a
-    /// record of the log ([`Options::max_record_size`](crate::Options::max_record_size)).
+    /// Maximum bytes of one entry, proposed here or received. 8 MiB by default, and never more than
+    /// fits into a record of the log
+    /// ([`Options::max_record_size`](crate::Options::max_record_size)).
     pub fn max_entry_size(mut self, bytes: u64) -> Self {
         self.max_entry_size = bytes;
         self
     }
 
-    /// Maximum bytes of entries waiting for the next call that passes them to the log. 32 MiB by default, and never
-    /// more than takes half a segment of the log, because they become one batch, which a codec may lengthen. Beyond
-    /// it, calls fail with [`NodeError::Busy`](super::NodeError::Busy).
+    /// Maximum bytes of entries that wait for the next `drive` to write them. Beyond it, calls fail
+    /// with [`NodeError::Busy`](super::NodeError::Busy). Default: 32 MiB. The effective limit is at
+    /// most half a segment, because the entries go into one batch, which a codec may enlarge.
     pub fn max_unwritten_size(mut self, bytes: u64) -> Self {
         self.max_unwritten_size = bytes;
         self
     }
 
-    /// Maximum bytes of committed entries handed out and not reported as applied. Beyond it, no more are handed out
-    /// unless raft has something else to do, and then only one each time.
+    /// Maximum bytes of committed entries handed to the state machine and not yet reported as
+    /// applied. Beyond it, entries are handed out only when raft produces a Ready for another
+    /// reason, and then one at a time.
     pub fn max_unapplied_size(mut self, bytes: u64) -> Self {
         self.max_unapplied_size = bytes;
         self
     }
 
-    /// Lowers the limits to what the log can hold: a larger entry would make the node fail when it is written.
+    /// Lowers the limits to what the log can hold: a larger entry would make the node fail when it
+    /// is written.
     pub(super) fn fitting(mut self, log: &Wal) -> Self {
         let record = log.max_record_size().min(log.max_batch_size().saturating_sub(BESIDE_AN_ENTRY));
         self.max_entry_size = self.max_entry_size.min(record.saturating_sub(CONTEXT_LENGTH));

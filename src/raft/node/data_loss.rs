@@ -1,54 +1,66 @@
-//! A member that has forgotten what it acknowledged does not take part (W16).
+//! Detects that this member has lost acknowledged data, and keeps it out of elections (W16).
 //!
-//! Raft counts on every acknowledgement and every vote. A member whose directory was emptied, exchanged or restored
-//! from a backup has lost some of them, and may help to elect a leader without entries that its own acknowledgement
-//! committed. So a node that meets proof of this neither votes nor campaigns until it has again what it lost. That is
-//! durable before anything that follows leaves the node, and it survives restarts and snapshots.
+//! Raft's safety depends on every acknowledgement and vote being durable. A member whose directory
+//! was wiped, swapped or restored from a backup has lost some of them, and could help elect a
+//! leader that lacks entries committed with this member's acknowledgement. A node that sees proof
+//! of such a loss therefore neither votes nor campaigns until it has recovered the lost entries.
+//! This state is made durable before any later message is sent, and survives restarts and
+//! snapshots.
 //!
 //! ```text
-//!                 proof, or NodeConfig::restored_from_backup
-//!   takes part ─────────────────────────────────────────────> has forgotten: { index, term }, the index may rise
-//!       ^                                                         │ a leader's append says how far its log reached
-//!       │  committed and durable up to the index, or an           v
-//!       └─ entry of a later term is committed and durable ─── has forgotten: { index, term }, final
+//!            proof, or NodeConfig::restored_from_backup
+//! healthy ───────────────────────────────────────────────> Forgotten { index, term }: may rise
+//!    ^                                                         │ a leader's append bounds
+//!    │  committed and durable up to the index, or an           v what was acknowledged
+//!    └─ entry of a later term is committed and durable ─── Forgotten { index, term }: final
 //! ```
 //!
-//! # What is proof
+//! # Proof of data loss
 //!
-//! References are to raft 0.7.0. "Acknowledged" means that the message left this node, which it does only after the
-//! log was durable. A message may be late, lost or doubled; none of these rules depends on order.
+//! References are to raft 0.7.0. "Acknowledged" means that the message was sent, which happens only
+//! after the log was durable. Messages may be delayed, lost or duplicated; no rule depends on their
+//! order.
 //!
-//! * **A heartbeat whose commit index is beyond the last entry here.** It carries `min(matched, committed)` of the
-//!   leader (`RaftCore::send_heartbeat`). `matched` starts at 0 in each term (`Progress::reset`; `Progress::new` for a
-//!   new member) and only an accepting `MsgAppendResponse` of this node in that term raises it. So this node had that
-//!   entry durably, and it is committed, so no correct leader has made this node remove it since. The rule holds
-//!   for a late heartbeat of an earlier term, too. A member that merely lags has a `matched` that it has acknowledged.
-//! * **A heartbeat with a commit index above 0 in a term that is not known here.** It was acknowledged in that term, and
-//!   the term is durable before the acknowledgement leaves.
-//! * **A vote for this node in a term that it does not know**: it asked for it, and its term is durable before a request
-//!   leaves. A granted vote carries the term of the request (`Raft::step`). A pre-vote is asked for one term above the
-//!   own one. A refusal carries the other's own term, and proves nothing.
-//! * **An accepted append of this node in a term that it does not know**: it led that term. (A `MsgAppendResponse` with
-//!   index 0 proves nothing: it is also the answer to a leader of an earlier term.)
+//! * **A heartbeat whose commit index is beyond the local last index.** A heartbeat carries the
+//!   leader's `min(matched, committed)` (`RaftCore::send_heartbeat`). `matched` starts at 0 in each
+//!   term (`Progress::reset`; `Progress::new` for a new member), and only a successful
+//!   `MsgAppendResponse` from this node in that term raises it. So this node had the entry durably,
+//!   and because the entry is committed, no correct leader has truncated it since. The rule also
+//!   holds for a delayed heartbeat from an earlier term. A member that merely lags does not trigger
+//!   it: its `matched` is an index that it acknowledged and still has.
+//! * **A heartbeat with a nonzero commit index in a term above the local term.** This node
+//!   acknowledged an entry in that term, and a term is durable before any acknowledgement in it is
+//!   sent.
+//! * **A granted vote in a term above the local term.** This node requested the vote, and its term
+//!   is durable before a request is sent. A granted vote carries the term of the request
+//!   (`Raft::step`); a pre-vote is requested for the local term plus one. A rejection carries the
+//!   sender's own term and proves nothing.
+//! * **A successful append response in a term above the local term.** This node was the leader of
+//!   that term. (A `MsgAppendResponse` with index 0 proves nothing, because it is also the reply to
+//!   a stale leader.)
 //!
-//! A lagging leader, an append that does not fit, or a higher term alone prove nothing.
+//! A lagging leader, a mismatched append, or a higher term alone proves nothing.
 //!
-//! # What must be reached
+//! # The index to recover
 //!
-//! A leader that counts this node for more than it has may commit entries with that count even now, up to its
-//! `matched`, which it does not tell. Its appends do: they begin at or above `matched`, unless it has already gone back because
-//! of this node's rejections. So the index is the highest of the proven commit index, the commit index in the next append,
-//! and where appends of that leader began. A leader of a later term was elected without this node, by a quorum
-//! that overlaps any other in a member that has not forgotten. So its log is complete, and an entry of its term is enough.
+//! A leader whose `matched` for this node is too high can still use it to commit entries, up to
+//! `matched`. The leader does not send that value, but its appends bound it: their previous index
+//! is at or above `matched`, unless this node's rejections have already made the leader back up.
+//! The target is therefore the maximum of the proven commit index, the commit index in the next
+//! append, and the previous indexes of that leader's appends. A leader of a later term was elected
+//! without this node, by a quorum that intersects every other quorum in a member that has not lost
+//! data. Its log is therefore complete, and a committed entry of its term also ends the recovery.
 //!
-//! # How it gets there
+//! # Catching up
 //!
-//! It still follows: appends and snapshots are stored and acknowledged, which are true statements. It confirms no
-//! reads, because it may have acknowledged a newer leader. A leader that replicates ignores rejections at or below
-//! `matched` (`Progress::maybe_decr_to`), so the node also rejects the entry after it: that makes the leader probe, and a
-//! probe may go below `matched`. A leader sends nothing when it believes that this node has everything. So the node answers a
-//! heartbeat that proves this in the same way: it rejects the entry after the commit index. Once it knows the leader of its term, it counts as
-//! having voted for it.
+//! The node keeps following: it stores and acknowledges appends and snapshots, and those
+//! acknowledgements are truthful. It does not confirm reads, because it may have acknowledged a
+//! newer leader before the loss. A leader in the replicate state ignores rejections at or below
+//! `matched` (`Progress::maybe_decr_to`), so the node also rejects the next index. That switches
+//! the leader to probing, and a probe may go below `matched`. A leader that believes this node is
+//! up to date sends no appends at all, so the node answers a heartbeat that proves the loss in the
+//! same way, by rejecting the index after the commit index. Once the node knows the leader of its
+//! term, it records a vote for that leader.
 
 use ::raft::StateRole;
 use ::raft::eraftpb::{Message, MessageType};
@@ -58,12 +70,12 @@ use super::{Node, trace};
 use crate::raft::{Error, Forgotten, GroupStorage, WriteBatch};
 use crate::util::mutant::mutant;
 
-/// What this member has lost: as known here, and as last passed to the log.
+/// The data-loss state of this member: the current value, and the value last written to the log.
 #[derive(Debug)]
 pub(super) struct Lost {
     known: Option<Forgotten>,
     stored: Option<Forgotten>,
-    /// The highest index after which an append began, and the term of that append.
+    /// The term and previous index of the highest append seen.
     began: (u64, u64),
 }
 
@@ -82,7 +94,7 @@ impl Lost {
         mutant!(self.known.is_none(), ForgottenVote => true)
     }
 
-    /// Whether the log does not know yet what is known here.
+    /// Whether the state has changed since it was last written to the log.
     pub(super) fn is_unstored(&self) -> bool {
         self.known != self.stored
     }
@@ -95,7 +107,7 @@ impl Lost {
         self.stored = self.known;
     }
 
-    /// It is proved that at least `index` was acknowledged, in `term` or before.
+    /// Records proof that at least `index` was acknowledged, in `term` or earlier.
     fn prove(&mut self, index: u64, term: u64) {
         let known = self.known.get_or_insert(Forgotten { index, term, is_final: false });
         if term > known.term {
@@ -105,7 +117,7 @@ impl Lost {
         known.term = known.term.max(term);
     }
 
-    /// A leader's append shows how far its log reached.
+    /// Uses a leader's append to finalize the index to recover.
     fn learn_from(&mut self, append: &Message) {
         self.began = self.began.max((append.term, append.index));
         let Some(known) = &mut self.known else { return };
@@ -118,7 +130,7 @@ impl Lost {
     }
 }
 
-/// Records that the group's replica was restored from a backup, before anything else happens.
+/// Durably records that this replica was restored from a backup. Called before the node starts.
 pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
     let (group, recovered) = (storage.id(), storage.recovered());
     if recovered.forgotten.is_some() {
@@ -131,7 +143,7 @@ pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
 }
 
 impl Node {
-    /// Looks for proof in a message that passed the other checks. The error names the proof.
+    /// Checks a validated message for proof of data loss. The returned error describes the proof.
     pub(super) fn look_for_proof(&mut self, m: &Message) -> NodeResult<()> {
         let (group, from, term) = (self.group, m.from, self.raft.term);
         let last = self.raft.raft_log.last_index();
@@ -168,14 +180,14 @@ impl Node {
         }
         self.lost.prove(index, proved.max(term));
         self.withdraw_votes()?;
-        // Neither a candidate nor a leader any more; and a term that it once had is its term again.
+        // Step down, and restore the term that the message proves this node once had.
         if proved > term || self.raft.state != StateRole::Follower {
             self.with_raft(|raft| raft.become_follower(proved.max(term)))?;
         }
         Err(error)
     }
 
-    /// Votes and requests that have not left the node never will.
+    /// Discards the votes and vote requests that have not been sent yet.
     fn withdraw_votes(&mut self) -> NodeResult<()> {
         if self.lost.may_vote() {
             return Ok(());
@@ -184,7 +196,7 @@ impl Node {
         self.with_raft(|raft| raft.withdraw(is_vote))
     }
 
-    /// What a node that has forgotten passes on to raft of a message.
+    /// Filters a message for a node that has lost data. Returns the part that raft may process.
     pub(super) fn only_following(&mut self, mut m: Message) -> NodeResult<Option<Message>> {
         if m.get_msg_type() == MessageType::MsgAppend && m.term >= self.raft.term {
             self.lost.learn_from(&m);
@@ -194,7 +206,7 @@ impl Node {
         }
         let may_vote = self.lost.may_vote();
         match m.get_msg_type() {
-            // Silence is what a candidate gets from a node that is down.
+            // Do not respond: to the candidate, this node appears to be down.
             MessageType::MsgRequestVote
             | MessageType::MsgRequestPreVote
             | MessageType::MsgRequestVoteResponse
@@ -205,7 +217,8 @@ impl Node {
             }
             MessageType::MsgTimeoutNow if !may_vote => Err(self.must_not_vote()),
             MessageType::MsgAppend => {
-                // Raft ignores all of an append that begins below the commit index, and a probe of this leader may never begin above.
+                // Raft ignores an entire append that starts below the commit index, and this
+                // leader's probes may never start above it. Strip the committed prefix.
                 let committed = self.raft.raft_log.committed;
                 let entries = m.take_entries().into_iter();
                 let (known, new): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.index <= committed);
@@ -219,7 +232,7 @@ impl Node {
             }
             MessageType::MsgHeartbeat => {
                 m.commit = m.commit.min(self.known_to_match(m.term));
-                // An answer without the context confirms no read.
+                // Strip the context, so that the response does not confirm a read.
                 #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
                 let no_context = Vec::new().into();
                 m.set_context(no_context);
@@ -229,15 +242,16 @@ impl Node {
         }
     }
 
-    /// Up to which index the log here is certainly that of the leader of this term: all of it, if its last entry is the
-    /// leader's own.
+    /// The index up to which the local log is known to match that of the leader of `term`: the last
+    /// index if the last entry is from that term, otherwise the commit index.
     fn known_to_match(&self, term: u64) -> u64 {
         let log = &self.raft.raft_log;
         let last = log.last_index();
         if log.term(last).is_ok_and(|of_last| of_last == term) { last } else { log.committed }
     }
 
-    /// After a leader's message: helps it to find out where the log here ends, and adopts it as the one voted for.
+    /// After a message from the leader: sends the rejections that make it probe for the end of the
+    /// local log, and records a vote for it.
     pub(super) fn after_leader(
         &mut self,
         from: u64,
@@ -252,14 +266,14 @@ impl Node {
         self.with_raft(|raft| raft.adopt_leader(began, counted))
     }
 
-    /// The error of everything that would be a vote.
+    /// The error for any action that amounts to voting or campaigning.
     pub(super) fn must_not_vote(&self) -> NodeError {
         let Forgotten { index, term, .. } =
             self.lost.known().unwrap_or(Forgotten { index: 0, term: 0, is_final: false });
         NodeError::HasForgotten { group: self.group, index, term, last: self.raft.raft_log.last_index() }
     }
 
-    /// Ends the state once everything is there again.
+    /// Clears the data-loss state once the node has caught up.
     pub(super) fn recall(&mut self) {
         let Some(Forgotten { index, term, is_final: true }) = self.lost.known() else { return };
         let log = &self.raft.raft_log;

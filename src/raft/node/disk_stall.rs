@@ -1,24 +1,28 @@
-//! A leader on a log that is stuck gives up its leadership (W15).
+//! Makes a leader hand over leadership when its disk stalls (W15).
 //!
-//! A disk that hangs returns no error, and a leader's heartbeats need no disk. So it would go on leading, accept
-//! proposals, and confirm none of them, while others could. A node therefore counts the ticks during which a write of its
-//! log, of this group or another, has not ended and nothing else became durable either:
+//! A stalled disk returns no error, and heartbeats need no disk. The leader would keep leading and
+//! accepting proposals without completing any, although another member could. A node therefore
+//! counts the ticks during which a write to its log (from any group) is outstanding and nothing
+//! becomes durable:
 //!
 //! ```text
-//!                    NodeConfig::stuck_tick ticks without progress
-//!   leads ────────────────────────────────────────────────────────> hands over to the most advanced active voter
-//!     ^                                                                 │ none is active, or after an election timeout it
-//!     │                                                                 v has not taken over
-//!     └── campaigns, takes over: only once something is durable ──── steps down
+//!           NodeConfig::stuck_tick ticks without progress
+//! leader ───────────────────────────────────────────> transfers to the most advanced active voter
+//!   ^                                                     │ no voter is active, or the transfer
+//!   │                                                     v takes over an election timeout
+//!   └── may lead again once the log makes progress ── steps down
 //! ```
 //!
-//! * A transfer needs no disk here: raft sends the missing entries and `MsgTimeoutNow` before they are durable at the
-//!   leader (Raft thesis, 10.2.1). What was acknowledged is on a quorum without it, so nothing is lost; what
-//!   was only proposed may be.
-//! * The only voter of a group stays its leader, also between two configurations: nobody else could lead.
-//! * Reads stay right: an index of [`Node::read_index`] is confirmed by a quorum each time, and never by a lease.
-//! * This needs ticks. A [`Node::drive`] that has something to write may itself wait for a stuck log, for space or for the next
-//!   segment. Then there are neither ticks nor heartbeats, and the others elect a leader after an election timeout.
+//! * A transfer does not need the local disk: raft sends the missing entries and `MsgTimeoutNow`
+//!   before they are durable on the leader (Raft thesis, 10.2.1). Acknowledged entries are on a
+//!   quorum even without this write, so none is lost; entries that were only proposed may be.
+//! * A sole voter remains leader, even in a joint configuration, because no other member could
+//!   lead.
+//! * Reads remain linearizable: [`Node::read_index`] confirms every read with a quorum and never
+//!   uses a lease.
+//! * Detection needs ticks. A [`Node::drive`] with data to write may itself block on the stalled
+//!   log, waiting for buffer space or the next segment. Ticks and heartbeats then stop, and the
+//!   other members elect a leader after an election timeout.
 
 use ::raft::StateRole;
 
@@ -26,27 +30,28 @@ use super::error::NodeResult;
 use super::{Node, trace};
 use crate::Lsn;
 
-/// How long the log has been without progress.
+/// Counts the ticks for which the log has made no progress.
 #[derive(Debug, Default)]
 pub(super) struct Stuck {
-    /// Everything below was durable at the last tick.
+    /// The durable LSN at the previous tick.
     durable: Lsn,
     ticks: usize,
-    /// Leadership was offered to another member.
+    /// Whether a leadership transfer was already attempted during this stall.
     handed_over: bool,
 }
 
 impl Node {
-    /// Whether something waits for the log, and nothing has become durable since the last tick.
+    /// Whether a write is outstanding and nothing has become durable since the previous tick.
     fn is_without_progress(&self) -> bool {
         let wal = self.wal();
         wal.durable_lsn() == self.stuck.durable && wal.has_unfinished_write()
     }
 
-    /// Whether the log has been stuck for longer than a leader may be, so that this node must not lead.
+    /// Whether the log has been stalled for `stuck_tick` ticks, so that this node must not lead.
     ///
-    /// A write that is not this node's counts if a call of the log has lasted for `Options::slow_sync`: it may also be one
-    /// that waits for the next flush and for no disk, or the log's own marker block, which nobody waits for.
+    /// A write that is not this node's counts only if an I/O call has been running for
+    /// `Options::slow_sync`. Otherwise it could be a write that is merely waiting for the next
+    /// flush, or the log's own marker block, which no caller waits for.
     pub(super) fn is_stuck(&self) -> bool {
         let limit = self.config.ticks_until_stuck();
         limit > 0
@@ -55,7 +60,7 @@ impl Node {
             && (self.persists.len() > 0 || self.wal().is_busy())
     }
 
-    /// One tick of the clock; gives up leadership if the log is stuck.
+    /// Advances the stall counter by one tick, and hands over leadership if the log is stalled.
     pub(super) fn tick_writes(&mut self) -> NodeResult<()> {
         self.stuck.ticks = if self.is_without_progress() { self.stuck.ticks.saturating_add(1) } else { 0 };
         self.stuck.durable = self.wal().durable_lsn();
@@ -95,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Of the other voters that were heard from, the one with the most entries.
+    /// The recently active voter, other than this node, with the highest match index.
     fn most_advanced_voter(&self) -> Option<u64> {
         let members = self.raft.prs();
         let voters = members.conf().voters();

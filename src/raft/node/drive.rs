@@ -1,4 +1,4 @@
-//! Moves raft's Ready into the log and, once durable, out again.
+//! The Ready loop: writes raft's Ready to the log, and releases its messages once it is durable.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ use super::{Node, trace};
 use crate::raft::{Error, SnapshotPolicy, WriteBatch};
 use crate::util::mutant::mutant;
 
-/// Bytes of entries beyond which the Readys of further groups go into another batch.
+/// Target size of a batch in bytes of entries. Readys of further groups go into another batch.
 const BATCH_TARGET: u64 = 16 << 20;
 
-/// Number of attempts to build a batch if another thread writes to one of its groups in between (for example, saves a
-/// snapshot). An attempt fails only because of such a write.
+/// Number of attempts to build a batch if another thread writes to one of its groups in between
+/// (for example, saves a snapshot). An attempt fails only because of such a write.
 const CONFLICT_ATTEMPTS: usize = 64;
 
 /// The result of driving many nodes.
@@ -31,14 +31,14 @@ const CONFLICT_ATTEMPTS: usize = 64;
 pub struct Driven {
     /// Work to do; nodes without any are left out.
     pub outputs: Vec<Output>,
-    /// Nodes that have failed, by group, with the reason. The others are not affected.
+    /// The nodes that have failed, by group, with the reason. Other nodes are not affected.
     pub failed: Vec<(u64, NodeError)>,
 }
 
 /// Drives any number of nodes: all their writes go into one batch with one fsync (per log).
 ///
-/// Returns as soon as everything is submitted. Call it again when there is something new: after ticks, messages,
-/// proposals and reports, and when a batch is durable ([`Node::set_waker`]).
+/// Returns as soon as everything is submitted. Call it again when there is something new: after
+/// ticks, messages, proposals and reports, and when a batch is durable ([`Node::set_waker`]).
 pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
     let mut driven = Driven::default();
     let mut running: Vec<&mut Node> = Vec::new();
@@ -78,7 +78,8 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
     driven
 }
 
-/// How many of the first turns go into one batch: those of the same log, up to a size.
+/// The number of leading `turns` that fit into one batch: they must share a log and stay within the
+/// target size.
 fn share_of_one_batch(turns: &[Turn<'_>]) -> usize {
     let log = turns.first().map(|turn| turn.node.wal().uuid());
     let mut bytes = 0;
@@ -89,18 +90,20 @@ fn share_of_one_batch(turns: &[Turn<'_>]) -> usize {
     turns.iter().take_while(fits).count().max(1)
 }
 
-/// A node with what it is about to have written. It exists within one call, during which nothing else can reach the node.
+/// A node and the data it is about to write. The node stays mutably borrowed from taking the Ready
+/// to submitting it, so nothing can intervene.
 struct Turn<'a> {
     node: &'a mut Node,
-    /// With nothing of raft's, only the node's own bookkeeping is written.
+    /// If this is `Nothing`, only the node's own bookkeeping is written.
     taken: Taken,
     bytes: u64,
 }
 
 impl<'a> Turn<'a> {
-    /// Takes the node's Ready, if it has one, and the log has room for it and for the `ahead` bytes of others.
+    /// Takes the node's Ready, if it has one and the log has buffer space for it in addition to the
+    /// `ahead` bytes of other nodes.
     fn take(node: &'a mut Node, ahead: &mut u64) -> Option<Self> {
-        // A node that fails here stays without a turn.
+        // A node that fails here is skipped; the caller reports its failure.
         node.answer_heartbeats().ok()?;
         if !node.has_room(ahead) {
             node.with_raft(Raw::thin_answers).ok()?;
@@ -128,8 +131,8 @@ impl<'a> Turn<'a> {
     }
 }
 
-/// Writes one batch for these turns and lets each node continue from there. A turn that cannot be written fails its
-/// node, which shows at the next use of the node.
+/// Submits one batch for `turns` and advances each node. A node whose data cannot be written is
+/// marked as failed, and returns the error from its next call.
 fn write(mut turns: Vec<Turn<'_>>) {
     for _ in 0..CONFLICT_ATTEMPTS {
         let Some(first) = turns.first() else { return };
@@ -173,17 +176,19 @@ fn settle(turns: Vec<Turn<'_>>, ticket: Option<&Arc<SharedTicket>>) {
             Taken::Ready(ready) => node.submitted(Some(ready), bytes, ticket),
             Taken::Nothing => node.submitted(None, bytes, ticket),
         };
-        // An error has failed the node, which shows at its next use.
+        // An error has already marked the node as failed, and its next call returns it.
         drop(done);
     }
 }
 
 impl Node {
-    /// Processes what has become durable, passes what raft wants written to the log, and returns the work to do.
+    /// Processes completed writes, submits raft's next Ready to the log, and returns the work for
+    /// the caller.
     ///
-    /// Does not wait for durability. (Exception: the file of a leader's snapshot is written and synced within the
-    /// call, before the record that refers to it.) Call it after ticks, messages, proposals and reports, and when a
-    /// batch is durable ([`Node::set_waker`], [`Node::wait_durable`]).
+    /// Does not wait for durability. (Exception: the file of a leader's snapshot is written and
+    /// synced within the call, before the record that refers to it.) Call it after ticks, messages,
+    /// proposals and reports, and when a batch is durable ([`Node::set_waker`],
+    /// [`Node::wait_durable`]).
     ///
     /// # Errors
     /// [`NodeError::Failed`] when a write failed or the store refused it, and on every later call.
@@ -196,7 +201,8 @@ impl Node {
         }
     }
 
-    /// Waits until the oldest batch in flight is durable, then drives. Does not wait if none is in flight.
+    /// Waits until the oldest batch in flight is durable, then drives. Does not wait if none is in
+    /// flight.
     ///
     /// # Errors
     /// As [`Node::drive`].
@@ -214,12 +220,13 @@ impl Node {
         self.persists.len()
     }
 
-    /// Whether raft has anything besides more committed entries for a state machine that is far behind.
+    /// Whether to take a Ready now. While the state machine is behind, a Ready that holds only
+    /// committed entries is left in raft.
     pub(super) fn wants_ready(&self) -> bool {
         self.raft.has_ready() && (!self.is_behind() || self.raft.has_more_than_committed())
     }
 
-    /// Whether the state machine has enough to do.
+    /// Whether the state machine's backlog exceeds `max_unapplied_size`.
     pub(super) fn is_behind(&self) -> bool {
         self.applying.unapplied_bytes() > self.config.max_unapplied_size
     }
@@ -232,7 +239,7 @@ impl Node {
 
     /// Puts a Ready, and other pending writes, into a batch.
     fn stage(&self, batch: &mut WriteBatch, ready: Option<&Ready>) -> Result<(), Error> {
-        // A snapshot in the same batch keeps it.
+        // The data-loss state survives a snapshot in the same batch.
         self.lost.stage(self.group, batch)?;
         let mut writes = self.configurations.unstored().is_some() || self.owes_durable();
         if let Some(ready) = ready {
@@ -251,11 +258,12 @@ impl Node {
         if writes { self.stage_bookkeeping(batch) } else { Ok(()) }
     }
 
-    /// The applied index and the ConfState, added to what is written anyway.
+    /// Adds the applied index and the ConfState to a batch that is being written anyway.
     fn stage_bookkeeping(&self, batch: &mut WriteBatch) -> Result<(), Error> {
         let applied = self.applying.applied;
-        // While a snapshot is coming in, configuration changes below it are skipped: without them the applied index
-        // must not be stored. (To raft those entries are gone, and have term 0.)
+        // While a snapshot is pending, configuration changes below it are skipped, so the applied
+        // index must not be stored. (Raft considers those entries gone, and reports term 0 for
+        // them.)
         if self.coming_snapshot().is_none()
             && applied > self.storage.applied().0
             && let Ok(term) = self.storage.term(applied)
@@ -271,7 +279,8 @@ impl Node {
         Ok(())
     }
 
-    /// Writes applied index and ConfState now, and compacts up to an index if given; otherwise a snapshot needs them.
+    /// Writes the applied index and the ConfState immediately, and compacts up to `compact` if
+    /// given. With `None`, the write prepares for a snapshot.
     pub(super) fn write_bookkeeping(&mut self, compact: Option<u64>) -> NodeResult<()> {
         let log = self.storage.log();
         for _ in 0..CONFLICT_ATTEMPTS {
@@ -293,7 +302,8 @@ impl Node {
         Err(Error::BatchConflict { group: self.group }.into())
     }
 
-    /// The batch is ordered and readable, so raft may continue; whatever must wait goes into the queue.
+    /// Advances raft after its batch was submitted, and is therefore ordered and readable. Anything
+    /// that depends on durability is queued.
     fn submitted(
         &mut self,
         ready: Option<Ready>,
@@ -328,8 +338,9 @@ impl Node {
             commit = self.raft.raft_log.committed,
             "ready submitted"
         );
-        // A new leader without an election (a single voter) has its vote in this very Ready, and its messages in that
-        // term must not overtake it. A reply is a promise in every role.
+        // A sole voter becomes leader without an election, so its vote is in this same Ready, and
+        // its messages for the new term must wait until that is durable. Responses always wait, in
+        // every role, because they assert durability.
         let hold_all = item.changes_vote || self.persists.any_vote_change();
         for message in ready.take_messages() {
             if hold_all || !may_go_now(&message) {
@@ -378,12 +389,12 @@ impl Node {
         self.out.apply.push(apply);
     }
 
-    /// What there is to do, since it was last asked.
+    /// Takes the work that has accumulated since the previous call.
     fn take_output(&mut self) -> Output {
         std::mem::replace(&mut self.out, Output::of(self.group))
     }
 
-    /// Lets raft continue with entries for lagging members that have been read meanwhile.
+    /// Notifies raft of entries that were fetched in the background for lagging members.
     fn take_fetched(&mut self) -> NodeResult<()> {
         let shared = self.storage.shared();
         let answers = shared.fetcher().map(|fetcher| fetcher.answers(self.group)).unwrap_or_default();
@@ -396,7 +407,8 @@ impl Node {
         Ok(())
     }
 
-    /// Takes everything durable from the front of the queue, and releases what waited for it.
+    /// Pops the durable writes from the front of the queue, and releases the messages held for
+    /// them.
     fn take_durable(&mut self) -> NodeResult<()> {
         self.alive()?;
         loop {
@@ -425,8 +437,8 @@ impl Node {
                 self.proposals.passed(self.applying.handed_out, index);
                 self.hand_out(Apply::Snapshot(snapshot));
             }
-            // The entries below are gone and the snapshot's configuration is in effect: for raft, it is applied. When
-            // the state machine finishes it concerns only the state machine.
+            // The entries below the snapshot are gone and its configuration is in effect, so raft
+            // can treat it as applied. Raft does not need to know when the state machine finishes.
             if index > self.raft.raft_log.applied {
                 self.with_raft(|raft| raft.advance_apply_to(index))?;
             }
@@ -447,7 +459,8 @@ impl Node {
         );
         if message.get_msg_type() == MessageType::MsgSnapshot {
             let metadata = message.get_snapshot().get_metadata();
-            // Without data, raft has asked for another one since, or the reader failed: as if the message were lost.
+            // No data means that raft has since requested another snapshot, or that the read
+            // failed. Treat the message as lost.
             match self.storage.take_snapshot(message.to, metadata) {
                 Some(data) => self.out.snapshots.push(self.outgoing.send(message, data)),
                 None => self.with_raft(|raft| raft.report_snapshot(message.to, SnapshotStatus::Failure))?,
@@ -459,8 +472,8 @@ impl Node {
     }
 }
 
-/// Whether a leader may send this before its own write is durable (Raft thesis, 10.2.1): it promises nothing about
-/// this node's disk.
+/// Whether a leader may send this message before its own write is durable (Raft thesis, 10.2.1).
+/// These types assert nothing about the sender's disk.
 fn may_go_now(message: &Message) -> bool {
     matches!(
         message.get_msg_type(),

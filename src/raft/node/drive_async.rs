@@ -1,13 +1,13 @@
-//! Driving nodes from a task, without blocking its thread.
+//! Futures that drive nodes from an async task without blocking its thread.
 //!
 //! ```text
 //!   Driving: poll ──> set_waker, drive ──> something to do ────────────────> Ready(output)
 //!                        ^        └──────> nothing yet ──> Pending
-//!                        └── woken: a batch is durable, or failed; the log has room again
+//!                        └── woken: a batch is durable, or failed; buffer space is free
 //! ```
 //!
-//! Raft must be told at once what became of its Ready: nothing may be proposed or received in between. So a node does not
-//! take a Ready before the log has room for it.
+//! A Ready must be advanced before raft processes any other proposal or message. A node therefore
+//! takes a Ready only when the log has buffer space for it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,16 +18,18 @@ use super::error::NodeResult;
 use super::output::Output;
 use super::{Node, RECORD};
 
-/// Room for what is written besides entries: HardState, ConfState, applied index.
+/// Buffer space reserved for the HardState, ConfState and applied index.
 const BESIDE_ENTRIES: u64 = 4 << 10;
 
 impl Node {
-    /// Wakes `waker` each time a batch of this node becomes durable or fails, or entries for a lagging member were read: then [`Node::drive`] has something new.
-    /// It stays set.
+    /// Registers a waker that is woken whenever [`Node::drive`] has new work: a batch of this node
+    /// became durable or failed, or entries for a lagging member were fetched. The waker stays
+    /// registered.
     ///
-    /// From then on [`Node::drive`] does not wait for room in the log: without room, a Ready that has something to be
-    /// written stays where it is, and `waker` is woken when there is room. (Another thread that writes to the log can take
-    /// the room between the question and the submission; then the call waits.)
+    /// With a waker set, [`Node::drive`] does not block on backpressure. If the log has no buffer
+    /// space, a Ready that needs a write stays in raft, and `waker` is woken when space is
+    /// available. (The call can still block if another thread takes the space between the check and
+    /// the submission.)
     pub fn set_waker(&mut self, waker: &Waker) {
         if self.storage.shared().is_here() {
             self.persists.set_waker(waker);
@@ -38,11 +40,12 @@ impl Node {
         }
     }
 
-    /// Whether the log has room for what raft wants written, if it wants anything written, besides the `ahead` bytes of other nodes, to which it is
-    /// added. Always, if the node may block.
+    /// Whether the log has buffer space for raft's pending writes, in addition to the `ahead` bytes
+    /// claimed by other nodes. On success, adds this node's bytes to `ahead`. Always true for a
+    /// node without a waker, which may block.
     pub(super) fn has_room(&mut self, ahead: &mut u64) -> bool {
         if !self.raft.wants_written() && self.configurations.unstored().is_none() {
-            // Messages alone need no room: a leader's heartbeats, or a transfer of leadership.
+            // Messages alone, such as heartbeats or a leadership transfer, need no buffer space.
             self.persists.leave_room();
             return true;
         }
@@ -56,11 +59,12 @@ impl Node {
         is_there
     }
 
-    /// Drives the node until there is something to do: ready with the first output that is not empty. Sets the node's
-    /// waker, and never blocks (with the exceptions of [`Node::drive`] and [`Node::set_waker`]).
+    /// Drives the node until it has work for the caller, and resolves to the first non-empty
+    /// output. Sets the node's waker, and never blocks (apart from the exceptions listed at
+    /// [`Node::drive`] and [`Node::set_waker`]).
     ///
-    /// It sees what becomes durable. Ticks, messages, proposals and reports reach the node between two of these futures:
-    /// drop this one when there is such an event, and await a new one afterwards. Nothing is lost by that.
+    /// The future wakes when writes become durable. To deliver a tick, message, proposal or report,
+    /// drop the future, call the node, and await a new future. It is cancellation safe.
     ///
     /// # Errors
     /// As [`Node::drive`].
@@ -87,7 +91,7 @@ impl Node {
     }
 }
 
-/// Drives a node until there is something to do; made by [`Node::drive_async`].
+/// The future returned by [`Node::drive_async`].
 #[derive(Debug)]
 #[must_use = "the node is not driven unless this is awaited"]
 pub struct Driving<'a> {
@@ -106,15 +110,16 @@ impl Future for Driving<'_> {
     }
 }
 
-/// Like [`Node::drive_async`], for any number of nodes, whose writes share batches as in [`drive_all`]: ready when one of
-/// them has something to do, or has failed. A failed node makes it ready at once, so leave it out the next time.
+/// Like [`Node::drive_async`] for any number of nodes, whose writes share batches as in
+/// [`drive_all`]. Resolves when any node has output or has failed. A failed node resolves it
+/// immediately, so leave that node out of the next call.
 ///
-/// Each time it is woken it drives all of them.
+/// Every wake-up drives all of the nodes.
 pub fn drive_all_async<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> DrivingAll<'a> {
     DrivingAll { nodes: nodes.into_iter().collect() }
 }
 
-/// Drives nodes until there is something to do; made by [`drive_all_async`].
+/// The future returned by [`drive_all_async`].
 #[derive(Debug)]
 #[must_use = "the nodes are not driven unless this is awaited"]
 pub struct DrivingAll<'a> {

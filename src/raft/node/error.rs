@@ -14,7 +14,7 @@ pub type NodeResult<T> = std::result::Result<T, NodeError>;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The store refused or failed.
+    /// The store rejected the operation or failed.
     #[error(transparent)]
     Storage(#[from] Error),
 
@@ -42,14 +42,15 @@ pub enum NodeError {
         log: Option<u64>,
     },
 
-    /// A node of this process drives the group already.
+    /// Another node in this process is already driving the group.
     #[error("group {group}: a node drives it already. Drop that one first, or use it")]
     AlreadyDriven {
         /// The group.
         group: u64,
     },
 
-    /// Only the leader can do this. The request was not accepted and can be sent to the leader unchanged.
+    /// Only the leader can do this. The request was not accepted and can be sent to the leader
+    /// unchanged.
     #[error(
         "group {group}: this node is not the leader: {}",
         leader.map_or_else(|| "none is known, so ask again later".to_owned(), |id| format!("ask node {id}, which is"))
@@ -70,7 +71,7 @@ pub enum NodeError {
         why: &'static str,
     },
 
-    /// A configuration change that would be lost or do harm.
+    /// A configuration change was rejected because raft would drop it or it is unsafe.
     #[error("group {group}: configuration change refused: {why}")]
     ConfChangeRefused {
         /// The group.
@@ -93,8 +94,8 @@ pub enum NodeError {
         max: u64,
     },
 
-    /// As many bytes are waiting to be passed to the log as the configuration allows. Drive the node and try again;
-    /// raft resends a message lost this way.
+    /// Backpressure: the unwritten entries have reached the configured limit. Drive the node and
+    /// retry. Raft resends a message that was dropped for this reason.
     #[error("group {group}: {bytes} bytes are waiting to be written: drive the node and try again")]
     Busy {
         /// The group.
@@ -127,9 +128,9 @@ pub enum NodeError {
         why: &'static str,
     },
 
-    /// A leader has proof that this node stored entries that it does not have. The directory was exchanged or reset to
-    /// an older state. The node follows, but neither votes nor campaigns until it has them again
-    /// ([`NodeStatus::forgotten`](super::NodeStatus::forgotten)).
+    /// A leader's message proves that this node once stored entries that it no longer has: its
+    /// directory was swapped or rolled back. The node keeps following, but neither votes nor
+    /// campaigns until it has caught up ([`NodeStatus::forgotten`](super::NodeStatus::forgotten)).
     #[error(
         "group {group}: leader {from} has proof that this node stored entries up to {commit}, but its log ends at {last}: \
          acknowledged entries are gone. It neither votes nor campaigns until it has them again. Find out what \
@@ -142,12 +143,12 @@ pub enum NodeError {
         from: u64,
         /// The index that this node once acknowledged.
         commit: u64,
-        /// Where its log ends now.
+        /// The last index in its log now.
         last: u64,
     },
 
-    /// Another node has proof that this node once was in a term that its log does not know. As with
-    /// [`NodeError::LostEntries`], the directory was exchanged or reset to an older state.
+    /// Another node's message proves that this node once took part in a term above the one in its
+    /// log. As with [`NodeError::LostEntries`], the directory was swapped or rolled back.
     #[error(
         "group {group}: node {from} has proof that this node took part in term {told}, but its log knows only term {term}: \
          acknowledged entries or votes are gone. It neither votes nor campaigns until it has caught up with a leader. \
@@ -164,7 +165,7 @@ pub enum NodeError {
         term: u64,
     },
 
-    /// The node has lost what it acknowledged, and neither votes nor campaigns until it has it again.
+    /// The node has lost acknowledged data, and neither votes nor campaigns until it has caught up.
     #[error(
         "group {group}: this node has lost what it acknowledged in term {term} or before: it neither votes nor campaigns until \
          its log, which ends at {last}, has index {index} again. Let a leader bring it up to date, or remove it from \
@@ -177,11 +178,12 @@ pub enum NodeError {
         index: u64,
         /// The term of the proof.
         term: u64,
-        /// Where its log ends.
+        /// The last index in its log.
         last: u64,
     },
 
-    /// A response from, or a request about, a node that is not another member of this group's configuration.
+    /// A response from, or a request about, a node that is not another member of this group's
+    /// configuration.
     #[error("group {group}: node {peer} is not another member: check the id, and drop messages from it")]
     UnknownPeer {
         /// The group.
@@ -219,7 +221,7 @@ pub enum NodeError {
         why: String,
     },
 
-    /// Not possible at this moment; nothing is wrong.
+    /// The operation is temporarily not possible. Retry later.
     #[error("group {group}: not now: {why}")]
     NotNow {
         /// The group.
@@ -228,19 +230,20 @@ pub enum NodeError {
         why: &'static str,
     },
 
-    /// The node failed earlier and is inactive: it sends nothing, votes for no one, acknowledges nothing. Nodes of other groups
-    /// have failed only if the log has.
+    /// The node failed earlier and is inactive: it does not send, vote or acknowledge. Nodes of
+    /// other groups are affected only if the log itself failed.
     #[error(
         "group {group}: the node has failed and is inactive: {cause}. When that is mended, start it again"
     )]
     Failed {
         /// The group.
         group: u64,
-        /// What happened.
+        /// The original error.
         cause: Arc<NodeError>,
     },
 
-    /// The log of the group is not as this node left it: something else wrote entries, or a snapshot, to it. The node has failed.
+    /// Something other than this node wrote entries or a snapshot to its group. The node has
+    /// failed.
     #[error(
         "group {group}: its log ends at {found}, and this node had left it at {last}: something else writes to it. Let only the \
          node write entries and snapshots of its group"
@@ -254,8 +257,8 @@ pub enum NodeError {
         found: u64,
     },
 
-    /// Raft refused for a reason of its own, which is not expected for anything that goes through a node. Errors of
-    /// the store come as [`NodeError::Storage`].
+    /// Raft itself returned an error, which is not expected for calls made through a node. Errors
+    /// of the store are reported as [`NodeError::Storage`].
     #[error(
         "group {group}: raft refused: {what}. Nothing was accepted. This is not expected; please report it"
     )]
@@ -267,7 +270,7 @@ pub enum NodeError {
     },
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message rather than the fields, like [`crate::Error`].
 impl fmt::Debug for NodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -275,14 +278,14 @@ impl fmt::Debug for NodeError {
 }
 
 impl NodeError {
-    /// Whether the node has failed and must be started again. All other errors refuse one call: to raft, a message that was refused is
-    /// a lost one, and a program goes on.
+    /// Whether the node has failed and must be restarted. Every other error rejects only one call,
+    /// and the application can continue: raft treats a rejected message as a lost one.
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         matches!(self, NodeError::Failed { .. })
     }
 
-    /// An error of raft's own: it does not see those of the store.
+    /// Wraps an error that originates in raft. Storage errors never reach raft.
     pub(super) fn of_raft(group: u64, e: &::raft::Error) -> NodeError {
         NodeError::Raft { group, what: e.to_string() }
     }

@@ -1,8 +1,9 @@
-//! `Node`: drives one member of one Raft group so that the usual mistakes cannot be written.
+//! `Node`: a safe driver for one member of one Raft group.
 //!
-//! tikv/raft leaves the sequence of steps to its user: write a Ready, wait until it is durable, only then advance,
-//! send these messages before and those after, apply, report. Each step can be forgotten or swapped, and raft notices
-//! late or never. A `Node` owns the `RawNode`, never lends it, and performs all of these steps itself:
+//! tikv/raft leaves the Ready loop to its user: write a Ready, wait until it is durable, only then
+//! advance, send some messages before that and others after, apply, report. Any step can be omitted
+//! or reordered, and raft notices late or never. A `Node` owns the `RawNode`, never exposes it, and
+//! performs all of these steps itself:
 //!
 //! ```text
 //!     tick, step, propose, campaign, read_index, transfer_leader, report_applied
@@ -16,13 +17,15 @@
 //!        └──── durable, in order: on_persist_ready, votes and acknowledgements ─> Output <─┘
 //! ```
 //!
-//! * Between a Ready and its submission nothing can interfere: it is a single call with `&mut self`.
-//! * Whatever depends on durability (an acknowledgement, a vote, a leader's own match) stays inside the node until
-//!   the ticket is durable. There is no handle that a caller could drop, forget or resolve too early.
-//! * A failed write ends the node: nothing is sent any more, and every later call returns the reason
+//! * Nothing can intervene between taking a Ready and submitting it: both happen in one call with
+//!   `&mut self`.
+//! * Everything that depends on durability (acknowledgements, votes, the leader's own match index)
+//!   is held inside the node until the ticket is durable. There is no handle that a caller could
+//!   drop, leak or resolve too early.
+//! * A failed write stops the node: it sends nothing more, and every later call returns the cause
 //!   ([`NodeError::Failed`]).
-//! * The caller runs the state machine, on any thread, and reports progress with [`Node::report_applied`]. Nothing
-//!   here waits for it.
+//! * The caller runs the state machine, on any thread, and reports progress with
+//!   [`Node::report_applied`]. The node never blocks on it.
 //!
 //! # States
 //!
@@ -30,12 +33,12 @@
 //!   new ──> running ──(a write failed, or the store refused a Ready)──> failed ──> dropped, started again
 //! ```
 //!
-//! A `Node` has no thread and no clock of its own. A process with thousands of groups owns thousands of nodes, ticks
-//! them, and calls [`drive_all`] over those that have something to do.
+//! A `Node` has no thread and no clock of its own. A process with thousands of groups owns
+//! thousands of nodes, ticks them, and calls [`drive_all`] over those that have something to do.
 //!
-//! # What does not compile
+//! # Mistakes that do not compile
 //!
-//! Advancing before the disk, or doing something in between: the `RawNode` is private.
+//! Advancing raft before the write is durable: the `RawNode` is private.
 //!
 //! ```compile_fail,E0616
 //! fn early(node: &mut seawall::raft::Node) {
@@ -43,8 +46,8 @@
 //! }
 //! ```
 //!
-//! Proposing, ticking or stepping between a Ready and its submission: there is no intermediate value to hold, and
-//! nodes are borrowed while they are driven.
+//! Proposing, ticking or stepping between a Ready and its submission: there is no intermediate
+//! value to hold, and nodes are borrowed while they are driven.
 //!
 //! ```compile_fail,E0499
 //! fn between(a: &mut seawall::raft::Node) {
@@ -53,7 +56,7 @@
 //! }
 //! ```
 //!
-//! The chapter [Raft in an afternoon](crate::guide::raft) has a whole program.
+//! The chapter [Raft in an afternoon](crate::guide::raft) has a complete program.
 
 mod apply;
 mod campaigning;
@@ -107,43 +110,45 @@ pub use self::snapshot::incoming::{IncomingSnapshot, SnapshotReceiving};
 pub use self::snapshot::outgoing::OutgoingSnapshot;
 pub use self::status::{Membership, NodeStatus, PeerState, PeerStatus, Role};
 
-/// Maximum size of a record in addition to an entry's data and context: header, length of the context, padding.
+/// Maximum overhead of an entry's record beyond its data and context: header, context length and
+/// padding.
 const RECORD: u64 = 40 + 4 + 7;
 
 /// One member of one group. See the [module](self).
 pub struct Node {
-    /// Which member of which group it is.
+    /// Identity, configuration and storage.
     config: NodeConfig,
     group: u64,
     storage: GroupStorage,
 
-    /// Raft, which only its own methods change, and what was written for it: whatever depends on a write waits there until
-    /// the write is durable.
+    /// The raft state machine, and the queue of its submitted writes. Anything that depends on a
+    /// write is held in the queue until the write is durable.
     raft: Raw,
     persists: Persists,
 
-    /// The state machine. It has applied no more than it was handed out, and was handed out only what is committed.
+    /// Apply progress. Invariant: applied <= handed out <= committed.
     applying: Applying,
     configurations: Configurations,
     install: Option<Install>,
 
-    /// What the program waits for. Each request has one outcome, at the latest when its time is up.
+    /// Pending client requests. Each gets exactly one outcome, at the latest at its deadline.
     proposals: Proposals,
     reads: Reads,
 
-    /// Snapshots from and for other members. One that does not arrive is given up in time.
+    /// Snapshot transfers. A transfer that makes no progress times out.
     incoming: Incoming,
     outgoing: Outgoing,
 
-    /// Why it must not vote or lead: it has lost what it acknowledged, or its log hangs.
+    /// Conditions that bar the node from voting or leading: lost acknowledged data, and a stalled
+    /// disk.
     lost: Lost,
     stuck: Stuck,
 
-    /// What the next drive returns. Once the node has failed, nothing leaves it.
+    /// The output for the next `drive`, and the cause of failure. A failed node produces no output.
     out: Output,
     failed: Option<Arc<NodeError>>,
 
-    /// No other node drives the group. Given up last.
+    /// The exclusive right to drive the group. Declared last so that it is released last.
     _drive: Drive,
 }
 
@@ -154,12 +159,12 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Starts the node on its group's storage. A node that joins a group later is created without members
-    /// (`ConfState::default()`), and waits for a snapshot that includes it.
+    /// Starts the node on its group's storage. A node that joins a group later is created without
+    /// members (`ConfState::default()`), and waits for a snapshot that includes it.
     ///
     /// # Errors
-    /// [`NodeError::InvalidConfig`], [`NodeError::WrongDirectory`], [`NodeError::AlreadyDriven`]; [`NodeError::Storage`] with the
-    /// errors of [`GroupStorage::start_from`].
+    /// [`NodeError::InvalidConfig`], [`NodeError::WrongDirectory`], [`NodeError::AlreadyDriven`];
+    /// [`NodeError::Storage`] with the errors of [`GroupStorage::start_from`].
     pub fn new(config: NodeConfig, storage: GroupStorage) -> NodeResult<Node> {
         storage.shared().check_opener()?;
         let group = storage.id();
@@ -232,19 +237,20 @@ impl Node {
         Some(self.raft.leader_id).filter(|id| *id != 0)
     }
 
-    /// One tick of the clock: elections, heartbeats, deadlines. A leader whose log is stuck gives up its leadership
-    /// ([`NodeConfig::stuck_tick`]).
+    /// Advances the logical clock by one tick, which drives elections, heartbeats and deadlines. A
+    /// leader whose disk has stalled hands over leadership ([`NodeConfig::stuck_tick`]).
     ///
     /// # Errors
-    /// [`NodeError::Failed`], also when the log was poisoned by another group.
+    /// [`NodeError::Failed`], including when another group's write poisoned the log.
     pub fn tick(&mut self) -> NodeResult<()> {
         self.check_log()?;
         self.proposals.expire();
         self.reads.expire(self.group, &mut self.out.failed_reads);
         self.watch_snapshots()?;
         self.tick_writes()?;
-        // A leader's ticks are heartbeats and must continue. A follower's ticks lead to an election, in which raft
-        // 0.7.0 panics while the log is unsettled; so its clock stops for the duration of an fsync.
+        // A leader must keep ticking to send heartbeats. A follower's ticks can start an election,
+        // in which raft 0.7.0 panics if the log is not fully durable, so its clock pauses during
+        // the fsync.
         if self.raft.state == StateRole::Leader || self.may_campaign() {
             self.with_raft(Raw::tick)?;
         }
@@ -254,13 +260,13 @@ impl Node {
     /// Processes a message from a peer.
     ///
     /// # Errors
-    /// A message that is not for this node, that no correct peer sends, or that would make raft panic;
-    /// [`NodeError::Busy`] when too much is waiting to be written. The message is then dropped, which raft can
-    /// handle.
+    /// A message that is not for this node, that no correct peer sends, or that would make raft
+    /// panic; [`NodeError::Busy`] when too much is waiting to be written. The message is then
+    /// dropped, which raft can handle.
     ///
-    /// [`NodeError::LostEntries`] or [`NodeError::LostTerm`] each time a message proves that this node has forgotten what it
-    /// acknowledged. It then neither votes nor campaigns until it has that again ([`NodeStatus::forgotten`]), and
-    /// continues to follow.
+    /// [`NodeError::LostEntries`] or [`NodeError::LostTerm`] for each message that proves that this
+    /// node has lost acknowledged data. The node keeps following, but neither votes nor campaigns
+    /// until it has caught up ([`NodeStatus::forgotten`]).
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
         self.check_message(&message)?;
@@ -297,7 +303,8 @@ impl Node {
         proof.and(done)
     }
 
-    /// Transfers leadership to another voter. Proposals are refused until the transfer completes or is abandoned.
+    /// Transfers leadership to another voter. Proposals are refused until the transfer completes or
+    /// is abandoned.
     ///
     /// # Errors
     /// [`NodeError::NotLeader`], [`NodeError::UnknownPeer`].
@@ -318,8 +325,8 @@ impl Node {
         self.with_raft(|raft| raft.report_unreachable(peer))
     }
 
-    /// Reports whether a snapshot (a message of type `MsgSnapshot`) was delivered to this peer. Without this report
-    /// nothing more is sent to the peer.
+    /// Reports whether a snapshot (a message of type `MsgSnapshot`) was delivered to this peer.
+    /// Without this report nothing more is sent to the peer.
     ///
     /// # Errors
     /// [`NodeError::UnknownPeer`], [`NodeError::Failed`].
@@ -350,8 +357,9 @@ impl Node {
         Some(NodeError::Failed { group: self.group, cause: Arc::clone(cause) })
     }
 
-    /// As [`Node::alive`]. A poisoned log fails the node, whichever group on it met the error: it could go on sending heartbeats
-    /// as a leader, and would never acknowledge anything again.
+    /// Like [`Node::alive`], and also fails the node if the log is poisoned, whichever group hit
+    /// the error. Otherwise a leader would keep sending heartbeats without ever acknowledging
+    /// anything again.
     pub(super) fn check_log(&mut self) -> NodeResult<()> {
         self.alive()?;
         match self.wal().poisoned() {
@@ -360,7 +368,8 @@ impl Node {
         }
     }
 
-    /// Calls raft, which may read from the log. If that fails, so does the node, and nothing that raft did leaves it.
+    /// Calls into raft, which may read from the log. A failed read fails the node, and discards any
+    /// output of the call.
     fn with_raft<T>(&mut self, call: impl FnOnce(&mut Raw) -> NodeResult<T>) -> NodeResult<T> {
         call(&mut self.raft).map_err(|e| self.fail(e))
     }
@@ -401,7 +410,8 @@ impl Node {
         }
     }
 
-    /// Whether there is room for `more` bytes in this many entries, besides those waiting for the next Ready.
+    /// Returns `Busy` if `entries` more entries with `more` bytes would exceed the limits on
+    /// unwritten data.
     fn check_room(&self, more: u64, entries: usize) -> NodeResult<()> {
         let waiting = self.raft.raft_log.unstable();
         let unwritten = waiting.entries_size as u64;

@@ -1,4 +1,4 @@
-//! What a driven node wants its caller to do.
+//! `Output`: the work that a driven node returns to its caller.
 
 use std::io;
 
@@ -8,32 +8,38 @@ use super::apply::Apply;
 use super::reads::{ReadError, ReadId};
 use super::snapshot::outgoing::OutgoingSnapshot;
 
-/// Work for the caller of a node, in any order; to raft, a lost message is a lost packet.
+/// Work for the caller of a node. The fields can be handled in any order. Raft tolerates lost
+/// messages.
 #[derive(Debug, Default)]
 #[must_use = "messages must be sent and committed entries applied"]
 #[non_exhaustive]
 pub struct Output {
     /// The group.
     pub group: u64,
-    /// Messages to send, each to the node in its `to`. Everything they promise is durable.
+    /// Messages to send, each to the node in its `to` field. All state that they assert is durable.
     pub messages: Vec<Message>,
     /// Snapshots to stream, each to one member; small ones can be turned into messages
     /// ([`OutgoingSnapshot::into_message`]).
     pub snapshots: Vec<OutgoingSnapshot>,
-    /// Work to apply in this order and report with [`Node::report_applied`](super::Node::report_applied).
+    /// Work to apply in this order and report with
+    /// [`Node::report_applied`](super::Node::report_applied).
     pub apply: Vec<Apply>,
-    /// Requests of [`Node::read_index`](super::Node::read_index) that get no answer any more.
+    /// Requests of [`Node::read_index`](super::Node::read_index) that have failed.
     pub failed_reads: Vec<(ReadId, ReadError)>,
-    /// Whether the node was removed from its group by a change that it has just applied: it takes no part any more, and can
-    /// be dropped, with its group ([`RaftLog::remove_group`](crate::raft::RaftLog::remove_group)). Said once;
-    /// [`NodeStatus::membership`](super::NodeStatus::membership) remains. A voter that was away when it was removed learns of it when it
-    /// asks for votes, if the leader still has the entries that it lacks. A learner may never learn of it.
+    /// Whether the node has just applied its own removal from the group. It no longer participates,
+    /// and can be dropped together with its group
+    /// ([`RaftLog::remove_group`](crate::raft::RaftLog::remove_group)). This flag is set once;
+    /// [`NodeStatus::membership`](super::NodeStatus::membership) keeps showing the state. A voter
+    /// that was offline during its removal finds out when it requests votes, provided that the
+    /// leader still has the entries it lacks. A learner may never find out.
     pub removed: bool,
-    /// A member waits for a snapshot at this index or above, and the group has none that can be read: save one
-    /// ([`Node::snapshot_writer`](super::Node::snapshot_writer)). This happens after a member was added, which learns the members from it. Said again
-    /// after each tick until it is saved; never where snapshots are made on demand.
+    /// A member needs a snapshot at or above this index, and the group has no readable one: save
+    /// one with [`Node::snapshot_writer`](super::Node::snapshot_writer). This happens after a
+    /// member is added, because a new member learns the configuration from a snapshot. Repeated
+    /// after each tick until the snapshot is saved. Never set if snapshots are created on demand.
     pub wanted_snapshot: Option<u64>,
-    /// Answers to [`Node::read_index`](super::Node::read_index): a state machine that has applied the index may serve the read.
+    /// Answers to [`Node::read_index`](super::Node::read_index): a state machine that has applied
+    /// the index may serve the read.
     pub reads: Vec<(ReadId, u64)>,
 }
 
@@ -42,11 +48,12 @@ impl Output {
         Output { group, ..Output::default() }
     }
 
-    /// Reads the snapshots into memory and adds them to the messages, for a program whose snapshots are small.
+    /// Reads the snapshots into memory and adds them to the messages. For applications with small
+    /// snapshots.
     ///
     /// # Errors
-    /// Those of reading the data; the snapshot in question is then reported as failed, and the rest of the output is
-    /// complete.
+    /// An error from reading the data. That snapshot is reported as failed; the rest of the output
+    /// is complete.
     pub fn inline_snapshots(&mut self) -> io::Result<()> {
         let mut failed = Ok(());
         for snapshot in std::mem::take(&mut self.snapshots) {

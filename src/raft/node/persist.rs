@@ -1,4 +1,4 @@
-//! Writes submitted and not yet durable, and the queue of what must wait for them.
+//! The queue of writes that are submitted but not yet durable, with the messages held for them.
 //!
 //! ```text
 //!   raft's Ready ──> one batch, submitted ──> InFlight { its number, the messages that must wait, the ticket }
@@ -8,7 +8,8 @@
 //!                              ticket failed  ──> the node fails; the messages are never seen
 //! ```
 //!
-//! The queue belongs to the node. There is no value that a caller could drop, forget or resolve too early.
+//! The queue belongs to the node. There is no value that a caller could drop, forget or resolve too
+//! early.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -79,7 +80,8 @@ impl SharedTicket {
 
     /// The outcome, if known. Does not block.
     fn outcome(self: &Arc<Self>) -> Option<Result<()>> {
-        // Only held by a thread that polls, or by one that waits and will notify: "not yet" is a correct answer.
+        // The lock is held only by a thread that polls or waits, and that notifies once it has the
+        // outcome. So `None` is a correct answer.
         let mut state = self.state.try_lock()?;
         let done = match &mut *state {
             TicketState::Done(outcome) => return Some(outcome.clone()),
@@ -94,7 +96,7 @@ impl SharedTicket {
         };
         *state = TicketState::Done(done.clone());
         drop(state);
-        // Whoever could not look meanwhile.
+        // Wake the pollers whose `try_lock` failed in the meantime.
         self.notify();
         Some(done)
     }
@@ -114,7 +116,7 @@ impl SharedTicket {
     }
 }
 
-/// One batch's content for one group, and what waits for it.
+/// One group's part of a submitted batch, and the actions to take once it is durable.
 #[derive(Debug)]
 pub(super) struct InFlight {
     /// The Ready's number; `None` if only the node's own bookkeeping was written.
@@ -123,7 +125,7 @@ pub(super) struct InFlight {
     pub(super) messages: Vec<Message>,
     /// The installed snapshot.
     pub(super) snapshot: Option<Installed>,
-    /// Whether it is the notice of a snapshot.
+    /// Whether the write is a snapshot announcement.
     pub(super) notice: bool,
     /// Whether it holds entries or a snapshot.
     pub(super) changes_log: bool,
@@ -133,12 +135,13 @@ pub(super) struct InFlight {
     pub(super) bytes: u64,
     /// When it was submitted.
     pub(super) since: Instant,
-    /// `None` if nothing had to be written: as durable as what came before.
+    /// `None` if nothing had to be written. The item then completes with its predecessor in the
+    /// queue.
     pub(super) ticket: Option<Arc<SharedTicket>>,
 }
 
 impl InFlight {
-    /// Bookkeeping, which nothing waits for.
+    /// An item with no Ready and no held messages.
     pub(super) fn of(bytes: u64, ticket: Option<&Arc<SharedTicket>>) -> Self {
         InFlight {
             number: None,
@@ -155,12 +158,12 @@ impl InFlight {
 }
 
 impl InFlight {
-    /// Whether nothing was written, so that only answers wait here.
+    /// Whether the item wrote nothing and only holds responses.
     fn is_for_answers(&self) -> bool {
         self.ticket.is_none() && self.snapshot.is_none() && !self.notice
     }
 
-    /// Adds what waits for the same writes.
+    /// Merges a later item that waits for the same writes.
     fn join(&mut self, later: InFlight) {
         self.number = later.number.or(self.number);
         self.changes_log |= later.changes_log;
@@ -171,7 +174,8 @@ impl InFlight {
     }
 }
 
-/// Of the answers to a member's heartbeats the last one is enough; and of those that confirm reads, because each confirms all earlier ones.
+/// Coalesces heartbeat responses. For each peer, keeps the last response without a read context and
+/// the last one with one; the latter also confirms all earlier reads.
 pub(super) fn keep_last_answers(messages: &mut Vec<Message>) {
     let answers = |m: &Message| {
         (m.get_msg_type() == MessageType::MsgHeartbeatResponse).then_some((m.to, m.context.is_empty()))
@@ -188,7 +192,7 @@ pub(super) fn keep_last_answers(messages: &mut Vec<Message>) {
     messages.reverse();
 }
 
-/// A snapshot that the log has once the batch is durable.
+/// A snapshot that is installed in the log once the batch is durable.
 #[derive(Debug)]
 pub(super) struct Installed {
     pub(super) index: u64,
@@ -200,14 +204,14 @@ pub(super) struct Installed {
 #[derive(Debug, Default)]
 pub(super) struct Persists {
     queue: VecDeque<InFlight>,
-    /// Set if the node must not block.
+    /// Set in async use, where the node must not block.
     waker: Option<Waker>,
     submitter: Option<Submitter>,
 }
 
 impl Persists {
     pub(super) fn push(&mut self, item: InFlight) {
-        // Otherwise answers to heartbeats would pile up behind a write that hangs.
+        // Merge, or heartbeat responses would pile up behind a stalled write.
         if let Some(last) =
             self.queue.back_mut().filter(|last| last.is_for_answers() && item.is_for_answers())
         {
@@ -229,15 +233,16 @@ impl Persists {
         }
     }
 
-    /// Whether a batch of this size can be submitted without waiting; if not, the waker will be woken. Always, if the node may block.
+    /// Whether a batch of this size can be submitted without blocking. If not, the waker is woken
+    /// when it can. Always true without a waker.
     pub(super) fn has_room(&mut self, wal: &Wal, bytes: u64) -> bool {
         let Some(waker) = &self.waker else { return true };
         let submitter = self.submitter.get_or_insert_with(|| wal.submitter());
-        // An error of the log is that of the submission, which fails the node.
+        // An error also counts as ready: the submission returns it again, and fails the node.
         submitter.poll_room(&mut Context::from_waker(waker), bytes.min(wal.max_batch_size())).is_ready()
     }
 
-    /// Nothing is to be submitted for now.
+    /// Leaves the wait queue for buffer space, because there is nothing to submit.
     pub(super) fn leave_room(&mut self) {
         if let Some(submitter) = &mut self.submitter {
             submitter.leave();
@@ -248,7 +253,7 @@ impl Persists {
         self.queue.len()
     }
 
-    /// Takes the oldest one if it is durable; an error if its write failed.
+    /// Pops the oldest item if it is durable. Returns an error if its write failed.
     pub(super) fn pop_durable(&mut self) -> Result<Option<InFlight>> {
         match self.queue.front() {
             None => Ok(None),
@@ -261,7 +266,7 @@ impl Persists {
         }
     }
 
-    /// Blocks until the oldest one is durable or has failed.
+    /// Blocks until the oldest item is durable or has failed.
     pub(super) fn wait_oldest(&self) -> Result<()> {
         match self.queue.front().and_then(|item| item.ticket.as_ref()) {
             Some(ticket) => ticket.wait(),

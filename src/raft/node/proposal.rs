@@ -1,4 +1,4 @@
-//! Proposals: from `propose` to "applied", or to a definite statement of their fate.
+//! Proposals: tracks each one from `propose` until it is applied or fails.
 //!
 //! ```text
 //!   propose ──NotLeader, Dropped──> never accepted (the caller gets the error; there is no handle)
@@ -14,11 +14,12 @@
 //!   committed with its own term and context, handed out, reported as applied ──> Applied
 //! ```
 //!
-//! Losing leadership decides nothing: the next leader may commit the entry or overwrite it. The proposal stays open
-//! until its index is committed here with one term or another, or until the deadline.
+//! Losing leadership does not resolve a proposal: the next leader may commit the entry or overwrite
+//! it. The proposal stays pending until an entry at its index is committed on this node, or until
+//! its deadline.
 //!
-//! The entry's `context` is reserved for the node: 24 bytes that no other proposal of any node or any run of this
-//! node has. An entry is recognised by index, term *and* context.
+//! The entry's `context` is reserved for the node: 24 bytes that are unique across all nodes and
+//! restarts. An entry is matched by index, term *and* context.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,16 +38,17 @@ use super::error::{NodeError, NodeResult};
 use super::raw_node::Raw;
 use crate::io::Process;
 
-/// Identifies a proposal: no other of any node, or of any run of this node, has the same.
+/// Identifies a proposal. Unique across all nodes and restarts.
 ///
-/// A program that answers a client with what the state machine returned keeps the client under this id, and looks it up for
-/// each entry that it applies ([`ProposalId::of`]). Entries of other nodes have ids that are not found.
+/// To reply to a client with the state machine's result, store the client under this id, and look
+/// up [`ProposalId::of`] for each applied entry. The lookup finds nothing for entries proposed on
+/// other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProposalId(EntryContext);
 
 impl ProposalId {
-    /// The proposal that this entry came from; `None` for an entry that raft made itself, or that was not proposed by a
-    /// [`Node`](super::Node).
+    /// The proposal that this entry came from; `None` for an entry that raft made itself, or that
+    /// was not proposed by a [`Node`](super::Node).
     #[must_use]
     pub fn of(entry: &Entry) -> Option<ProposalId> {
         EntryContext::from_bytes(&entry.context).map(ProposalId)
@@ -66,7 +68,8 @@ pub struct Applied {
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposalError {
-    /// An entry of another leader was committed in its place. It had no effect and never will.
+    /// Another leader's entry was committed at the proposal's index. The proposal had no effect and
+    /// never will.
     #[error(
         "group {group}: another leader's entry was committed at index {index} in its place; propose it again{}",
         leader.map_or_else(String::new, |id| format!(" at node {id}"))
@@ -79,7 +82,8 @@ pub enum ProposalError {
         /// The leader, if known.
         leader: Option<u64>,
     },
-    /// The configuration change was committed, but every node rejects it because it does not fit the configuration.
+    /// The configuration change was committed, but every node rejects it because it does not fit
+    /// the configuration.
     #[error(
         "group {group}: the configuration change at index {index} was rejected and has no effect: {why}; check \
          `Node::conf_state`, and propose a change that fits it"
@@ -129,7 +133,7 @@ pub enum ProposalError {
     },
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message rather than the fields, like [`crate::Error`].
 impl fmt::Debug for ProposalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -152,8 +156,8 @@ struct Fate {
 
 /// A pending proposal. Block on it with [`Proposal::wait`], or await it.
 ///
-/// Neither waits beyond the deadline: `wait` enforces it itself; a future is ended by the node's
-/// [`tick`](super::Node::tick). It may be dropped without affecting the entry.
+/// Both end at the deadline: `wait` enforces it itself, and the future is woken by the node's
+/// [`tick`](super::Node::tick). Dropping the handle does not affect the entry.
 #[derive(Debug)]
 #[must_use]
 pub struct Proposal {
@@ -177,7 +181,7 @@ impl Proposal {
         (self.at.index, self.at.term)
     }
 
-    /// When it is abandoned.
+    /// The time at which the proposal times out.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         self.deadline
@@ -189,10 +193,11 @@ impl Proposal {
         self.fate.slot.lock().outcome.clone()
     }
 
-    /// Waits for the outcome, at most until the deadline. Must not be called on the thread that drives the node.
+    /// Waits for the outcome, at most until the deadline. Must not be called on the thread that
+    /// drives the node.
     ///
     /// # Errors
-    /// [`ProposalError`] with its fate.
+    /// A [`ProposalError`] that says whether the proposal may still take effect.
     pub fn wait(self) -> Result<Applied, ProposalError> {
         let mut slot = self.fate.slot.lock();
         loop {
@@ -225,7 +230,7 @@ impl Future for Proposal {
     }
 }
 
-/// The node's end of a proposal. If dropped without an outcome, it reports that the node is gone.
+/// The node's half of a proposal. If dropped without an outcome, it reports `NodeGone`.
 #[derive(Debug)]
 struct Completer {
     fate: Arc<Fate>,
@@ -249,7 +254,8 @@ impl Completer {
 
 impl Drop for Completer {
     fn drop(&mut self) {
-        // In another process the node is not gone; it belongs to the opener.
+        // In a forked child the node is not gone: it still belongs to the process that opened the
+        // log.
         if self.process.is_current() {
             self.complete(Err(ProposalError::NodeGone { group: self.group }));
         }
@@ -263,7 +269,8 @@ struct Pending {
     completer: Completer,
 }
 
-/// The context of an entry: node id, a number drawn for this run of the node, and a count; little-endian.
+/// The context of an entry: the node id, a random number chosen when the node starts, and a
+/// counter; all little-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct EntryContext([u8; 24]);
 
@@ -277,25 +284,25 @@ impl EntryContext {
     }
 }
 
-/// The proposals of one node without an outcome, by position.
+/// The pending proposals of one node, by index and term.
 #[derive(Debug)]
 pub(super) struct Proposals {
     group: u64,
     open: BTreeMap<(u64, u64), Pending>,
-    /// Node id, number of this run, and number of the last context.
+    /// The node id, the random number chosen at start, and the last counter value used.
     context: [u64; 3],
 }
 
 impl Proposals {
     pub(super) fn new(group: u64, id: u64) -> Self {
-        // The standard library keys its hasher from the system's random source once per process; the clock and a
-        // fresh key distinguish two nodes of one process, and two processes with the same key.
+        // `RandomState` is seeded from the OS. The clock, the process id and the node id also
+        // separate two nodes in one process, and two processes with the same seed.
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |d| d.as_nanos());
         let run = RandomState::new().hash_one((now, std::process::id(), id));
         Proposals { group, open: BTreeMap::new(), context: [id, run, 0] }
     }
 
-    /// A context that no entry and no read has.
+    /// Returns a new, unique context for an entry or a read.
     pub(super) fn next_context(&mut self) -> EntryContext {
         let [id, run, count] = &mut self.context;
         *count += 1;
@@ -320,7 +327,7 @@ impl Proposals {
         Proposal { fate, group: self.group, deadline, at: Applied { index: at.0, term: at.1 }, context }
     }
 
-    /// An entry is committed: a different proposal that waited at its index will never complete.
+    /// Handles a committed entry: fails any different proposal that was pending at its index.
     pub(super) fn committed(&mut self, entry: &Entry, leader: Option<u64>) {
         let index = entry.index;
         let lost: Vec<_> = self
@@ -341,13 +348,14 @@ impl Proposals {
         }
     }
 
-    /// A configuration change is committed but does not fit.
+    /// Fails a configuration change that was committed but is invalid for the current
+    /// configuration.
     pub(super) fn rejected(&mut self, at: (u64, u64), why: &str) {
         let outcome = ProposalError::Rejected { group: self.group, index: at.0, why: why.to_owned() };
         self.complete(at, Err(outcome));
     }
 
-    /// A snapshot replaced everything between what was handed out and `index`.
+    /// Fails the proposals in `(handed_out, index]`, whose entries a snapshot has replaced.
     pub(super) fn passed(&mut self, handed_out: u64, index: u64) {
         if index <= handed_out {
             return;
@@ -362,7 +370,7 @@ impl Proposals {
         }
     }
 
-    /// Ends those whose deadline has passed.
+    /// Fails the proposals whose deadline has passed.
     pub(super) fn expire(&mut self) {
         if self.open.is_empty() {
             return;
@@ -378,7 +386,7 @@ impl Proposals {
         });
     }
 
-    /// The node failed.
+    /// Fails all pending proposals because the node failed.
     pub(super) fn fail(&mut self, cause: &NodeError) {
         for (_, pending) in std::mem::take(&mut self.open) {
             pending.completer.complete(Err(ProposalError::Failed(cause.clone())));
@@ -393,13 +401,14 @@ impl Proposals {
 }
 
 impl Node {
-    /// Proposes a command. The handle completes when this node's state machine has applied it, within `timeout`.
+    /// Proposes a command. The handle completes when this node's state machine has applied it,
+    /// within `timeout`.
     ///
     /// The entry's data is the caller's; its `context` is reserved for the node.
     ///
     /// # Errors
-    /// Nothing was appended: [`NodeError::NotLeader`], [`NodeError::Dropped`], [`NodeError::EntryTooLarge`],
-    /// [`NodeError::Busy`], [`NodeError::Failed`].
+    /// Nothing was appended: [`NodeError::NotLeader`], [`NodeError::Dropped`],
+    /// [`NodeError::EntryTooLarge`], [`NodeError::Busy`], [`NodeError::Failed`].
     pub fn propose(&mut self, data: Vec<u8>, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
         self.propose_entry(data.len(), timeout, |raft, context| raft.propose(context, data))

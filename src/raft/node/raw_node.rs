@@ -1,37 +1,55 @@
-//! Raft, as a node has it: entered through one door, and on a log that does not change while raft works with it.
+//! A guarded wrapper around `RawNode`: one entry point, and a log view that is stable during each
+//! call.
 //!
-//! Raft 0.7.0 panics where it has no other answer, and a panic ends the process with all its groups. These are all such places
-//! in its source, by what they rely on, and what keeps a node from them:
+//! raft 0.7.0 panics when one of its assumptions fails, and a panic takes down the process with all
+//! its groups. The table lists every such place in its source, grouped by assumption, with the
+//! guard that upholds it:
 //!
 //! ```text
-//!  relies on                        where                                        here
-//!  ───────────────────────────────  ───────────────────────────────────────────  ──────────────────────────────────────
-//!  entries and snapshots can be     RaftLog::{slice, next_entries_since}, Raft:: SafeStorage has other answers, and
-//!  read                             {hup, maybe_commit_by_vote}, RaftCore::      Raw::enter has the error
-//!                                   prepare_send_snapshot
-//!  first index, last index and the  RaftLog::{new, term, first_index, last_term, NodeLog: from memory, the same during a
-//!  terms between them are there,    commit_info, commit_to, must_check_          call, compared with the group before it
-//!  and agree                        outofbounds}, Unstable::slice, Raft::
-//!                                   handle_append_entries
-//!  HardState, members and applied   Raft::{new, load_state}, RaftLog::           Raw::start: one look at the group;
-//!  index fit the log                applied_to                                   NodeConfig::validate
-//!  messages are those of correct    RaftLog::{maybe_append, commit_to, restore}, check.rs; forgotten.rs for heartbeats
-//!  peers                            Raft::{restore, step_leader}, RaftCore::     beyond the log
-//!                                   send, ReadOnly
-//!  all is durable when a leader is  Raft::become_leader, RawNode::ready          campaigning.rs
-//!  elected
-//!  a leader is a voter              Raft::{become_leader, maybe_commit,          membership.rs: it steps down
-//!                                   on_persist_entries}
-//!  a Ready is advanced once, in     RawNode::{ready, commit_ready}, Unstable::   drive.rs: nothing can come between
-//!  order, before anything else      {stable_entries, stable_snap}, RaftLog::
-//!                                   maybe_persist_snap
-//!  what is applied was handed out,  RaftLog::applied_to                          Node::report_applied
-//!  and is durable
-//!  a member's window has room, and  Inflights::{new, add}, Progress::            raft looks first; NodeConfig::validate
-//!  it does not wait for a snapshot  update_state, RawNode::on_entries_fetched    limits the window; contexts are raft's
+//! assumption               where raft panics                     guard
+//! ───────────────────────  ────────────────────────────────────  ────────────────────────────────
+//! entries and snapshots    RaftLog::{slice, next_entries_since}, SafeStorage gives raft a safe
+//! can be read              Raft::{hup, maybe_commit_by_vote},    answer; Raw::enter returns the
+//!                          RaftCore::prepare_send_snapshot       error
+//!
+//! first index, last index  RaftLog::{new, term, first_index,     NodeLog: cached in memory, stable
+//! and the terms between    last_term, commit_info, commit_to,    during a call, checked against
+//! them are available and   must_check_outofbounds},              the group before each call
+//! consistent               Unstable::slice,
+//!                          Raft::handle_append_entries
+//!
+//! HardState, ConfState     Raft::{new, load_state},              Raw::start reads them atomically;
+//! and applied index are    RaftLog::applied_to                   NodeConfig::validate
+//! consistent with the log
+//!
+//! messages come from       RaftLog::{maybe_append, commit_to,    check.rs; data_loss.rs for
+//! correct peers            restore}, Raft::{restore,             heartbeats beyond the log
+//!                          step_leader}, RaftCore::send,
+//!                          ReadOnly
+//!
+//! the log is durable when  Raft::become_leader, RawNode::ready   campaigning.rs
+//! a leader is elected
+//!
+//! a leader is a voter      Raft::{become_leader, maybe_commit,   membership/: a removed leader
+//!                          on_persist_entries}                   steps down
+//!
+//! each Ready is advanced   RawNode::{ready, commit_ready},       drive.rs: no other call can
+//! once, in order, before   Unstable::{stable_entries,            intervene
+//! any other call           stable_snap},
+//!                          RaftLog::maybe_persist_snap
+//!
+//! applied entries were     RaftLog::applied_to                   Node::report_applied
+//! handed out and are
+//! durable
+//!
+//! a peer's inflight        Inflights::{new, add},                raft checks first, and creates
+//! window is not full, and  Progress::update_state,               the fetch contexts itself;
+//! it is not waiting for a  RawNode::on_entries_fetched           NodeConfig::validate limits the
+//! snapshot                                                       window
 //! ```
 //!
-//! Not used here: `RawNode::{advance, advance_append, request_snapshot}`, and what raft has for its own tests.
+//! Not used here: `RawNode::{advance, advance_append, request_snapshot}`, and raft's test-only
+//! functions.
 
 use std::ops::Deref;
 
@@ -52,17 +70,18 @@ use crate::raft::start::check_members;
 use crate::raft::storage::{initial_state_of, last};
 use crate::raft::{Error, GroupStorage, SafeStorage};
 
-/// Raft. All of its state can be read; it is changed only by the methods here, each of which looks at the log before and
-/// after. Once one has failed nothing that raft did may leave the node, and raft must not be called again.
+/// The wrapped `RawNode`. Its state can be read freely, but changed only through these methods,
+/// which refresh the log view before the call and check for storage errors after it. After an
+/// error, raft's output must be discarded and raft must not be called again.
 pub(super) struct Raw {
     node: RawNode<NodeLog>,
-    /// What the last Ready had.
+    /// The state as of the last Ready.
     last: Seen,
     /// Role and leader as last traced.
     role: (StateRole, u64),
 }
 
-/// What a Ready has, besides entries and messages.
+/// The soft and hard state that a Ready reports.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Seen {
     /// Role and leader.
@@ -87,7 +106,7 @@ impl Deref for Raw {
     }
 }
 
-/// The methods of `RawNode` that a node uses. Errors of raft's own are inside.
+/// Generates guarded wrappers for `RawNode` methods. Raft's own errors are in the inner result.
 macro_rules! of_raw_node {
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
         impl Raw {
@@ -127,12 +146,13 @@ impl Raw {
         Ok(Raw { node, last, role: last.role })
     }
 
-    /// Nobody takes a Ready for now: what it would repeat is left out.
+    /// Coalesces queued heartbeat responses, so that they do not pile up while no Ready is taken.
     pub(super) fn thin_answers(&mut self) -> NodeResult<()> {
         self.enter(|node| keep_last_answers(&mut node.raft.msgs))
     }
 
-    /// The next Ready, with at most so many bytes of committed entries, or one that is larger.
+    /// Takes the next Ready, with at most `committed` bytes of committed entries (or one larger
+    /// entry).
     pub(super) fn ready_with(&mut self, committed: u64) -> NodeResult<Ready> {
         self.enter(|node| {
             node.raft.set_max_committed_size_per_ready(committed);
@@ -161,13 +181,13 @@ impl Raw {
         Ok(done)
     }
 
-    /// Raft's log begins where the group's does.
+    /// Refreshes raft's view of the group's log, for example after compaction.
     pub(super) fn look(&mut self) -> NodeResult<()> {
         let applied = self.raft_log.applied;
         self.node.mut_store().look(applied)
     }
 
-    /// Whether raft wants something written.
+    /// Whether raft has entries, a snapshot or a HardState to write.
     pub(super) fn wants_written(&self) -> bool {
         let (log, now) = (&self.raft_log, Seen::of(self));
         !log.unstable_entries().is_empty()
@@ -186,7 +206,8 @@ impl Raw {
         !is_quiet || self.wants_written() || Seen::of(self) != self.last
     }
 
-    /// The node has put this Ready into the log. Returns whether it changes term or vote.
+    /// Records that this Ready was submitted to the log. Returns whether it changes the term or
+    /// vote.
     pub(super) fn note_written(&mut self, ready: &Ready) -> bool {
         let log = self.node.mut_store();
         let meta = ready.snapshot().get_metadata();
@@ -201,12 +222,12 @@ impl Raw {
         ready.hs().is_some_and(|hs| (hs.term, hs.vote) != before.vote)
     }
 
-    /// Follows nobody yet, in this term.
+    /// Becomes a follower in `term`, with no known leader.
     pub(super) fn become_follower(&mut self, term: u64) -> NodeResult<()> {
         self.enter(|node| node.raft.become_follower(term, INVALID_ID))
     }
 
-    /// Answers a read at the commit index, for a leader that need not ask others.
+    /// Answers a read with the commit index, for a leader that is the only voter.
     pub(super) fn answer_read(&mut self, request_ctx: Vec<u8>) -> NodeResult<()> {
         self.enter(|RawNode { raft, .. }| {
             let index = raft.raft_log.committed;
@@ -214,21 +235,25 @@ impl Raw {
         })
     }
 
-    /// Takes back messages that have not left raft.
+    /// Removes matching messages from raft's outbox.
     pub(super) fn withdraw(&mut self, which: impl Fn(&Message) -> bool) -> NodeResult<()> {
         self.enter(|node| node.raft.msgs.retain(|m| !which(m)))
     }
 
-    /// Answers to heartbeats, without a Ready. Those of a new term must wait until it is durable.
+    /// Takes heartbeat responses from the outbox without a Ready. Responses in a new term stay
+    /// there, because the term must be durable first.
     pub(super) fn take_heartbeat_answers(&mut self) -> NodeResult<Vec<Message>> {
         let may_go = self.term == self.last.vote.0;
         let is_answer = |m: &mut Message| may_go && m.get_msg_type() == MessageType::MsgHeartbeatResponse;
         self.enter(|node| node.raft.msgs.extract_if(.., is_answer).collect())
     }
 
-    /// Counts as having voted for its leader. If raft has just rejected the leader's append that began after this index, it also
-    /// rejects the one after it, so that the leader looks for where the log here ends; and if the leader counts on more than is here, up to an
-    /// index, the one after that.
+    /// After data loss: records a vote for the current leader, and queues rejections that make the
+    /// leader probe for the end of the local log.
+    ///
+    /// If raft has just rejected the append whose previous index was `began`, the next index is
+    /// rejected too. `counted` is an index beyond the local log that the leader believes this node
+    /// has; the indexes around it are rejected as well.
     pub(super) fn adopt_leader(&mut self, began: Option<u64>, counted: Option<u64>) -> NodeResult<()> {
         let is_rejection = |m: &&Message| {
             m.get_msg_type() == MessageType::MsgAppendResponse && m.reject && Some(m.index) == began
@@ -241,8 +266,9 @@ impl Raw {
                 beyond.index += 1;
                 raft.msgs.push(beyond);
             }
-            // Which one the leader heeds depends on its state: the last one here while it sends piece by piece, the one after `counted`
-            // while it believes that all of it is here, `counted` after a snapshot.
+            // The rejection that the leader acts on depends on its state: `last` while it is
+            // probing, `counted + 1` while it believes that this node is up to date, and `counted`
+            // after a snapshot.
             let (first, last) = (raft.raft_log.first_index(), raft.raft_log.last_index());
             let rejected = counted.into_iter().flat_map(|counted| [last, counted + 1, counted]);
             for index in rejected.filter(|index| *index >= first) {
@@ -256,18 +282,19 @@ impl Raw {
     }
 }
 
-/// The log of a node's group, for raft. It changes between two calls of raft, and never during one.
+/// Raft's view of the group's log. It is refreshed between calls into raft, never during one.
 pub(super) struct NodeLog {
     group: SafeStorage,
-    /// Until raft has started.
+    /// The initial state; cleared once raft has started.
     start: RaftState,
-    /// Those of the group when it was looked at.
+    /// The group's versions at the last refresh.
     versions: Versions,
-    /// The entry before the first, the last one, and the terms between them.
+    /// The compaction point, the last entry, and the terms between them.
     before: Position,
     last: Position,
     terms: Terms,
-    /// The newest snapshot that replaced the log. Raft has applied it when it is durable.
+    /// The index of the newest snapshot that replaced the log. Raft treats it as applied once it is
+    /// durable.
     restored: u64,
 }
 
@@ -294,7 +321,7 @@ impl NodeLog {
         })
     }
 
-    /// Looks at the group again, of which raft has applied everything up to this index.
+    /// Refreshes the view from the group. `applied` is raft's applied index.
     fn look(&mut self, applied: u64) -> NodeResult<()> {
         if let Some(e) = self.group.error() {
             return Err(e.clone().into());

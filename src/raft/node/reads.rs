@@ -1,6 +1,7 @@
-//! Linearizable reads: an index to wait for before the state machine is read.
+//! Linearizable reads (ReadIndex).
 //!
-//! Raft forgets a request whose messages were lost, and one of a node that is no longer a member. So each has a deadline.
+//! Raft silently drops a request if its messages are lost or the node is removed, so each request
+//! has a deadline.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,7 +13,8 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::proposal::EntryContext;
 
-/// Identifies a request of [`Node::read_index`](super::Node::read_index) until its answer is returned.
+/// Identifies a request of [`Node::read_index`](super::Node::read_index) until its answer is
+/// returned.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ReadId(pub(super) EntryContext);
 
@@ -36,14 +38,14 @@ pub enum ReadError {
     },
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message rather than the fields, like [`crate::Error`].
 impl fmt::Debug for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// The requests without an answer, oldest first.
+/// The pending read requests, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     open: VecDeque<(EntryContext, Instant)>,
@@ -56,7 +58,7 @@ impl Reads {
         self.open.push_back((context, deadline));
     }
 
-    /// Whether this request still waits for its answer, which is here.
+    /// Removes a request whose answer has arrived. Returns whether it was still pending.
     pub(super) fn answered(&mut self, context: EntryContext) -> bool {
         let before = self.open.len();
         self.open.retain(|(open, _)| *open != context);
@@ -91,13 +93,14 @@ impl Reads {
 }
 
 impl Node {
-    /// Requests an index such that a state machine that has applied it may serve reads that start now. It is returned
-    /// in [`Output::reads`](super::Output::reads); without an answer within `timeout`, the request is in
-    /// [`Output::failed_reads`](super::Output::failed_reads) after the next [`Node::tick`].
+    /// Requests an index such that a state machine that has applied it may serve reads that start
+    /// now. It is returned in [`Output::reads`](super::Output::reads); without an answer within
+    /// `timeout`, the request is in [`Output::failed_reads`](super::Output::failed_reads) after the
+    /// next [`Node::tick`].
     ///
     /// # Errors
-    /// [`NodeError::NotLeader`] if no leader is known; [`NodeError::NotNow`] if this leader has not committed an
-    /// entry of its term yet, or this node is not a member of its group.
+    /// [`NodeError::NotLeader`] if no leader is known; [`NodeError::NotNow`] if this leader has not
+    /// committed an entry of its term yet, or this node is not a member of its group.
     pub fn read_index(&mut self, timeout: Duration) -> NodeResult<ReadId> {
         self.check_log()?;
         let raft = &self.raft;
@@ -121,7 +124,7 @@ impl Node {
         self.reads.asked(context, timeout);
         let request_ctx = context.as_bytes().to_vec();
         let is_alone = self.raft.state == StateRole::Leader && self.is_only_voter();
-        // Raft would wait for others, if the group is between two configurations.
+        // In a joint configuration raft would wait for other voters even if there are none.
         self.with_raft(|raft| match is_alone {
             true => raft.answer_read(request_ctx),
             false => raft.read_index(request_ctx),

@@ -1,4 +1,4 @@
-//! What is checked, and written, before a node starts on its group.
+//! Checks and recovery steps that run before a node starts.
 
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
@@ -7,8 +7,8 @@ use super::error::{NodeError, NodeResult};
 use crate::Batch;
 use crate::raft::{Error, GroupStorage, RaftLog, SnapshotPolicy};
 
-/// Raft takes what it starts with for durable. Another node may have driven the group before, on the same open log, and
-/// have left a batch that is not durable yet.
+/// Waits until the log is durable, because raft assumes that its initial state is. An earlier node
+/// on the same open log may have left a batch in flight.
 pub(super) fn wait_until_durable(log: &RaftLog) -> NodeResult<()> {
     let wal = log.wal();
     if wal.durable_lsn() < wal.next_lsn() {
@@ -17,7 +17,8 @@ pub(super) fn wait_until_durable(log: &RaftLog) -> NodeResult<()> {
     Ok(())
 }
 
-/// A node that was restored waits for a leader, so there must be another voter.
+/// Checks that the group has another voter. A restored node waits for a leader and cannot elect
+/// itself.
 pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, group: u64) -> NodeResult<()> {
     let mut voters = members.get_voters().iter().chain(members.get_voters_outgoing());
     if voters.any(|id| *id != config.id) {
@@ -30,7 +31,8 @@ pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, gr
     Err(NodeError::InvalidConfig { group, what })
 }
 
-/// Completes, before a node starts, the installation of a snapshot that the state machine has and the log does not.
+/// Completes a snapshot installation that a crash interrupted after the state machine had installed
+/// the snapshot and before the log had.
 pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> NodeResult<()> {
     let group = storage.id();
     if storage.snapshot_policy() == SnapshotPolicy::Kept {
@@ -44,7 +46,8 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
         return Err(NodeError::InvalidConfig { group, what });
     };
     if storage.recovered().announced != Some((index, term)) {
-        // A state machine ahead of its log is refused with the bounds of the log.
+        // If the state machine is ahead of the log, `start_from` rejects it and reports the log's
+        // bounds.
         return Ok(());
     }
     let Some(conf_state) = &config.conf_state else {

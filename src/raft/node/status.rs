@@ -1,4 +1,4 @@
-//! The state of a node, for people and for monitoring.
+//! `NodeStatus`: a point-in-time view of a node, for operators and monitoring.
 
 use std::fmt;
 
@@ -11,13 +11,13 @@ use crate::raft::Forgotten;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Role {
-    /// Takes entries from a leader.
+    /// Replicates entries from a leader.
     Follower,
-    /// Asks whether it could win an election.
+    /// Is running a pre-vote.
     PreCandidate,
-    /// Asks for votes.
+    /// Is requesting votes.
     Candidate,
-    /// Leads.
+    /// Is the leader.
     Leader,
 }
 
@@ -47,11 +47,11 @@ impl fmt::Display for Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum PeerState {
-    /// One message at a time, to find out what the peer has.
+    /// One message at a time, to find where the peer's log matches.
     Probe,
-    /// A stream of entries.
+    /// Entries are pipelined.
     Replicate,
-    /// A snapshot is on its way.
+    /// A snapshot is being sent.
     Snapshot,
 }
 
@@ -75,15 +75,15 @@ impl fmt::Display for PeerState {
     }
 }
 
-/// What a node is in its group.
+/// A node's membership in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Membership {
-    /// It votes.
+    /// A voting member.
     Voter,
-    /// It gets entries, and does not vote.
+    /// A member that replicates entries but does not vote.
     Learner,
-    /// It is not a member: it waits to be added, or was removed.
+    /// Not a member: the node is waiting to be added, or was removed.
     None,
 }
 
@@ -106,7 +106,7 @@ pub struct PeerStatus {
     pub recent_active: bool,
     /// The index of the snapshot being sent to it; 0 without one.
     pub pending_snapshot: u64,
-    /// Bytes read of the snapshot that was sent to it last, until it has caught up from there.
+    /// Bytes read so far from the latest snapshot sent to it. `None` once it has caught up.
     pub snapshot_bytes: Option<u64>,
 }
 
@@ -145,12 +145,14 @@ pub struct NodeStatus {
     pub pending_proposals: usize,
     /// Batches submitted and not known to be durable.
     pub in_flight: usize,
-    /// What it must have again before it votes or campaigns, if it has lost something that it had acknowledged.
+    /// Set if the node has lost acknowledged data: the position it must reach before it votes or
+    /// campaigns again.
     pub forgotten: Option<Forgotten>,
-    /// Whether writes of its log have hung for longer than a leader's may, so that it must not lead.
+    /// Whether its log has been stalled for
+    /// [`NodeConfig::stuck_tick`](super::NodeConfig::stuck_tick) ticks, so that it must not lead.
     pub stuck: bool,
-    /// The index of a snapshot that its state machine, which is durable by itself, is to install first: until then the log
-    /// does not have what [`NodeStatus::commit`] counts.
+    /// The index of a snapshot that a durable state machine is installing. Until that is done, the
+    /// log may end below [`NodeStatus::commit`].
     pub installing: Option<u64>,
     /// Whether it is a voter, a learner, or not a member.
     pub membership: Membership,
@@ -219,8 +221,8 @@ impl fmt::Display for NodeStatus {
 }
 
 impl Node {
-    /// The present state of the node. Works on a failed node, too. In a process that did not open the log, values
-    /// read from the log are 0.
+    /// The present state of the node. Works on a failed node, too. In a process that did not open
+    /// the log, values read from the log are 0.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         let (raft, here) = (&self.raft, self.storage.shared().is_here());

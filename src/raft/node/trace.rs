@@ -1,4 +1,5 @@
-//! The driver's events: those of [`crate::util::trace`] with a target of their own.
+//! Tracing for `Node`: [`crate::util::trace`] events with their own target, and a bridge for raft's
+//! logger.
 
 macro_rules! event {
     ($level:ident, $($body:tt)+) => { $crate::util::trace::event!($level, target: "seawall::node", $($body)+) };

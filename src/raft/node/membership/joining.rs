@@ -1,25 +1,27 @@
-//! A member that waits for its first snapshot.
+//! Joining a group: a new member requests a snapshot before it accepts entries.
 //!
-//! A node that joins a group is created without members, and learns them from a snapshot. Entries do not tell it: the members
-//! that the group was created with are in none. A leader whose log begins at entry 1 would send all of them, and the node would
-//! then know the later changes only, perhaps nobody but itself, and elect itself. So it takes no entries, and asks for a
-//! snapshot in the way that raft has for it: a rejection with `request_snapshot`.
+//! A joining node starts with an empty configuration and must learn it from a snapshot, because the
+//! group's initial members are not recorded in any entry. A leader whose log starts at index 1
+//! would send entries instead. The node would then see only the later configuration changes, might
+//! conclude that it is the only member, and elect itself. So it rejects appends and sets
+//! `request_snapshot` in the rejection.
 //!
 //! ```text
 //!   leader                          the node, without members
-//!     ├── entries from 1 ──────────>│ not shown to raft
+//!     ├── entries from 1 ──────────>│ not passed to raft
 //!     │<── rejected, snapshot from n ┤ n: 1, or above a snapshot that did not include this node
-//!     ├── snapshot at n or above ──>│ shown to raft: now it has members, and is like any other
+//!     ├── snapshot at n or above ──>│ passed to raft: the node now has a configuration
 //! ```
 //!
-//! The answer promises nothing, so it need not wait for the disk.
+//! The rejection asserts nothing about the local disk, so it is sent immediately.
 
 use ::raft::eraftpb::{Message, MessageType};
 
 use crate::raft::node::Node;
 
 impl Node {
-    /// Answers a checked message in raft's place, if raft must not see it; returns whether it did.
+    /// Answers a validated message on raft's behalf if the node has no configuration yet. Returns
+    /// whether the message was consumed.
     pub(in crate::raft::node) fn answer_without_members(&mut self, message: &Message) -> bool {
         let (id, knows_members) = (self.raft.id, self.raft.prs().iter().next().is_some());
         // Raft itself answers a leader of an earlier term.
@@ -40,7 +42,8 @@ impl Node {
             MessageType::MsgSnapshot => {
                 let meta = message.get_snapshot().get_metadata();
                 let conf = meta.get_conf_state();
-                // As `Raft::restore`, which discards one that does not include the node.
+                // Mirrors `Raft::restore`, which discards a snapshot that does not include the
+                // node.
                 let lists = [conf.get_voters(), conf.get_learners(), conf.get_voters_outgoing()];
                 if lists.iter().all(|ids| !ids.contains(&id)) {
                     self.incoming.discarded = self.incoming.discarded.max(meta.index);

@@ -15,13 +15,14 @@ use super::{Node, trace};
 use crate::raft::codec::conf_change::{change_in, encode_change};
 
 impl Node {
-    /// Proposes a change of the group's members. It takes effect on each node when that node reports the entry as
-    /// applied; the handle completes when this node has done so.
+    /// Proposes a change of the group's members. It takes effect on each node when that node
+    /// reports the entry as applied; the handle completes when this node has done so.
     ///
     /// # Errors
-    /// [`NodeError::ConfChangeRefused`] for a change that raft would silently turn into an empty entry, that does not
-    /// fit the configuration, or that removes or demotes this leader (raft 0.7.0 panics when a removed leader commits
-    /// again: transfer leadership first); otherwise as [`Node::propose`].
+    /// [`NodeError::ConfChangeRefused`] for a change that raft would silently turn into an empty
+    /// entry, that does not fit the configuration, or that removes or demotes this leader (raft
+    /// 0.7.0 panics when a removed leader commits again: transfer leadership first); otherwise as
+    /// [`Node::propose`].
     pub fn propose_conf_change(&mut self, change: ConfChangeV2, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
         self.check_change(&change)?;
@@ -83,8 +84,9 @@ impl Node {
 
     /// Applies a committed configuration change, in raft and for the next batch.
     pub(super) fn change_configuration(&mut self, entry: &Entry) -> NodeResult<()> {
-        // A snapshot or an earlier run may be ahead of this entry and already include its effect. Raft adopts the
-        // configuration of a received snapshot before it is written and recorded here.
+        // A snapshot or an earlier run may be ahead of this entry and already include its effect.
+        // Raft adopts the configuration of a received snapshot before it is written and recorded
+        // here.
         if entry.index <= self.configurations.newest_index().max(self.coming_snapshot().unwrap_or(0)) {
             return Ok(());
         }
@@ -98,7 +100,8 @@ impl Node {
                 trace::event!(info, group = self.group, index = entry.index, "configuration changed");
                 self.configurations.push(entry.index, state);
             }
-            // Whether a change fits depends only on the configuration, so every member reaches the same verdict.
+            // Whether a change fits depends only on the configuration, so every member reaches the
+            // same verdict.
             Err(why) => self.proposals.rejected((entry.index, entry.term), &why),
         }
         self.step_down_if_removed()?;
@@ -109,7 +112,7 @@ impl Node {
         Ok(())
     }
 
-    /// What this node is in its group, by the configuration in effect here.
+    /// This node's membership under the configuration currently in effect on it.
     pub(super) fn membership(&self) -> Membership {
         let raft = &self.raft;
         match raft.prs().get(self.config.id) {
@@ -119,8 +122,8 @@ impl Node {
         }
     }
 
-    /// Steps down if this leader, or candidate, is no longer a voter: raft 0.7.0 lets it continue, and panics at its next
-    /// commit (`Raft::maybe_commit` looks up its own progress).
+    /// Steps down if this leader, or candidate, is no longer a voter: raft 0.7.0 lets it continue,
+    /// and panics at its next commit (`Raft::maybe_commit` looks up its own progress).
     fn step_down_if_removed(&mut self) -> NodeResult<()> {
         if self.raft.state != StateRole::Follower && !self.raft.promotable() {
             self.step_down()?;

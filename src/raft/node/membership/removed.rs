@@ -1,16 +1,18 @@
-//! A member that was removed and does not know it.
+//! Informs a removed member that missed its own removal.
 //!
-//! The leader that applies the removal sends that member nothing more. If the last message was lost, or the member still lacked
-//! entries, it asks for votes for ever, and raft does not answer. So a leader that is asked sends what was committed in the
-//! meantime, as it would to a member. The removal is among it, and takes effect as on every other node.
+//! A leader stops sending to a member once it applies the member's removal. If the last message was
+//! lost or the member was lagging, the member requests votes forever, and raft ignores it. So a
+//! leader that receives such a request sends the entries committed since, as it would to a member.
+//! They include the removal, which the member then applies like any other node.
 //!
 //! ```text
-//!   leader                                 the member, which was away
-//!     │<── may I have your vote? ────────────┤ committed here: up to c
+//!   leader                                 the removed member
+//!     │<── pre-vote request ─────────────────┤ commit index c
 //!     ├── entries from c + 1, committed ────>│ applies its removal
 //! ```
 //!
-//! All of this is true of the leader's log, so it does no harm to a member that is about to be added.
+//! The message is an accurate excerpt of the leader's log, so it is harmless to a node that is
+//! about to be added.
 
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{GetEntriesContext, StateRole};
@@ -18,12 +20,13 @@ use ::raft::{GetEntriesContext, StateRole};
 use crate::raft::node::Node;
 
 impl Node {
-    /// Tells somebody who asks for this leader's vote, and is no member, what was committed since it was one. What is not in the
-    /// log any more cannot be told.
+    /// Replies to a pre-vote request from a non-member with the entries committed after its commit
+    /// index. Sends nothing if those entries were compacted.
     pub(in crate::raft::node) fn tell_removed(&mut self, asks: &Message) {
         let (raft, log) = (&self.raft, &self.raft.raft_log);
         let (after, end) = (asks.commit, log.committed + 1);
-        // A pre-vote is asked for one term above the own one. Nobody listens to a leader of an earlier term.
+        // A pre-vote carries the sender's term plus one. A sender with a higher term would ignore
+        // this leader.
         let is_ignorant = asks.get_msg_type() == MessageType::MsgRequestPreVote
             && raft.state == StateRole::Leader
             && raft.prs().get(asks.from).is_none()

@@ -1,14 +1,14 @@
-//! Snapshots that come in: received piece by piece, and handed out to the state machine.
+//! Incoming snapshots: streams their data in, and hands them to the state machine.
 //!
 //! ```text
 //!  leader: MsgSnapshot without data ──> Node::receive_snapshot ──> SnapshotReceiving (a `Write`, on any thread)
-//!          the data, piece by piece ──────────────────────────────────> write, write, ...
+//!          the data, in chunks ───────────────────────────────────────> write, write, ...
 //!                                                                       finish: durable, and into the inbox
 //!                                        Node::drive: steps the message <───────┘
 //! ```
 //!
-//! Raft sees the message only when the data are complete. A receiver that is dropped leaves nothing, and raft's leader
-//! sends another snapshot.
+//! Raft sees the message only once all data has arrived. Dropping a receiver leaves nothing behind,
+//! and the leader sends another snapshot.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -29,14 +29,14 @@ pub struct IncomingSnapshot {
     content: Content,
 }
 
-/// Where a snapshot's data are.
+/// The location of a snapshot's data.
 #[derive(Clone, Debug)]
 pub(in crate::raft::node) enum Content {
-    /// They came with the message.
+    /// Inline in the message.
     Message(Vec<u8>),
-    /// They were received as a file beside the log.
+    /// In a file beside the log.
     File(Box<SnapshotSource>),
-    /// The program received them with a writer of its own.
+    /// Written to a writer that the application supplied.
     Program,
 }
 
@@ -58,22 +58,23 @@ impl IncomingSnapshot {
         self.metadata.term
     }
 
-    /// The members at that entry.
+    /// The configuration as of that entry.
     #[must_use]
     pub fn conf_state(&self) -> &ConfState {
         self.metadata.get_conf_state()
     }
 
-    /// Index, term and members, as raft has them.
+    /// The index, term and configuration in raft's representation.
     #[must_use]
     pub fn metadata(&self) -> &SnapshotMetadata {
         &self.metadata
     }
 
-    /// Its data, to be read piece by piece, as often as wanted.
+    /// Returns a streaming reader for the data. Can be called more than once.
     ///
     /// # Errors
-    /// `NotFound` if the program received them with a writer of its own ([`Node::receive_snapshot_into`](crate::raft::node::Node::receive_snapshot_into)).
+    /// `NotFound` if the data went to the application's own writer
+    /// ([`Node::receive_snapshot_into`](crate::raft::node::Node::receive_snapshot_into)).
     pub fn reader(&self) -> io::Result<SnapshotData> {
         match &self.content {
             Content::Message(data) => Ok(SnapshotData::from_bytes(data.clone())),
@@ -85,7 +86,7 @@ impl IncomingSnapshot {
         }
     }
 
-    /// Its data, in memory.
+    /// Reads all of the data into memory.
     ///
     /// # Errors
     /// As [`IncomingSnapshot::reader`], and those of reading the file.
@@ -96,7 +97,7 @@ impl IncomingSnapshot {
         }
     }
 
-    /// Bytes of memory that it takes.
+    /// The bytes of data held in memory.
     pub(in crate::raft::node) fn in_memory(&self) -> u64 {
         match &self.content {
             Content::Message(data) => data.len() as u64,
@@ -112,7 +113,7 @@ struct Complete {
     content: Content,
 }
 
-/// Complete messages for the next drive, from any thread.
+/// Completely received snapshots, queued from any thread for the next drive.
 #[derive(Default)]
 struct Inbox {
     complete: Vec<Complete>,
@@ -123,9 +124,10 @@ struct Inbox {
 #[derive(Default)]
 pub(in crate::raft::node) struct Incoming {
     inbox: Arc<Mutex<Inbox>>,
-    /// The data of the snapshot that raft is restoring; `None` if the message has them.
+    /// The data of the snapshot that raft is restoring; `None` if it is inline in the message.
     restoring: Option<Restoring>,
-    /// The newest snapshot that did not include this node while it had no members; 0 if there was none.
+    /// The index of the newest snapshot that was discarded during joining because it did not
+    /// include this node; 0 if there was none.
     pub(in crate::raft::node) discarded: u64,
 }
 
@@ -157,7 +159,7 @@ impl Incoming {
         Some(restoring.content)
     }
 
-    /// The content received for this snapshot; its file is still needed.
+    /// Like `take_content`, but keeps the received file registered for the later write to the log.
     pub(in crate::raft::node) fn content(&self, snapshot: &Snapshot) -> Option<Content> {
         let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
         Some(restoring.content.clone())
@@ -176,9 +178,10 @@ fn position(snapshot: &Snapshot) -> (u64, u64) {
     (meta.index, meta.term)
 }
 
-/// Receives the data of a snapshot, on any thread, with memory for one chunk.
+/// Receives the data of a snapshot on any thread, buffering at most one chunk.
 ///
-/// [`SnapshotReceiving::finish`] hands message and data to the node. Dropped without it, nothing happened.
+/// [`SnapshotReceiving::finish`] passes the snapshot to the node. Dropping the receiver earlier
+/// discards it.
 #[must_use = "a snapshot is only received by calling `finish`"]
 pub struct SnapshotReceiving {
     message: Message,
@@ -209,11 +212,11 @@ impl SnapshotReceiving {
         self.written
     }
 
-    /// Ends the data: the node's next drive passes the snapshot to raft. Data for a file beside the log are durable when
-    /// this returns; a writer of the program's own is flushed.
+    /// Completes the transfer; the node's next drive passes the snapshot to raft. A file beside the
+    /// log is durable when this returns. A writer supplied by the application is flushed.
     ///
     /// # Errors
-    /// Those of the file, or of the writer. The snapshot is then dropped.
+    /// An error from the file or the writer. The snapshot is then discarded.
     pub fn finish(self) -> io::Result<()> {
         let SnapshotReceiving { message, to, inbox, .. } = self;
         let (received, content) = match to {
@@ -255,22 +258,23 @@ impl Write for SnapshotReceiving {
 }
 
 impl Node {
-    /// Starts receiving a snapshot whose data come piece by piece, separately from this message of type `MsgSnapshot`
-    /// (the one in the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot)), into a file beside the log.
+    /// Starts receiving a snapshot into a file beside the log. `message` is the `MsgSnapshot` from
+    /// the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot); the data is streamed
+    /// separately.
     ///
     /// # Errors
     /// As [`Node::step`]; errors of the store.
-    /// [`Error::SnapshotsOnDemand`](crate::raft::Error::SnapshotsOnDemand) in a group whose state machine is durable by
-    /// itself: see [`Node::receive_snapshot_into`].
+    /// [`Error::SnapshotsOnDemand`](crate::raft::Error::SnapshotsOnDemand) in a group with a
+    /// durable state machine: use [`Node::receive_snapshot_into`].
     pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
         self.check_incoming(&message)?;
         let receiver = self.storage.snapshot_receiver(message.get_snapshot().get_metadata())?;
         Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
     }
 
-    /// Like [`Node::receive_snapshot`], for a group whose state machine is durable by itself: the data go to a writer of
-    /// the program's own, which keeps them aside until [`Apply::Snapshot`](crate::raft::node::Apply) says that the state machine is to
-    /// be replaced by them.
+    /// Like [`Node::receive_snapshot`], for a group with a durable state machine. The data goes to
+    /// `writer`, which must stage it until [`Apply::Snapshot`](crate::raft::node::Apply) tells the
+    /// application to install it.
     ///
     /// # Errors
     /// As [`Node::step`]; [`Error::SnapshotsAreKept`](crate::raft::Error::SnapshotsAreKept).
@@ -299,7 +303,8 @@ impl Node {
         self.check_message(message)
     }
 
-    /// Passes complete snapshots to raft. One that is refused by now is dropped, like any message.
+    /// Passes completely received snapshots to raft. One that has become stale is dropped, like any
+    /// rejected message.
     pub(in crate::raft::node) fn step_received(&mut self) -> NodeResult<()> {
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
         for Complete { message, received, content } in complete {

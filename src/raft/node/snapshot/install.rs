@@ -1,18 +1,25 @@
-//! Installs a snapshot in a state machine that is durable by itself: the state machine first, then the log.
+//! Installs a snapshot for a durable state machine: in the state machine first, then in the log.
 //!
 //! ```text
-//!   raft has a snapshot
-//!     └─> Announcing ──(notice durable)──> WithProgram ──(durably applied)──> Installed ──> its Ready is taken
-//!             log: notice                    out: Apply::Snapshot               in: report_durably_applied
+//! raft has a pending snapshot
+//!   └─> Announcing         the announcement is written to the log
+//!         │ it is durable
+//!         v
+//!       InStateMachine     the node outputs Apply::Snapshot
+//!         │ report_durably_applied
+//!         v
+//!       Installed          the Ready is taken, and the snapshot is installed in the log
 //! ```
 //!
-//! The group takes no Ready until the state machine has the snapshot, because everything in it comes after the snapshot;
-//! another snapshot is refused meanwhile. Ticks continue, and so do all other groups. Nothing was promised.
+//! The group takes no Ready until the state machine has installed the snapshot, because everything
+//! in that Ready follows the snapshot. Other snapshots are rejected meanwhile. Ticks and all other
+//! groups continue. Nothing has been acknowledged at this point.
 //!
-//! After a crash the log is at the notice, or behind it, and the state machine either has the snapshot or not. If not,
-//! nothing happened, and the leader sends one again. If so, [`GroupStorage::finish_snapshot`] completes it at the next
-//! start. The other order could not be completed: a log that begins behind its state machine's position has nothing to
-//! replay.
+//! After a crash, the log may hold the announcement, and the state machine either has the snapshot
+//! or does not. If it does not, nothing has changed and the leader sends a snapshot again. If it
+//! does, [`GroupStorage::finish_snapshot`] completes the installation at the next start. The
+//! opposite order would be unrecoverable: a log that starts after the state machine's position
+//! lacks the entries to replay.
 //!
 //! [`GroupStorage::finish_snapshot`]: crate::raft::GroupStorage::finish_snapshot
 
@@ -27,23 +34,23 @@ use crate::raft::node::raw_node::Raw;
 use crate::raft::{Error, SnapshotPolicy};
 use crate::util::mutant::mutant;
 
-/// How far the installation of raft's snapshot is.
+/// The phase of a snapshot installation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::raft::node) enum Install {
-    /// The notice is being written.
+    /// The announcement is being written to the log.
     Announcing,
-    /// The state machine is installing it.
+    /// The state machine is installing the snapshot.
     WithProgram,
-    /// The state machine has it, durably.
+    /// The state machine has installed the snapshot durably.
     Installed,
 }
 
-/// What a node may take from raft.
-#[allow(clippy::large_enum_variant)] // It exists for a moment, once per drive.
+/// The next thing to write for a node.
+#[allow(clippy::large_enum_variant)] // Short-lived: one value per drive.
 pub(in crate::raft::node) enum Taken {
     Nothing,
     Ready(Ready),
-    /// A notice of this snapshot must be written first.
+    /// An announcement of this snapshot, which must be durable before the Ready is taken.
     Notice(SnapshotMetadata),
 }
 
@@ -76,7 +83,8 @@ impl Node {
         if !self.wants_ready() {
             return Ok(Taken::Nothing);
         }
-        // Whatever else a Ready is for, raft puts at least one committed entry into it.
+        // Raft includes at least one committed entry in every Ready, so 1 is the lowest possible
+        // limit.
         let most = if self.is_behind() { 1 } else { self.config.max_apply_size };
         self.with_raft(|raft| raft.ready_with(most)).map(Taken::Ready)
     }
@@ -86,7 +94,7 @@ impl Node {
         self.install.is_some()
     }
 
-    /// The notice is durable: the state machine's turn.
+    /// Hands the snapshot to the state machine, once its announcement is durable.
     pub(in crate::raft::node) fn announced(&mut self) {
         let Some(snapshot) = self.raft.raft_log.unstable_snapshot() else { return };
         self.install = Some(Install::WithProgram);
@@ -95,8 +103,8 @@ impl Node {
         self.hand_out(Apply::Snapshot(snapshot));
     }
 
-    /// Answers heartbeats while a snapshot is being installed: they say nothing about this node's log, and without them
-    /// a leader may believe that it has lost its quorum.
+    /// Answers heartbeats during a snapshot installation. The responses assert nothing about this
+    /// node's log, and without them the leader might conclude that it has lost its quorum.
     pub(in crate::raft::node) fn answer_heartbeats(&mut self) -> NodeResult<()> {
         if !self.is_installing() {
             return Ok(());
@@ -106,21 +114,22 @@ impl Node {
         Ok(())
     }
 
-    /// Reports that the state machine, which is durable by itself, has **durably** applied everything up to `index`: it
-    /// will be there after any crash of the process or the machine. Includes [`Node::report_applied`].
+    /// Reports that a durable state machine has **durably** applied everything up to `index`, so
+    /// that it survives any process or machine crash. Implies [`Node::report_applied`].
     ///
-    /// The log may then be compacted up to here ([`Node::compact`]); and a snapshot that was handed out
-    /// ([`Apply::Snapshot`]) is installed in the log only after this report.
+    /// The log may then be compacted up to here ([`Node::compact`]); and a snapshot that was handed
+    /// out ([`Apply::Snapshot`]) is installed in the log only after this report.
     ///
     /// # Errors
-    /// As [`Node::report_applied`]; [`Error::SnapshotsAreKept`] in a group whose snapshots are kept beside the log.
+    /// As [`Node::report_applied`]; [`Error::SnapshotsAreKept`] in a group whose snapshots are kept
+    /// beside the log.
     pub fn report_durably_applied(&mut self, index: u64) -> NodeResult<()> {
         self.alive()?;
         if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             return Err(Error::SnapshotsAreKept { group: self.group }.into());
         }
         if self.install == Some(Install::WithProgram) && self.coming_snapshot() == Some(index) {
-            // Raft is told when the log has it.
+            // Raft is notified later, when the snapshot is durable in the log.
             self.install = Some(Install::Installed);
             self.applying.report(index);
         } else if index > self.applying.applied {
@@ -130,11 +139,12 @@ impl Node {
         Ok(())
     }
 
-    /// What the log does not know to be durably applied yet.
+    /// The durably applied index and its term, if the log has not recorded them yet.
     pub(in crate::raft::node) fn unstored_durable(&self) -> Option<(u64, u64)> {
         let index = self.applying.durable?.min(self.applying.applied);
         let (stored, _) = self.storage.durably_applied()?;
-        // Configuration changes below a snapshot that is coming in are skipped: see `Node::stage_bookkeeping`.
+        // Configuration changes below a snapshot that is coming in are skipped: see
+        // `Node::stage_bookkeeping`.
         if self.is_installing() || self.coming_snapshot().is_some() || index <= stored {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Snapshots of the state machine, and the compaction that they permit.
+//! Saving snapshots of the state machine, and compacting the log.
 
 pub(super) mod incoming;
 pub(super) mod install;
@@ -37,7 +37,8 @@ impl SnapshotWriter {
         self.index
     }
 
-    /// Saves the state machine's data as of [`SnapshotWriter::index`]. It is durable when this returns.
+    /// Saves the state machine's data as of [`SnapshotWriter::index`]. It is durable when this
+    /// returns.
     ///
     /// # Errors
     /// Errors of the store; nothing is changed.
@@ -45,8 +46,8 @@ impl SnapshotWriter {
         Ok(self.storage.save_snapshot(self.index, self.conf_state, data)?)
     }
 
-    /// Saves the data piece by piece, if it does not fit into memory. It is durable when
-    /// [`SnapshotSink::finish`](crate::raft::SnapshotSink::finish) returns.
+    /// Returns a sink for streaming data that does not fit into memory. The snapshot is durable
+    /// when [`SnapshotSink::finish`](crate::raft::SnapshotSink::finish) returns.
     ///
     /// # Errors
     /// Errors of the store; nothing is changed.
@@ -56,11 +57,12 @@ impl SnapshotWriter {
 }
 
 impl Node {
-    /// Prepares a snapshot as of `index`, which must be applied. The writer can be moved to another thread.
+    /// Prepares a snapshot as of `index`, which must be applied. The writer can be moved to another
+    /// thread.
     ///
     /// # Errors
-    /// [`NodeError::BadIndex`] for an index that is not applied, that is below the newest snapshot or the start of
-    /// the log, or whose configuration is no longer known.
+    /// [`NodeError::BadIndex`] for an index that is not applied, that is below the newest snapshot
+    /// or the start of the log, or whose configuration is no longer known.
     pub fn snapshot_writer(&mut self, index: u64) -> NodeResult<SnapshotWriter> {
         self.alive()?;
         let recovered = self.storage.recovered();
@@ -98,8 +100,8 @@ impl Node {
         Ok(SnapshotWriter { storage: self.storage.clone(), index, conf_state })
     }
 
-    /// Saves a snapshot of the state machine as of `index` on this thread. It is durable when this returns, and the
-    /// call blocks until then; [`Node::snapshot_writer`] does the work elsewhere.
+    /// Saves a snapshot of the state machine as of `index` on this thread. It is durable when this
+    /// returns, and the call blocks until then; [`Node::snapshot_writer`] does the work elsewhere.
     ///
     /// # Errors
     /// As [`Node::snapshot_writer`], and errors of the store.
@@ -107,13 +109,14 @@ impl Node {
         self.snapshot_writer(index)?.save(data)
     }
 
-    /// Removes entries up to and including `index`, or fewer: those behind a snapshot that is on its way to a member are
-    /// kept for it ([`NodeConfig::hold_for_snapshots`](super::NodeConfig::hold_for_snapshots)). Returns the last index
-    /// removed. Peers that still need removed entries get a snapshot.
+    /// Removes entries up to and including `index`, and returns the last index removed. It may
+    /// remove fewer, because entries that follow an outgoing snapshot are retained for its receiver
+    /// ([`NodeConfig::hold_for_snapshots`](super::NodeConfig::hold_for_snapshots)). Peers that need
+    /// removed entries get a snapshot.
     ///
     /// # Errors
-    /// [`NodeError::BadIndex`] for an index that is not applied or that no durable snapshot covers; in a group whose
-    /// state machine is durable by itself, for one that was not reported as durably applied.
+    /// [`NodeError::BadIndex`] for an index that is not applied or that no durable snapshot covers;
+    /// with a durable state machine, for an index that was not reported as durably applied.
     pub fn compact(&mut self, index: u64) -> NodeResult<u64> {
         self.alive()?;
         let applied = self.applying.applied;
@@ -146,7 +149,7 @@ impl Node {
             return Ok(recovered.first_index.saturating_sub(1));
         }
         self.write_bookkeeping(Some(index))?;
-        // Raft's log begins where this one does now.
+        // Let raft see the new first index.
         self.with_raft(Raw::look)?;
         self.configurations.forget_below(covered);
         Ok(index)

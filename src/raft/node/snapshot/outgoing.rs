@@ -1,14 +1,15 @@
-//! Snapshots that go out, and what a leader owes to the members that they are for.
+//! Outgoing snapshots: transfer timeouts, and log retention for their receivers.
 //!
 //! ```text
-//!   sent ──> under way ──(read, byte by byte)──> reported ──> the member replicates again: forgotten
-//!               │ no progress for a while                │
-//!               └──> reported as failed: raft tries again└── meanwhile entries behind the snapshot are kept
+//! sent ──> streaming ──> outcome reported ──> the member has caught up: the record is dropped
+//!             │ no progress        └── until then, the entries after the snapshot are retained
+//!             └──> reported as failed: raft retries
 //! ```
 //!
-//! Raft pauses a member until somebody reports what became of its snapshot, for ever if nobody does: so a snapshot
-//! without progress is reported as failed. And a snapshot is of use only if the entries behind it are still there when
-//! it has arrived: so compaction waits for it, up to limits in bytes and ticks ([`NodeConfig`](crate::raft::node::NodeConfig)).
+//! Raft pauses replication to a member until the outcome of its snapshot is reported, indefinitely
+//! if it never is. A transfer that makes no progress is therefore reported as failed. A snapshot is
+//! only useful if the entries after it still exist when it arrives, so compaction retains them, up
+//! to limits in bytes and ticks ([`NodeConfig`](crate::raft::node::NodeConfig)).
 
 use std::collections::HashMap;
 use std::fmt;
@@ -26,10 +27,10 @@ use crate::raft::{SnapshotData, SnapshotPolicy};
 
 /// A snapshot to be streamed to a member: raft's message, without the data, and the data.
 ///
-/// Send the message first, then the data as they are read, and report the outcome with
-/// [`Node::report_snapshot`](crate::raft::node::Node::report_snapshot). The receiving side is
-/// [`Node::receive_snapshot`](crate::raft::node::Node::receive_snapshot). Dropped before it was read to its end, it is reported as
-/// failed at the next tick.
+/// Send the message first, then stream the data, and report the outcome with
+/// [`Node::report_snapshot`](crate::raft::node::Node::report_snapshot). The receiver calls
+/// [`Node::receive_snapshot`](crate::raft::node::Node::receive_snapshot). If this value is dropped
+/// before it was read to the end, the next tick reports the transfer as failed.
 ///
 /// For small snapshots, [`OutgoingSnapshot::into_message`] puts everything into one message.
 #[must_use = "the member waits for it"]
@@ -124,10 +125,10 @@ impl Drop for OutgoingSnapshot {
     }
 }
 
-/// The snapshots that this leader has sent and that have not done their work yet.
+/// The snapshots that this leader has sent, until their receivers have caught up.
 #[derive(Debug, Default)]
 pub(in crate::raft::node) struct Outgoing {
-    /// By member.
+    /// Transfers by receiver id.
     under_way: HashMap<u64, UnderWay>,
     /// A member waits for a snapshot at this index or above, as of the last tick.
     pub(in crate::raft::node) awaited: Option<u64>,
@@ -145,12 +146,12 @@ struct UnderWay {
     progress: Arc<Progress>,
     /// The progress last seen, and the tick at which it changed.
     seen: (u64, u64),
-    /// Where ticks and bytes stood when it was sent.
+    /// The tick and byte counters when the snapshot was sent.
     since: (u64, u64),
 }
 
 impl Outgoing {
-    /// A snapshot's message is on its way out.
+    /// Registers a new transfer.
     pub(in crate::raft::node) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
         let progress = Arc::new(Progress::default());
         self.under_way.insert(
@@ -165,12 +166,12 @@ impl Outgoing {
         OutgoingSnapshot { message, data, progress }
     }
 
-    /// Entries of this size are being written.
+    /// Counts bytes of entries written, for the retention limit.
     pub(in crate::raft::node) fn note_written(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// The lowest index up to which a snapshot under way permits compaction.
+    /// The lowest snapshot index among the transfers that are still within the retention limits.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.under_way.values().filter(|sent| {
             let (ticks, bytes) = (self.ticks - sent.since.0, self.bytes - sent.since.1);
@@ -184,7 +185,7 @@ impl Outgoing {
         self.under_way.get(&member).map(|sent| sent.progress.bytes.load(Ordering::Relaxed))
     }
 
-    /// One tick of a node that does not lead: it owes nothing.
+    /// Ticks on a non-leader, which drops all transfers.
     pub(in crate::raft::node) fn tick_idle(&mut self) {
         self.ticks += 1;
         self.awaited = None;
@@ -193,7 +194,7 @@ impl Outgoing {
         }
     }
 
-    /// One tick of a leader; returns the members whose snapshots are lost.
+    /// Ticks on a leader. Returns the members whose transfers have failed.
     pub(in crate::raft::node) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
@@ -202,10 +203,10 @@ impl Outgoing {
                 self.unreadable = self.unreadable.max(Some(sent.index));
             }
             let Some(member) = members.get(*to) else {
-                return false; // it left
+                return false; // no longer a member
             };
             if member.state != ProgressState::Snapshot {
-                return member.matched < sent.index; // it waits for entries, or for another try
+                return member.matched < sent.index; // still catching up, or awaiting a retry
             }
             let is_lost = sent.is_lost(now, deadline);
             if is_lost {
@@ -229,12 +230,13 @@ impl UnderWay {
 }
 
 impl Node {
-    /// Up to where the log may be compacted now: snapshots on their way to members need the entries behind them.
+    /// Lowers `index` so that compaction retains the entries that follow outgoing snapshots.
     pub(in crate::raft::node) fn compactable(&self, index: u64) -> u64 {
         self.outgoing.keeps_from(&self.config.snapshots).map_or(index, |keep| keep.min(index))
     }
 
-    /// One tick for the snapshots under way.
+    /// Times out stalled transfers, and works out whether a member needs a new snapshot. Called on
+    /// each tick.
     pub(in crate::raft::node) fn watch_snapshots(&mut self) -> NodeResult<()> {
         self.out.wanted_snapshot = None;
         if self.raft.state != StateRole::Leader {
@@ -255,8 +257,9 @@ impl Node {
         Ok(())
     }
 
-    /// A member that acknowledges what a snapshot has says that it was delivered. Raft takes that for an acknowledgement only: it
-    /// would send another one to a member that had asked for it, and then wait for a report of that.
+    /// Treats an acknowledgement at or above a pending snapshot's index as a delivery report. Raft
+    /// does not: it would send another snapshot to a member that had requested one, and then wait
+    /// for that report.
     pub(in crate::raft::node) fn note_delivery(&mut self, m: &Message) -> NodeResult<()> {
         let raft = &self.raft;
         let acknowledges =
@@ -269,17 +272,19 @@ impl Node {
         Ok(())
     }
 
-    /// The least index of a snapshot that a member waits for and that the program has not saved.
+    /// The minimum index of a snapshot that a member needs and the application has not saved yet.
     fn missing_snapshot(&self) -> Option<u64> {
-        // One that cannot be read is of no use to anybody. Another one can be saved once more is applied.
+        // Ask for a replacement of an unreadable snapshot. That is possible only once more entries
+        // are applied.
         let unreadable = self.outgoing.unreadable.filter(|index| *index < self.applying.applied);
         let index = self.outgoing.awaited?.max(unreadable.map_or(0, |index| index + 1));
         let is_there = self.storage.recovered().snapshot.is_some_and(|(newest, _)| newest >= index);
         (self.storage.snapshot_policy() == SnapshotPolicy::Kept && !is_there).then_some(index)
     }
 
-    /// Whether a member waits for the log to know how far the state machine is durable: a snapshot made on demand goes no
-    /// further than that. The log learns it with what is written anyway, which in an idle group is nothing.
+    /// Whether the durably applied index must be written now, because a member needs an on-demand
+    /// snapshot, which cannot go beyond the recorded index. Normally the index piggybacks on other
+    /// writes, but an idle group has none.
     pub(in crate::raft::node) fn owes_durable(&self) -> bool {
         self.outgoing.awaited.is_some() && self.unstored_durable().is_some()
     }
