@@ -7,7 +7,7 @@ use std::hint::black_box;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use seawall::error::LogUuid;
 use seawall::format::block::{BlockHeader, BlockKind};
-use seawall::format::record::{RecordHeader, encode_unsealed, reseal};
+use seawall::format::record::{RecordHeader, encode_unmasked, remask};
 use seawall::format::{Identity, crc32};
 use seawall::{Label, Lsn};
 use support::{RECORD, payload};
@@ -25,16 +25,16 @@ fn record(c: &mut Criterion) {
     group.bench_function("encode", |b| {
         b.iter(|| {
             out.clear();
-            encode_unsealed(&mut out, Some(label), None, &[&payload], RECORD as u32);
+            encode_unmasked(&mut out, Some(label), None, &[&payload], RECORD as u32);
             black_box(&out);
         });
     });
     group.bench_function("seal", |b| {
-        b.iter(|| black_box(reseal(&mut out, lsn, |l| identity.seal(l))));
+        b.iter(|| black_box(remask(&mut out, lsn, |l| identity.mask(l))));
     });
     out.clear();
-    encode_unsealed(&mut out, Some(label), None, &[&payload], RECORD as u32);
-    reseal(&mut out, lsn, |l| identity.seal(l));
+    encode_unmasked(&mut out, Some(label), None, &[&payload], RECORD as u32);
+    remask(&mut out, lsn, |l| identity.mask(l));
     group.bench_function("decode_and_verify", |b| {
         b.iter(|| {
             let header = RecordHeader::decode(black_box(&out), &identity, lsn).unwrap();

@@ -5,22 +5,22 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     /// The process has too many files open.
-    OwnFiles,
+    ProcessFileLimit,
     /// The system-wide limit on open files is reached.
-    AllFiles,
+    SystemFileLimit,
     NoLocks,
     DeviceFailed,
     Unsupported,
     /// Another program has the file open and does not share it.
-    HeldByOthers,
+    SharingViolation,
 }
 
 impl Cause {
     #[cfg(unix)]
     pub(super) fn of(number: i32) -> Option<Cause> {
         match number {
-            libc::EMFILE => Some(Cause::OwnFiles),
-            libc::ENFILE => Some(Cause::AllFiles),
+            libc::EMFILE => Some(Cause::ProcessFileLimit),
+            libc::ENFILE => Some(Cause::SystemFileLimit),
             libc::ENOLCK => Some(Cause::NoLocks),
             libc::EIO => Some(Cause::DeviceFailed),
             libc::EINVAL | libc::ENOTSUP => Some(Cause::Unsupported),
@@ -38,7 +38,7 @@ impl Cause {
         match number {
             CRC | IO_DEVICE => Some(Cause::DeviceFailed),
             INVALID_FUNCTION | NOT_SUPPORTED => Some(Cause::Unsupported),
-            SHARING_VIOLATION => Some(Cause::HeldByOthers),
+            SHARING_VIOLATION => Some(Cause::SharingViolation),
             _ => None,
         }
     }

@@ -86,7 +86,7 @@ impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at offset {}: ", self.file.display(), self.offset)?;
         match self.missing {
-            Some(id) => write!(f, "segment {id}, which it names, is missing")?,
+            Some(id) => write!(f, "segment {id}, which it refers to, is missing")?,
             None => write!(f, "{}", self.reason)?,
         }
         if !self.beside {
@@ -153,15 +153,15 @@ pub enum CorruptionReason {
 impl fmt::Display for CorruptionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            CorruptionReason::Superblock => "neither slot of the superblock verifies",
-            CorruptionReason::GenerationPage => "the first page of the segment does not verify",
-            CorruptionReason::SegmentHeader => "the segment header does not verify",
-            CorruptionReason::BlockHeader => "a block header does not verify",
-            CorruptionReason::BlockChain => "a block does not follow from the one before it",
-            CorruptionReason::RecordHeader => "a record header does not verify",
+            CorruptionReason::Superblock => "both slots of the superblock are invalid",
+            CorruptionReason::GenerationPage => "the first page of the segment is invalid",
+            CorruptionReason::SegmentHeader => "the segment header is invalid",
+            CorruptionReason::BlockHeader => "a block header is invalid",
+            CorruptionReason::BlockChain => "a block does not chain to its predecessor",
+            CorruptionReason::RecordHeader => "a record header is invalid",
             CorruptionReason::Payload => "a payload does not match its checksum",
             CorruptionReason::Padding => "padding is not zero",
-            CorruptionReason::Footer => "the footer does not verify, or contradicts what follows",
+            CorruptionReason::Footer => "the footer is invalid, or contradicts the next segment",
             CorruptionReason::MissingSegment => "a segment that must be there is missing",
             CorruptionReason::SegmentChain => "the segments contradict each other",
             CorruptionReason::MissingTail => "the log ends too early",
@@ -195,7 +195,7 @@ impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.source {
             WitnessSource::Block(lsn) => write!(f, "the block at LSN {lsn}")?,
-            WitnessSource::Footer => f.write_str("a segment's footer, or the room made for one,")?,
+            WitnessSource::Footer => f.write_str("a segment's footer, or a file resized for one,")?,
             WitnessSource::Successor => f.write_str("the header of the next segment")?,
             WitnessSource::Superblock => f.write_str("the superblock")?,
         }

@@ -21,11 +21,11 @@ pub(crate) const SYNC_PATH: &str = "fsync the directories above";
 /// The hint to append to the OS error message; empty if there is none.
 pub(super) fn of(op: &str, e: &io::Error) -> &'static str {
     match e.raw_os_error().and_then(Cause::of) {
-        Some(Cause::OwnFiles) => {
+        Some(Cause::ProcessFileLimit) => {
             return " (nothing is damaged: raise this process's limit on open files, `ulimit -n`; a log keeps one open for \
                     each segment)";
         }
-        Some(Cause::AllFiles) => {
+        Some(Cause::SystemFileLimit) => {
             return " (nothing is damaged: the system's limit on open files, `fs.file-max`, is reached; a log keeps one open \
                     for each segment)";
         }
@@ -37,9 +37,9 @@ pub(super) fn of(op: &str, e: &io::Error) -> &'static str {
             return " (the device failed: check the system log, and copy what can be read to another device)";
         }
         Some(Cause::Unsupported) if op == SYNC_NAMES || op == SYNC_PATH => {
-            return " (this file system cannot make names durable, so no guarantee can be given on it: use another one)";
+            return " (this file system cannot sync directories, so no guarantee can be given on it: use another one)";
         }
-        Some(Cause::HeldByOthers) => {
+        Some(Cause::SharingViolation) => {
             return " (another program has the file open: exclude the directory from virus scanners and indexers)";
         }
         _ => {}
@@ -58,8 +58,8 @@ pub(super) fn of_poison(op: &str, kind: io::ErrorKind) -> &'static str {
     }
 }
 
-const GONE: &str = ". The next open will not find what was acknowledged in it, but this process can still read it: copy what is \
-                    needed before you end the process, or restore this node from a replica or a backup";
+const GONE: &str = ". Its acknowledged records will be missing at the next open, but this \
+                    process can still read them: copy them before you stop the process, or restore this node from a replica or a backup";
 
 fn of_kind(op: &str, e: &io::Error) -> &'static str {
     match e.kind() {

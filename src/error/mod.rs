@@ -34,7 +34,7 @@ pub enum Error {
     /// Another handle has the log open for writing.
     #[error(
         "{dir} is locked: another process, or another handle in this one, has this log open. \
-         Close it first; a killed process leaves no lock behind once the system has taken it down", dir = dir.display()
+         Close it first; the lock of a killed process is released once it has exited", dir = dir.display()
     )]
     Locked {
         /// The log's directory.
@@ -96,7 +96,7 @@ pub enum Error {
     /// The log uses the legacy format that preceded format version 1, which this build cannot open.
     /// It may be perfectly intact; `seawall upgrade` converts it.
     #[error(
-        "{log} was written before the first release, in bytes that this version does not read. Nothing was changed: \
+        "{log} uses the legacy format that preceded format version 1, which this build cannot open. Nothing was changed: \
          `seawall upgrade {dir} NEW` converts it to a log in the directory NEW", log = dir.display(), dir = quoted(dir)
     )]
     NeedsUpgrade {
@@ -166,8 +166,8 @@ pub enum Error {
 
     /// The log has run out of LSNs or segment ids. This does not happen in ordinary use.
     #[error(
-        "{dir}: no addresses or segment numbers remain after LSN {lsn} and segment {id}. \
-         Write what is needed into a new log", dir = dir.display()
+        "{dir}: no LSNs or segment ids remain after LSN {lsn} and segment {id}. \
+         Copy the records that you need to a new log", dir = dir.display()
     )]
     Exhausted {
         /// The log's directory.
@@ -181,7 +181,7 @@ pub enum Error {
     /// An internal invariant was violated, which is a bug in this crate. If durability could be
     /// affected, the log is poisoned.
     #[error(
-        "{what}. This is a defect of seawall and says nothing about the files: please report it, with this message. What was \
+        "{what}. This is a bug in seawall and does not mean that the files are corrupt: please report it, with this message. What was \
          acknowledged is safe; close the log and open it again"
     )]
     Internal {
@@ -273,8 +273,8 @@ pub enum Error {
 
     /// No record starts at this LSN.
     #[error(
-        "no record starts at {lsn}: the log ends at {next}. Use addresses from appending, from tickets, or from \
-         reading; they cannot be guessed"
+        "no record starts at {lsn}: the log ends at {next}. Use an LSN returned by an append, a \
+         ticket or a read; LSNs are not consecutive"
     )]
     NotFound {
         /// The requested LSN.
@@ -359,11 +359,11 @@ impl Error {
         matches!(self, Error::Io { source, .. } if full(source))
     }
 
-    /// Whether the process or the system has too many files open.
+    /// Whether the per-process or system-wide limit on open files is reached.
     #[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost-only")), allow(dead_code))] // for a layer above
     pub(crate) fn lacks_files(&self) -> bool {
         let cause = |e: &io::Error| e.raw_os_error().and_then(Cause::of);
-        matches!(self, Error::Io { source, .. } if matches!(cause(source), Some(Cause::OwnFiles | Cause::AllFiles)))
+        matches!(self, Error::Io { source, .. } if matches!(cause(source), Some(Cause::ProcessFileLimit | Cause::SystemFileLimit)))
     }
 
     /// The operating system's error kind, if this is an I/O failure.

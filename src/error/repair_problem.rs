@@ -10,7 +10,7 @@ use super::shell::quoted;
 pub enum RepairProblem {
     /// No segment is intact before the first corruption.
     #[error(
-        "nothing is intact before the first damage, so a cut would leave nothing. \
+        "no data is intact before the first corruption, so truncating would leave an empty log. \
          Restore this node from a replica or a backup, or start with an empty directory"
     )]
     NothingLeft,
@@ -28,7 +28,7 @@ pub enum RepairProblem {
     NoManifest,
     /// The manifest is corrupt.
     #[error(
-        "the manifest does not verify, so it cannot be used to restore anything; the copies beside it can be restored by hand"
+        "the manifest fails its checksum, so it cannot be used to restore anything; the copies beside it can be restored by hand"
     )]
     Manifest,
     /// A saved copy of a file is missing or corrupt.
@@ -42,31 +42,29 @@ pub enum RepairProblem {
     ChangedSince,
     /// Individual streams cannot be dropped, because the corrupt segment has no valid footer.
     #[error(
-        "it is damaged, and has no good footer to tell whose records it holds: single streams (groups) cannot be \
-         dropped. Restore this node from a replica or a backup, or give up everything from here on"
+        "it is corrupt, and has no valid footer that lists its records: single streams (groups) cannot be \
+         dropped. Restore this node from a replica or a backup, or truncate the log here"
     )]
     NoFooter,
     /// Individual streams cannot be dropped, because the corruption is in the newest segment.
     #[error(
-        "it is damaged, and as the newest segment it has no footer yet to tell whose records it holds: \
-         single streams (groups) cannot be dropped. Restore this node from a replica or a backup, or give up everything from \
-         here on"
+        "it is corrupt, and as the newest segment it has no footer yet that lists its records: \
+         single streams (groups) cannot be dropped. Restore this node from a replica or a backup, or truncate \
+         the log here"
     )]
     NewestSegment,
     /// Individual streams cannot be dropped until the corrupt footer is rebuilt.
-    #[error(
-        "its footer is damaged, but its records are not: have the footer rewritten, then make a new plan"
-    )]
+    #[error("its footer is corrupt, but its records are intact: rebuild the footer, then make a new plan")]
     DamagedFooter,
     /// Individual streams cannot be dropped, because a segment is missing or unrecognizable.
     #[error(
         "the chain of segments is broken here, and what is missing may belong to any stream: single streams (groups) cannot be dropped. \
-         Recover the file, restore this node from a replica or a backup, or give up everything from here on"
+         Recover the file, restore this node from a replica or a backup, or truncate the log here"
     )]
     BrokenChain,
     /// The superblock cannot be rebuilt, because no segment is intact enough to identify the log.
     #[error(
-        "no segment says which log it belongs to, so no superblock can be built. If the log has a standby, they may be \
+        "no segment identifies the log, so the superblock cannot be rebuilt. If the log has a standby, its segments may be \
          there: name it (`--standby`). Otherwise restore this node from a replica or a backup. A log that never held \
          anything can be started again in an empty directory"
     )]
@@ -80,7 +78,7 @@ pub enum RepairProblem {
     OlderSegments,
     /// The superblock cannot be rebuilt, because the chain of segments is broken.
     #[error(
-        "what comes before it is unknown, because its first pages are damaged, it is missing, or it contradicts another \
+        "its predecessor is unknown, because its first pages are corrupt, it is missing, or it contradicts another \
          segment: no superblock can be built from a broken chain. Recover the file, restore this node from a replica \
          or a backup, or say which later segment the log begins with (`--oldest`)"
     )]

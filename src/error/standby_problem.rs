@@ -30,14 +30,14 @@ impl StandbyProblem {
                  `Options::give_up_standby` opens the log without it"
             ),
             StandbyProblem::FirstMissing => format!(
-                "{dir} holds no log, but its standby {standby} has a part of one: check that the volume of {dir} is mounted. If it is lost, restore \
+                "{dir} holds no log, but its standby {standby} holds part of one: check that the volume of {dir} is mounted. If it is lost, restore \
                  the log, or replace this member of its Raft groups"
             ),
             StandbyProblem::AnotherLog => {
                 format!("{standby} is not the standby of the log in {dir}: check both paths")
             }
             StandbyProblem::Outdated => format!(
-                "{dir} and its standby {standby} do not fit together: one of them is an older copy. Restore both from one backup, or \
+                "{dir} and its standby {standby} do not match: one of them is a stale copy. Restore both from one backup, or \
                  find the newer copy"
             ),
             StandbyProblem::OpenedAlone => {

@@ -40,7 +40,7 @@ pub enum BlockKind {
     Marker,
     /// Holds records, and may have grown since the header was written: see
     /// [`partial_block`](super::partial_block).
-    Growing,
+    Partial,
 }
 
 /// The header of a block.
@@ -71,7 +71,7 @@ impl BlockHeader {
         b[6] = match self.kind {
             BlockKind::Data => 1,
             BlockKind::Marker => 2,
-            BlockKind::Growing => 3,
+            BlockKind::Partial => 3,
         };
         LE::write_u64(&mut b[8..16], self.lsn.get());
         LE::write_u64(&mut b[16..24], self.durable.get());
@@ -79,7 +79,7 @@ impl BlockHeader {
         LE::write_u32(&mut b[28..32], self.records);
         LE::write_u32(&mut b[32..36], self.previous);
         LE::write_u32(&mut b[36..40], self.time);
-        let crc = checksum("block", &b[4..]) ^ identity.seal(self.lsn);
+        let crc = checksum("block", &b[4..]) ^ identity.mask(self.lsn);
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -94,14 +94,14 @@ impl BlockHeader {
         if LE::read_u16(&b[4..6]) != MAGIC || LE::read_u64(&b[8..16]) != lsn.get() {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }
-        if LE::read_u32(&b[..4]) != checksum("block", &b[4..]) ^ identity.seal(lsn) {
+        if LE::read_u32(&b[..4]) != checksum("block", &b[4..]) ^ identity.mask(lsn) {
             return Err(Invalid::Checksum);
         }
         let header = BlockHeader {
             kind: match b[6] {
                 1 => BlockKind::Data,
                 2 => BlockKind::Marker,
-                3 => BlockKind::Growing,
+                3 => BlockKind::Partial,
                 _ => return Err(Invalid::Field),
             },
             lsn,
@@ -150,7 +150,7 @@ mod tests {
     use crate::error::LogUuid;
 
     #[test]
-    fn every_bit_counts() {
+    fn any_bit_flip_is_detected() {
         let identity = Identity::new(LogUuid([5; 16]), 77);
         let header = BlockHeader {
             kind: BlockKind::Data,

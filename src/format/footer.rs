@@ -79,7 +79,7 @@ impl Footer {
         LE::write_u64(&mut b[56..64], self.blocks);
         LE::write_u32(&mut b[64..68], self.times.0);
         LE::write_u32(&mut b[68..72], self.times.1);
-        let crc = checksum("footer", &b[4..]) ^ identity.seal(self.end);
+        let crc = checksum("footer", &b[4..]) ^ identity.mask(self.end);
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -99,7 +99,7 @@ impl Footer {
         if LE::read_u32(&b[4..8]) != MAGIC {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }
-        if LE::read_u32(&b[..4]) != checksum("footer", &b[4..]) ^ identity.seal(end) {
+        if LE::read_u32(&b[..4]) != checksum("footer", &b[4..]) ^ identity.mask(end) {
             return Err(Invalid::Checksum);
         }
         let footer = Footer {
@@ -136,7 +136,7 @@ mod tests {
     use crate::error::LogUuid;
 
     #[test]
-    fn every_bit_counts() {
+    fn any_bit_flip_is_detected() {
         let identity = Identity::new(LogUuid([5; 16]), 77);
         let footer = Footer {
             id: SegmentId::new(4),

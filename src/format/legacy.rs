@@ -10,12 +10,12 @@ use byteorder::{ByteOrder as _, LittleEndian as LE};
 use super::segment::{GENERATION_LEN, Generation};
 use super::{PAGE, crc32};
 
-const EARLIER_LEN: usize = 72;
+const LEGACY_LEN: usize = 72;
 
 /// Decodes a legacy generation page; `None` for any other page.
 #[must_use]
 pub fn generation(page: &[u8; PAGE]) -> Option<Generation> {
-    if LE::read_u32(&page[..4]) != crc32(&page[4..EARLIER_LEN]) {
+    if LE::read_u32(&page[..4]) != crc32(&page[4..LEGACY_LEN]) {
         return None;
     }
     let mut now = *page;
@@ -30,7 +30,7 @@ mod tests {
     use crate::lsn::{Lsn, SegmentId};
 
     #[test]
-    fn pages_of_then_and_now_are_told_apart() {
+    fn legacy_and_current_pages_are_distinguished() {
         let generation = Generation {
             version: 1,
             uuid: LogUuid([7; 16]),
@@ -45,7 +45,7 @@ mod tests {
         let now = generation.encode();
         assert_eq!(super::generation(&now), None);
         let mut then = now;
-        LE::write_u32(&mut then[..4], crc32(&now[4..EARLIER_LEN]));
+        LE::write_u32(&mut then[..4], crc32(&now[4..LEGACY_LEN]));
         assert_eq!(super::generation(&then), Some(generation));
         assert!(Generation::decode(&then).is_err());
         for bit in 0..PAGE * 8 {

@@ -19,7 +19,7 @@
 //! Two rules apply throughout:
 //!
 //! * Every field is covered by a checksum, and checksums are *masked*: XORed with a value derived
-//!   from the log's UUID, the file's current generation and the LSN ([`Identity::seal`]). The same
+//!   from the log's UUID, the file's current generation and the LSN ([`Identity::mask`]). The same
 //!   bytes at another position, or left over from an earlier generation of the file, fail their
 //!   checksum.
 //! * An all-zero header is never valid. "Unwritten" means exactly that the whole header is zero.
@@ -48,7 +48,7 @@ pub const VERSION: u32 = 2;
 pub const WITH_TIMES: u32 = 2;
 
 /// The first format version in which the records of a block may be compressed.
-pub const WITH_PACKED: u32 = 2;
+pub const WITH_COMPRESSION: u32 = 2;
 
 /// Where the data of a segment begins in its file: after the generation page and the header page.
 pub const DATA_START: u64 = 2 * PAGE as u64;
@@ -102,7 +102,7 @@ impl Identity {
     /// before its LSN is known, and masked later.
     #[inline]
     #[must_use]
-    pub fn seal(&self, lsn: Lsn) -> u32 {
+    pub fn mask(&self, lsn: Lsn) -> u32 {
         let z = mix(self.seed ^ lsn.get());
         #[allow(clippy::cast_possible_truncation)] // the upper half, chosen
         let upper = (z >> 32) as u32;
@@ -199,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn seals_differ_by_log_generation_and_address() {
+    fn masks_differ_by_log_generation_and_lsn() {
         let (a, b) = (LogUuid([1; 16]), LogUuid([2; 16]));
-        let base = Identity::new(a, 7).seal(Lsn::new(64));
-        assert_ne!(base, Identity::new(b, 7).seal(Lsn::new(64)));
-        assert_ne!(base, Identity::new(a, 8).seal(Lsn::new(64)));
-        assert_ne!(base, Identity::new(a, 7).seal(Lsn::new(72)));
-        assert_eq!(base, Identity::new(a, 7).seal(Lsn::new(64)));
+        let base = Identity::new(a, 7).mask(Lsn::new(64));
+        assert_ne!(base, Identity::new(b, 7).mask(Lsn::new(64)));
+        assert_ne!(base, Identity::new(a, 8).mask(Lsn::new(64)));
+        assert_ne!(base, Identity::new(a, 7).mask(Lsn::new(72)));
+        assert_eq!(base, Identity::new(a, 7).mask(Lsn::new(64)));
     }
 
     #[test]

@@ -21,29 +21,29 @@ use super::{Identity, checksum};
 use crate::lsn::Lsn;
 
 /// The size of a trailer in bytes.
-pub const TALLY: usize = 24;
+pub const TRAILER: usize = 24;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SWTA");
 
 /// The trailer of a partial block, which gives the extent of its complete records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tally {
+pub struct Trailer {
     /// Size in bytes of its records.
     pub body_len: u32,
     /// Their number.
     pub records: u32,
 }
 
-impl Tally {
+impl Trailer {
     /// Encodes the trailer that follows the last record of the block at `block`.
     #[must_use]
-    pub fn encode(&self, identity: &Identity, block: Lsn) -> [u8; TALLY] {
-        let mut b = [0; TALLY];
+    pub fn encode(&self, identity: &Identity, block: Lsn) -> [u8; TRAILER] {
+        let mut b = [0; TRAILER];
         LE::write_u32(&mut b[4..8], MAGIC);
         LE::write_u64(&mut b[8..16], block.get());
         LE::write_u32(&mut b[16..20], self.body_len);
         LE::write_u32(&mut b[20..24], self.records);
-        let crc = checksum("tally", &b[4..]) ^ identity.seal(self.lsn(block));
+        let crc = checksum("tally", &b[4..]) ^ identity.mask(self.lsn(block));
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -51,13 +51,13 @@ impl Tally {
     /// Decodes a trailer from the start of `bytes`, which lie at offset `at` within the block.
     #[must_use]
     pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn, at: usize) -> Option<Self> {
-        let b = bytes.first_chunk::<TALLY>()?;
-        let tally = Tally { body_len: LE::read_u32(&b[16..20]), records: LE::read_u32(&b[20..24]) };
+        let b = bytes.first_chunk::<TRAILER>()?;
+        let trailer = Trailer { body_len: LE::read_u32(&b[16..20]), records: LE::read_u32(&b[20..24]) };
         let is_one = LE::read_u32(&b[4..8]) == MAGIC
             && LE::read_u64(&b[8..16]) == block.get()
-            && BLOCK_HEADER + tally.body_len as usize == at
-            && LE::read_u32(&b[..4]) == checksum("tally", &b[4..]) ^ identity.seal(tally.lsn(block));
-        is_one.then_some(tally)
+            && BLOCK_HEADER + trailer.body_len as usize == at
+            && LE::read_u32(&b[..4]) == checksum("tally", &b[4..]) ^ identity.mask(trailer.lsn(block));
+        is_one.then_some(trailer)
     }
 
     fn lsn(&self, block: Lsn) -> Lsn {

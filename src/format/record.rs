@@ -87,7 +87,7 @@ impl RecordHeader {
             0 if is_zero(plain) => return Err(Invalid::Unwritten),
             _ => return Err(Invalid::Checksum),
         };
-        if LE::read_u32(&plain[..4]) != checksum("record", covered) ^ identity.seal(lsn) {
+        if LE::read_u32(&plain[..4]) != checksum("record", covered) ^ identity.mask(lsn) {
             return Err(Invalid::Checksum);
         }
         if label.is_none() && plain[13] != 0 {
@@ -137,8 +137,8 @@ pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (payload, labelled) = (LE::read_u32(&plain[4..8]), is_labelled(plain[12]));
     let (record, rest) =
         records.split_at_checked(crate::util::size::in_memory(record_len(payload.into(), labelled)))?;
-    let (header, behind) = record.split_at_checked(header_len(labelled))?;
-    Some((header, behind.split_at_checked(payload as usize)?.0, rest))
+    let (header, after) = record.split_at_checked(header_len(labelled))?;
+    Some((header, after.split_at_checked(payload as usize)?.0, rest))
 }
 
 /// The number of records in `records`, which are known to be whole.
@@ -158,7 +158,7 @@ pub fn record_len(payload: u64, labelled: bool) -> u64 {
 /// concatenation of `parts`, which `codec`, if given, has already encoded. `payload_len` must be
 /// their total length.
 #[inline(always)]
-pub fn encode_unsealed(
+pub fn encode_unmasked(
     out: &mut Vec<u8>,
     label: Option<Label>,
     codec: Option<NonZeroU16>,
@@ -168,7 +168,7 @@ pub fn encode_unsealed(
     encode(out, label.map(|label| (LABELLED, label)), codec, parts, payload_len);
 }
 
-/// Like [`encode_unsealed`], for a payload whose last part is its date.
+/// Like [`encode_unmasked`], for a payload whose last part is its date.
 pub fn encode_dated(
     out: &mut Vec<u8>,
     label: Label,
@@ -236,7 +236,7 @@ fn encode(
 ///
 /// For unmasked records, `change` returns the new mask. For records that move to another generation
 /// of a file, it returns the XOR of the old and new masks.
-pub fn reseal(body: &mut [u8], lsn: Lsn, change: impl Fn(Lsn) -> u32) -> u32 {
+pub fn remask(body: &mut [u8], lsn: Lsn, change: impl Fn(Lsn) -> u32) -> u32 {
     let mut at = 0usize;
     let mut records = 0;
     while let Some(h) = body.get_mut(at..).and_then(|rest| rest.first_chunk_mut::<PLAIN_HEADER>()) {
@@ -263,19 +263,19 @@ mod tests {
 
     fn record(label: Option<Label>, codec: u16, payload: &[u8], lsn: Lsn) -> Vec<u8> {
         let mut out = Vec::new();
-        encode_unsealed(
+        encode_unmasked(
             &mut out,
             label,
             NonZeroU16::new(codec),
             &[payload],
             u32::try_from(payload.len()).unwrap(),
         );
-        assert_eq!(reseal(&mut out, lsn, |l| identity().seal(l)), 1);
+        assert_eq!(remask(&mut out, lsn, |l| identity().mask(l)), 1);
         out
     }
 
     #[test]
-    fn every_bit_of_the_header_counts() {
+    fn any_bit_flip_in_the_header_is_detected() {
         let label = Label { kind: 3, stream: 9, sequence: 100, extra: 4 };
         for (label, codec) in [(None, 0), (Some(label), 0), (None, 1), (Some(label), 0x1234)] {
             let lsn = Lsn::new(4136);
@@ -298,21 +298,21 @@ mod tests {
     fn parts_are_joined_and_a_moved_record_verifies_in_its_new_generation() {
         let (a, b) = (identity(), Identity::new(LogUuid([5; 16]), 78));
         let mut out = Vec::new();
-        encode_unsealed(&mut out, None, None, &[b"ab", b"", b"cde"], 5);
-        encode_unsealed(&mut out, Some(Label::default()), None, &[], 0);
+        encode_unmasked(&mut out, None, None, &[b"ab", b"", b"cde"], 5);
+        encode_unmasked(&mut out, Some(Label::default()), None, &[], 0);
         let lsn = Lsn::new(40);
-        assert_eq!(reseal(&mut out, lsn, |l| a.seal(l)), 2);
+        assert_eq!(remask(&mut out, lsn, |l| a.mask(l)), 2);
         let first = RecordHeader::decode(&out, &a, lsn).unwrap();
         assert_eq!(first.payload_crc, crc32(b"abcde"));
         assert_eq!(&out[16..21], b"abcde");
-        assert_eq!(reseal(&mut out, lsn, |l| a.seal(l) ^ b.seal(l)), 2);
+        assert_eq!(remask(&mut out, lsn, |l| a.mask(l) ^ b.mask(l)), 2);
         assert!(RecordHeader::decode(&out, &a, lsn).is_err());
         assert_eq!(RecordHeader::decode(&out, &b, lsn), Ok(first));
         assert!(RecordHeader::decode(&out[24..], &b, lsn.plus(24)).is_ok());
     }
 
     #[test]
-    fn arbitrary_bytes_are_refused_quietly() {
+    fn arbitrary_bytes_are_rejected_without_a_panic() {
         assert_eq!(RecordHeader::decode(&[0; 40], &identity(), Lsn::ZERO), Err(Invalid::Unwritten));
         for len in 0..40 {
             assert!(RecordHeader::decode(&vec![2; len], &identity(), Lsn::ZERO).is_err());

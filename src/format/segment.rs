@@ -184,8 +184,8 @@ impl SegmentHeader {
             LE::write_u32(&mut page[48..52], p.digest);
         }
         LE::write_u64(&mut page[56..64], self.durable.get());
-        let seal = Identity::new(uuid, self.salt).seal(self.first_lsn);
-        let crc = checksum("header", &page[4..HEADER_LEN]) ^ seal;
+        let mask = Identity::new(uuid, self.salt).mask(self.first_lsn);
+        let crc = checksum("header", &page[4..HEADER_LEN]) ^ mask;
         LE::write_u32(&mut page[..4], crc);
         page
     }
@@ -212,8 +212,8 @@ impl SegmentHeader {
             },
             durable: Lsn::new(LE::read_u64(&page[56..64])),
         };
-        let seal = Identity::new(uuid, header.salt).seal(header.first_lsn);
-        if LE::read_u32(&page[..4]) != checksum("header", &page[4..HEADER_LEN]) ^ seal
+        let mask = Identity::new(uuid, header.salt).mask(header.first_lsn);
+        if LE::read_u32(&page[..4]) != checksum("header", &page[4..HEADER_LEN]) ^ mask
             || LE::read_u32(&page[4..8]) != HEADER_MAGIC
         {
             return Err(Invalid::Checksum);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bit_of_both_pages_counts() {
+    fn any_bit_flip_in_either_page_is_detected() {
         let header = SegmentHeader {
             id: SegmentId::new(3),
             first_lsn: Lsn::new(8192),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_not_damage() {
+    fn a_newer_version_is_not_reported_as_corrupt() {
         let mut page = generation().encode();
         LE::write_u32(&mut page[8..12], VERSION + 1);
         let crc = checksum("generation", &page[4..GENERATION_LEN]);

@@ -58,7 +58,7 @@ const LEN: usize = 88;
 /// The length of the fields that format version 2 always has.
 const LEN_2: usize = 96;
 /// The length of the fields in a log with a standby.
-const LEN_OF_TWO: usize = 1144;
+const LEN_WITH_STANDBY: usize = 1144;
 /// The longest path of a directory, in bytes.
 pub const LONGEST_PATH: usize = 1024;
 
@@ -143,23 +143,25 @@ impl OtherDirectory {
         LE::write_u32(&mut page[104..108], u32::from(self.is_unused));
         LE::write_u32(&mut page[108..112], in_header(self.path.len));
         LE::write_u64(&mut page[112..120], self.sequence);
-        page[120..LEN_OF_TWO].copy_from_slice(&self.path.bytes);
-        let crc = checksum("other directory", &page[100..LEN_OF_TWO]);
+        page[120..LEN_WITH_STANDBY].copy_from_slice(&self.path.bytes);
+        let crc = checksum("other directory", &page[100..LEN_WITH_STANDBY]);
         LE::write_u32(&mut page[96..100], crc);
     }
 
     fn decode(page: &[u8; PAGE]) -> Result<Option<Self>, Invalid> {
-        if is_zero(&page[96..LEN_OF_TWO]) {
+        if is_zero(&page[96..LEN_WITH_STANDBY]) {
             return Ok(None);
         }
-        if LE::read_u32(&page[96..100]) != checksum("other directory", &page[100..LEN_OF_TWO]) {
+        if LE::read_u32(&page[96..100]) != checksum("other directory", &page[100..LEN_WITH_STANDBY]) {
             return Err(Invalid::Checksum);
         }
         let (which, unused) = (LE::read_u32(&page[100..104]), LE::read_u32(&page[104..108]));
         let len = LE::read_u32(&page[108..112]) as usize;
-        let text = page[120..LEN_OF_TWO].get(..len).and_then(|text| std::str::from_utf8(text).ok());
+        let text = page[120..LEN_WITH_STANDBY].get(..len).and_then(|text| std::str::from_utf8(text).ok());
         match text.map(Path::new).and_then(PathText::of) {
-            Some(path) if matches!(which, 1 | 2) && unused <= 1 && path.bytes == page[120..LEN_OF_TWO] => {
+            Some(path)
+                if matches!(which, 1 | 2) && unused <= 1 && path.bytes == page[120..LEN_WITH_STANDBY] =>
+            {
                 let sequence = LE::read_u64(&page[112..120]);
                 Ok(Some(OtherDirectory { is_standby: which == 1, is_unused: unused == 1, sequence, path }))
             }
@@ -230,7 +232,7 @@ impl Superblock {
         };
         let (other, rest) = match OtherDirectory::decode(page)? {
             Some(_) if version == 1 => return Err(Invalid::Field),
-            Some(other) => (Some(other), LEN_OF_TWO),
+            Some(other) => (Some(other), LEN_WITH_STANDBY),
             None => (None, rest),
         };
         let codec = u16::try_from(codec).map_err(|_| Invalid::Field)?;
@@ -264,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bit_counts() {
+    fn any_bit_flip_is_detected() {
         for version in 1..=VERSION {
             let sb = Superblock {
                 version,

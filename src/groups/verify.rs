@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::error::{Error, Result};
 use super::view::GroupView;
 use crate::error::{Corruption, Error as LogError};
-use crate::inspect::recheck::{Fault, Outcome, Place, unsettled, until_certain};
+use crate::inspect::recheck::{Fault, Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
 
@@ -176,7 +176,7 @@ impl GroupFault {
     fn of<E: Problem>(e: &E, oldest: SegmentId, is_whole: bool) -> Self {
         let rests_on = match (e.below(), damage_of_the_log(e)) {
             (None, _) => Some(oldest),
-            (Some(_), Some(damage)) => Place::of(damage).rests_on(),
+            (Some(_), Some(damage)) => Location::of(damage).rests_on(),
             (Some(_), None) => (!is_whole).then_some(oldest),
         };
         GroupFault { what: e.to_string(), rests_on }

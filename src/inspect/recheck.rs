@@ -77,9 +77,9 @@ pub(crate) enum Outcome<T, F> {
 
 /// The retry policy. Retrying stops when both minimums are reached.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct RetryPolicy {
     /// The minimum number of passes.
-    looks: usize,
+    passes: usize,
     /// Minimum time.
     time: Duration,
     /// The pause between passes, which lets the writer finish its current operation.
@@ -87,29 +87,29 @@ pub(crate) struct Patience {
 }
 
 /// The default.
-pub(crate) const PATIENCE: Patience =
-    Patience { looks: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
+pub(crate) const DEFAULT_RETRY: RetryPolicy =
+    RetryPolicy { passes: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
 
-/// Repeats `look` until it finds no fault or its faults are certain. See the module's
+/// Repeats `pass` until it finds no fault or its faults are certain. See the module's
 /// documentation.
 pub(crate) fn until_certain<T, F: Fault>(
     disk: &Arc<dyn Disk>,
-    look: impl FnMut() -> T,
+    pass: impl FnMut() -> T,
     faults: impl Fn(&T) -> Vec<F>,
 ) -> Outcome<T, F> {
     let oldest = || SuperblockFile::read(disk).ok().map(|sb| sb.oldest);
-    repeat(PATIENCE, oldest, look, faults)
+    repeat(DEFAULT_RETRY, oldest, pass, faults)
 }
 
 fn repeat<T, F: Fault>(
-    patience: Patience,
+    policy: RetryPolicy,
     mut oldest: impl FnMut() -> Option<SegmentId>,
-    mut look: impl FnMut() -> T,
+    mut pass: impl FnMut() -> T,
     faults: impl Fn(&T) -> Vec<F>,
 ) -> Outcome<T, F> {
-    let (start, mut looks, mut before) = (Instant::now(), 0, Vec::new());
+    let (start, mut passes, mut before) = (Instant::now(), 0, Vec::new());
     loop {
-        let seen = look();
+        let seen = pass();
         let mut found = faults(&seen);
         if found.is_empty() {
             return Outcome::Intact(seen);
@@ -122,13 +122,13 @@ fn repeat<T, F: Fault>(
             found.retain(|f| before.contains(f));
             return Outcome::Faulty(seen, found);
         }
-        looks += 1;
-        if looks >= patience.looks && start.elapsed() >= patience.time {
+        passes += 1;
+        if passes >= policy.passes && start.elapsed() >= policy.time {
             return Outcome::Unsettled;
         }
         // Not needed for soundness: this lets the writer make progress before a third pass.
-        if looks > 1 && !found.is_empty() {
-            std::thread::sleep(patience.pause);
+        if passes > 1 && !found.is_empty() {
+            std::thread::sleep(policy.pause);
         }
         before = found;
     }
@@ -151,7 +151,7 @@ pub(crate) fn unsettled(dir: &Path) -> Error {
 
 /// A location in a log's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     file: std::path::PathBuf,
     offset: u64,
     reason: Option<CorruptionReason>,
@@ -159,11 +159,11 @@ pub(crate) struct Place {
     missing: Option<SegmentId>,
 }
 
-impl Place {
+impl Location {
     /// The location of a corruption.
     #[must_use]
     pub(crate) fn of(c: &Corruption) -> Self {
-        Place { file: c.file.clone(), offset: c.offset, reason: Some(c.reason), missing: c.missing }
+        Location { file: c.file.clone(), offset: c.offset, reason: Some(c.reason), missing: c.missing }
     }
 
     /// The location of a failure that a concurrent writer may have caused. `None` for other
@@ -172,16 +172,16 @@ impl Place {
     pub(crate) fn of_failure(e: &Error) -> Option<Self> {
         let gone = |kind| matches!(kind, std::io::ErrorKind::NotFound | std::io::ErrorKind::UnexpectedEof);
         match e {
-            Error::Corruption(c) => Some(Place::of(c)),
+            Error::Corruption(c) => Some(Location::of(c)),
             Error::Io { op, path, source } if *op != crate::error::FIND_LOG && gone(source.kind()) => {
-                Some(Place { file: path.clone(), offset: 0, reason: None, missing: None })
+                Some(Location { file: path.clone(), offset: 0, reason: None, missing: None })
             }
             _ => None,
         }
     }
 }
 
-impl Fault for Place {
+impl Fault for Location {
     fn rests_on(&self) -> Option<SegmentId> {
         // Once the missing segment is released, nothing is wrong with the file that names it.
         self.missing.or_else(|| Some(parse_file_name(self.file.file_name()?.to_str()?)?.0))
@@ -192,7 +192,7 @@ impl Fault for Place {
 mod tests {
     use super::*;
 
-    const HASTE: Patience = Patience { looks: 50, time: Duration::ZERO, pause: Duration::ZERO };
+    const NO_DELAY: RetryPolicy = RetryPolicy { passes: 50, time: Duration::ZERO, pause: Duration::ZERO };
 
     /// A fault at a place, in a segment or not.
     impl Fault for (u64, Option<u64>) {
@@ -206,27 +206,27 @@ mod tests {
     /// Runs passes that find `finds(n)`, with `oldest(n)` as the oldest segment after pass `n`.
     /// Returns the certain faults and the number of passes.
     fn seen(oldest: impl Fn(u64) -> u64, finds: impl Fn(u64) -> Found) -> (Option<Found>, u64) {
-        let looks = std::cell::Cell::new(0);
-        let look = || {
-            looks.set(looks.get() + 1);
-            finds(looks.get())
+        let passes = std::cell::Cell::new(0);
+        let pass = || {
+            passes.set(passes.get() + 1);
+            finds(passes.get())
         };
-        let released = || Some(SegmentId::new(oldest(looks.get())));
-        let found = match repeat(HASTE, released, look, Clone::clone) {
+        let released = || Some(SegmentId::new(oldest(passes.get())));
+        let found = match repeat(NO_DELAY, released, pass, Clone::clone) {
             Outcome::Intact(_) => Some(Vec::new()),
             Outcome::Faulty(_, certain) => Some(certain),
             Outcome::Unsettled => None,
         };
-        (found, looks.get())
+        (found, passes.get())
     }
 
     #[test]
-    fn what_is_whole_is_looked_at_once() {
+    fn an_intact_log_takes_one_pass() {
         assert_eq!(seen(|_| 1, |_| vec![]), (Some(vec![]), 1));
     }
 
     #[test]
-    fn what_two_looks_find_alike_is_so_and_nothing_else() {
+    fn only_faults_found_by_two_consecutive_passes_are_reported() {
         assert_eq!(seen(|_| 1, |_| vec![(1, None)]), (Some(vec![(1, None)]), 2));
         // Earlier passes do not count, and a fault that only one of the last two found is not
         // reported.
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_look_to_look_is_a_writers_doing() {
+    fn faults_that_change_between_passes_are_not_reported() {
         for wrong in [1, 2, 9, 49] {
             let finds = |n| if n > wrong { vec![] } else { vec![(n, None)] };
             assert_eq!(seen(|_| 1, finds), (Some(vec![]), wrong + 1));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_in_a_segment_that_was_released_meanwhile_says_nothing() {
+    fn faults_in_released_segments_are_void() {
         // The same place twice: half read while it was new, overwritten after it was released.
         let finds = |n| if n > 2 { vec![] } else { vec![(8192, Some(7))] };
         assert_eq!(seen(|n| if n < 2 { 7 } else { 8 }, finds), (Some(vec![]), 3));
@@ -257,21 +257,21 @@ mod tests {
     }
 
     #[test]
-    fn what_never_stays_the_same_nobody_knows() {
+    fn constantly_changing_faults_are_unsettled() {
         assert_eq!(seen(|_| 1, |n| vec![(n, None)]), (None, 50));
         assert_eq!(seen(|n| n + 1, |n| vec![(0, Some(n))]), (None, 50));
     }
 
     #[test]
-    fn a_place_knows_its_segment() {
+    fn a_location_maps_to_its_segment() {
         let place =
-            |name: &str| Place { file: Path::new("d").join(name), offset: 0, reason: None, missing: None };
+            |name: &str| Location { file: Path::new("d").join(name), offset: 0, reason: None, missing: None };
         let name = crate::format::segment::file_name(SegmentId::new(12), crate::Lsn::new(4096));
         assert_eq!(place(&name).rests_on(), Some(SegmentId::new(12)));
         assert_eq!(place("superblock").rests_on(), None);
         for named_by in [&name, "superblock"] {
             let missing = Some(SegmentId::new(7));
-            assert_eq!(Place { missing, ..place(named_by) }.rests_on(), missing);
+            assert_eq!(Location { missing, ..place(named_by) }.rests_on(), missing);
         }
     }
 }

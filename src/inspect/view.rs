@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Outcome, Place, overtaken, unsettled, until_certain};
+use crate::inspect::recheck::{Location, Outcome, overtaken, unsettled, until_certain};
 use crate::io::{Access, Dirs, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::in_memory;
 use crate::wal::codec::{Codec, Decoder};
 use crate::wal::observe::recovery_report::Cut;
-use crate::wal::options::{MOST_DECODED, Options, TailPolicy};
+use crate::wal::options::{MAX_DECODED, Options, TailPolicy};
 use crate::wal::parallel::Cores;
-use crate::wal::recovery::{Catalog, Look, Loose, assumed, open_log, predecessors_since, survey};
+use crate::wal::recovery::{
+    Catalog, ScanOptions, Unchained, assumed, open_log, predecessors_since, scan_tail,
+};
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
 
 /// A read-only, point-in-time view of a log. It does not include later writes.
@@ -52,7 +54,7 @@ impl LogView {
     /// # Errors
     /// As [`LogView::open`].
     pub fn open_on(disk: &Arc<dyn Disk>) -> Result<Self> {
-        let view = Self::look(disk)?;
+        let view = Self::read_stable(disk)?;
         match view.damage {
             Some(damage) => Err(damage.into()),
             None => Ok(view),
@@ -75,7 +77,7 @@ impl LogView {
     /// # Errors
     /// As [`LogView::open_damaged`].
     pub fn open_damaged_on(disk: &Arc<dyn Disk>) -> Result<Self> {
-        Self::look(disk)
+        Self::read_stable(disk)
     }
 
     /// Adds all codecs of `options` to the view.
@@ -84,23 +86,23 @@ impl LogView {
         options.codecs().fold(self, |view, codec| view.decode_with(Arc::clone(codec)))
     }
 
-    fn look(disk: &Arc<dyn Disk>) -> Result<Self> {
-        let faults = |looked: &Result<Self>| match looked {
-            Ok(view) => view.damage.iter().map(Place::of).collect(),
-            Err(e) => Place::of_failure(e).into_iter().collect(),
+    fn read_stable(disk: &Arc<dyn Disk>) -> Result<Self> {
+        let faults = |result: &Result<Self>| match result {
+            Ok(view) => view.damage.iter().map(Location::of).collect(),
+            Err(e) => Location::of_failure(e).into_iter().collect(),
         };
-        match until_certain(disk, || Self::look_once(disk), faults) {
-            Outcome::Intact(looked) | Outcome::Faulty(looked, _) => looked,
+        match until_certain(disk, || Self::read_once(disk), faults) {
+            Outcome::Intact(result) | Outcome::Faulty(result, _) => result,
             Outcome::Unsettled => Err(unsettled(disk.path())),
         }
     }
 
-    fn look_once(disk: &Arc<dyn Disk>) -> Result<Self> {
+    fn read_once(disk: &Arc<dyn Disk>) -> Result<Self> {
         let sb = match SuperblockFile::read(disk) {
             Ok(sb) => sb,
             Err(Error::Corruption(c)) => {
                 return match assumed(disk)? {
-                    Some(sb) => Self::one_by_one(disk, &sb, *c),
+                    Some(sb) => Self::file_by_file(disk, &sb, *c),
                     None => Err(Error::Corruption(c)),
                 };
             }
@@ -108,16 +110,16 @@ impl LogView {
         };
         let catalog = match Catalog::read(disk, &sb, Access::Read, false) {
             Ok(catalog) => catalog,
-            Err(Error::Corruption(c)) => return Self::one_by_one(disk, &sb, *c),
+            Err(Error::Corruption(c)) => return Self::file_by_file(disk, &sb, *c),
             Err(e) => return Err(e),
         };
-        let look = Look {
+        let options = ScanOptions {
             policy: TailPolicy::Truncate,
             mmap: false,
             cores: Cores::available(true),
             newest_only: false,
         };
-        let (end, closed, cuts, damage) = match survey(&catalog, &sb, look) {
+        let (end, closed, cuts, damage) = match scan_tail(&catalog, &sb, options) {
             Ok(found) => (found.end(), found.was_closed(), found.into_cuts(), None),
             Err(Error::Corruption(c)) => (last_good(&catalog)?, false, Vec::new(), Some(*c)),
             Err(e) => return Err(e),
@@ -145,15 +147,16 @@ impl LogView {
     }
 
     /// Builds a view of a log with a broken chain, file by file.
-    fn one_by_one(disk: &Arc<dyn Disk>, sb: &Superblock, damage: Corruption) -> Result<Self> {
+    fn file_by_file(disk: &Arc<dyn Disk>, sb: &Superblock, damage: Corruption) -> Result<Self> {
         let mut segments = Vec::new();
-        for loose in Loose::read(disk, sb)?.segments {
-            if let (Some(end), Some(footer)) = (loose.ended, load_footer(&loose.segment, loose.end, false)?)
+        for unchained in Unchained::read(disk, sb)?.segments {
+            if let (Some(end), Some(footer)) =
+                (unchained.ended, load_footer(&unchained.segment, unchained.end, false)?)
                 && footer.footer.digest == end.digest
             {
-                loose.segment.set_footer(footer);
+                unchained.segment.set_footer(footer);
             }
-            segments.push((loose.segment, loose.end));
+            segments.push((unchained.segment, unchained.end));
         }
         Ok(LogView { damage: Some(damage), ..Self::of(disk, sb, segments) })
     }
@@ -293,6 +296,6 @@ fn last_good(catalog: &Catalog) -> Result<Lsn> {
 /// A reader without a codec, up to `end`.
 fn reader(segment: Arc<Segment>, end: Lsn) -> SegmentReader {
     // A record is no longer than a segment of its log.
-    let most = in_memory(segment.generation.capacity).max(MOST_DECODED);
+    let most = in_memory(segment.generation.capacity).max(MAX_DECODED);
     SegmentReader::new(segment, end, Decoder::new(most))
 }

@@ -31,8 +31,8 @@ pub struct Loss {
 
 impl Loss {
     /// The contents of `last` after its end, and of `beyond`.
-    pub(super) fn behind(last: &KeptSegment, beyond: &[Beyond], sb: &Superblock) -> Result<Loss> {
-        let mut tally = Tally {
+    pub(super) fn after(last: &KeptSegment, beyond: &[Beyond], sb: &Superblock) -> Result<Loss> {
+        let mut counter = LossCounter {
             from: last.end,
             loss: Loss {
                 lsns: last.end..sb.durable.max(last.end),
@@ -44,25 +44,25 @@ impl Loss {
             },
             streams: BTreeMap::new(),
         };
-        tally.add(&last.member.segment)?;
+        counter.add(&last.member.segment)?;
         for file in beyond {
             match &file.segment {
-                Some(segment) => tally.add(segment)?,
-                None => tally.loss.unreadable.push(file.name.clone()),
+                Some(segment) => counter.add(segment)?,
+                None => counter.loss.unreadable.push(file.name.clone()),
             }
         }
-        tally.loss.streams = tally.streams.into_values().collect();
-        Ok(tally.loss)
+        counter.loss.streams = counter.streams.into_values().collect();
+        Ok(counter.loss)
     }
 }
 
-struct Tally {
+struct LossCounter {
     from: Lsn,
     loss: Loss,
     streams: BTreeMap<u64, StreamRange>,
 }
 
-impl Tally {
+impl LossCounter {
     fn add(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let segment = SegmentReader::new(Arc::clone(segment), last_block_end(segment)?, Decoder::new(0));
         self.loss.lsns.end = self.loss.lsns.end.max(segment.end_lsn());

@@ -41,7 +41,7 @@ use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::manager::random_salt;
 use crate::wal::recovery::take_lock;
-use crate::wal::recovery::{Footing, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
+use crate::wal::recovery::{FooterState, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
 use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, clear_footer};
 
 pub use loss::Loss;
@@ -133,7 +133,7 @@ impl Plan {
                 let path = disk.path().to_owned();
                 return Err(Error::Repair { path, problem: RepairProblem::NothingLeft });
             }
-            (Choice::Cut, Some(last)) if broken => Some(Loss::behind(last, &prefix.beyond, &superblock)?),
+            (Choice::Cut, Some(last)) if broken => Some(Loss::after(last, &prefix.beyond, &superblock)?),
             _ => None,
         };
         let accepted = LogView::open_on(disk).is_ok();
@@ -241,7 +241,7 @@ impl Plan {
             let path = self.dirs.disk().path().to_owned();
             return Err(Error::Repair { path, problem: RepairProblem::Changed });
         }
-        SuperblockFile::bring_to_first(&self.dirs)?;
+        SuperblockFile::write_to_primary(&self.dirs)?;
         let (removed, footers) = (again.files_to_remove(), again.footers_to_rebuild());
         let mut done = Repaired { removed, footers, ..Repaired::nothing() };
         if !again.is_empty() {
@@ -264,13 +264,13 @@ impl Plan {
         // The last one is rewritten without a footer.
         let rewritten = self.loss.as_ref().and(self.prefix.kept.len().checked_sub(1));
         let kept = self.prefix.kept.iter().enumerate().filter(move |(n, _)| Some(*n) != rewritten);
-        kept.map(|(_, k)| k).filter(move |k| wanted && k.footing == Footing::Damaged)
+        kept.map(|(_, k)| k).filter(move |k| wanted && k.footer_state == FooterState::Damaged)
     }
 
     /// The files that the log never writes to again; at most they are released.
     fn untouched(&self) -> Vec<&str> {
         let ended = self.prefix.kept.split_last().map_or(&[][..], |(_, ended)| ended);
-        let good = ended.iter().filter(|k| k.footing == Footing::Good);
+        let good = ended.iter().filter(|k| k.footer_state == FooterState::Good);
         good.map(|k| k.member.segment.name.as_str()).collect()
     }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, is_ours, place, print_of};
+use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, fingerprint_of, is_ours, place};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::{TEMPORARY, UNDO};
 use crate::io::{Dirs, Disk, names, sync_names};
@@ -42,7 +42,7 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     for layer in manifest.directories.iter().map(Some).chain([None]) {
         restore(disk, undo_dir, &manifest, layer, &mut done)?;
     }
-    SuperblockFile::believe_first(&dirs)?;
+    SuperblockFile::prefer_primary(&dirs)?;
     let used = format!("{MANIFEST}.undone");
     undo_dir.rename(MANIFEST, &used).map_err(Error::at("rename", undo_dir.path().join(MANIFEST)))?;
     sync_names(&**undo_dir)?;
@@ -57,8 +57,8 @@ fn check(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, entry: &Entry) -> Resul
     };
     let refuse = || Error::Repair { path: root.path().join(entry.path()), problem };
     let Some(place) = existing(root, entry.directory.as_deref())? else { return Err(refuse()) };
-    match print_of(&place, &entry.name) {
-        Ok(print) if print == entry.print => Ok(()),
+    match fingerprint_of(&place, &entry.name) {
+        Ok(fingerprint) if fingerprint == entry.fingerprint => Ok(()),
         Ok(_) => Err(refuse()),
         Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => Err(refuse()),
         Err(e) => Err(e),

@@ -36,7 +36,7 @@ const TITLE: &str = "seawall repair 1";
 
 /// Length and checksum of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Print {
+pub(super) struct Fingerprint {
     pub(super) len: u64,
     pub(super) crc: u32,
 }
@@ -47,7 +47,7 @@ pub(super) struct Entry {
     /// The subdirectory; `None` for the log's own directory.
     pub(super) directory: Option<String>,
     pub(super) name: String,
-    pub(super) print: Print,
+    pub(super) fingerprint: Fingerprint,
     /// Whether there is a copy of it.
     pub(super) copied: bool,
 }
@@ -211,8 +211,9 @@ fn copy_all(
                 // Noted before it exists, so that half a copy is removed too.
                 begun.push((directory.clone(), name.clone()));
             }
-            let print = if copied { copy(&from, &to, &name, &name)? } else { print_of(&from, &name)? };
-            manifest.entries.push(Entry { directory: directory.clone(), name, print, copied });
+            let fingerprint =
+                if copied { copy(&from, &to, &name, &name)? } else { fingerprint_of(&from, &name)? };
+            manifest.entries.push(Entry { directory: directory.clone(), name, fingerprint, copied });
         }
         sync_names(&*to)?;
     }
@@ -247,14 +248,19 @@ fn remove_interrupted(undo_dir: &Arc<dyn Disk>, directories: &[Layer]) -> Result
 }
 
 /// Length and checksum of a file.
-pub(super) fn print_of(disk: &Arc<dyn Disk>, name: &str) -> Result<Print> {
+pub(super) fn fingerprint_of(disk: &Arc<dyn Disk>, name: &str) -> Result<Fingerprint> {
     let path = disk.path_of(name);
     let file = disk.open(name, Access::Read).map_err(Error::at("open", &path))?;
     read_through(&*file, |_, _| Ok(())).map_err(Error::at("read", path))
 }
 
 /// Copies a file and syncs the copy, but not its directory. Overwrites an existing file.
-pub(super) fn copy(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str, new_name: &str) -> Result<Print> {
+pub(super) fn copy(
+    from: &Arc<dyn Disk>,
+    to: &Arc<dyn Disk>,
+    name: &str,
+    new_name: &str,
+) -> Result<Fingerprint> {
     let path = from.path().join(name);
     let source = from.open(name, Access::Read).map_err(Error::at("open", &path))?;
     let new_path = to.path().join(new_name);
@@ -264,28 +270,29 @@ pub(super) fn copy(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str, new_nam
     };
     let target = target.map_err(Error::at("create", &new_path))?;
     let mut failed = None;
-    let print = read_through(&*source, |bytes, at| {
+    let fingerprint = read_through(&*source, |bytes, at| {
         write_all_at(&*target, bytes, at).inspect_err(|e| {
             failed = Some(Error::io("write", &new_path, std::io::Error::from(e.kind())));
         })
     });
-    let print = print.map_err(|e| failed.take().unwrap_or_else(|| Error::io("read", &path, e)))?;
-    target.set_len(print.len).map_err(Error::at("truncate", &new_path))?;
+    let fingerprint =
+        fingerprint.map_err(|e| failed.take().unwrap_or_else(|| Error::io("read", &path, e)))?;
+    target.set_len(fingerprint.len).map_err(Error::at("truncate", &new_path))?;
     target.sync_all().map_err(Error::at("fsync", &new_path))?;
-    Ok(print)
+    Ok(fingerprint)
 }
 
 fn read_through(
     file: &dyn File,
     mut piece: impl FnMut(&[u8], u64) -> std::io::Result<()>,
-) -> std::io::Result<Print> {
+) -> std::io::Result<Fingerprint> {
     let (mut hasher, mut len) = (Hasher::new(), 0);
     let mut buffer = vec![0; PIECE];
     loop {
         let got = read_full_at(file, &mut buffer, len)?;
         let (bytes, _) = buffer.split_at(got);
         if bytes.is_empty() {
-            return Ok(Print { len, crc: hasher.finalize() });
+            return Ok(Fingerprint { len, crc: hasher.finalize() });
         }
         hasher.update(bytes);
         piece(bytes, len)?;
@@ -311,7 +318,7 @@ impl Manifest {
         }
         for e in &self.entries {
             let what = if e.copied { "copied" } else { "left" };
-            text.push_str(&format!("{what} {} {:08x} {}\n", e.print.len, e.print.crc, e.path()));
+            text.push_str(&format!("{what} {} {:08x} {}\n", e.fingerprint.len, e.fingerprint.crc, e.path()));
         }
         let sum = crc32(text.as_bytes());
         text.push_str(&format!("end {sum:08x}\n"));
@@ -347,7 +354,7 @@ impl Manifest {
                 None => (None, path.to_owned()),
             };
             let copied = what == "copied";
-            manifest.entries.push(Entry { directory, name, print: Print { len, crc }, copied });
+            manifest.entries.push(Entry { directory, name, fingerprint: Fingerprint { len, crc }, copied });
         }
         Some(manifest)
     }
@@ -379,11 +386,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_comes_back_and_every_byte_of_it_counts() {
+    fn a_manifest_round_trips_and_detects_corruption() {
         let entry = |directory: Option<&str>, name: &str, copied| Entry {
             directory: directory.map(str::to_owned),
             name: name.to_owned(),
-            print: Print { len: 9000, crc: 0xbeef },
+            fingerprint: Fingerprint { len: 9000, crc: 0xbeef },
             copied,
         };
         let manifest = Manifest {

@@ -15,7 +15,7 @@ impl fmt::Debug for Clock {
 }
 
 impl Clock {
-    pub(crate) const fn of_the_system() -> Self {
+    pub(crate) const fn system() -> Self {
         Clock(None)
     }
 

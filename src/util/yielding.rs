@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// The time between yields.
-const MOST: Duration = Duration::from_micros(100);
+const INTERVAL: Duration = Duration::from_micros(100);
 
 /// The number of items between clock reads.
 const STEPS: u32 = 16;
@@ -19,22 +19,22 @@ thread_local! {
 }
 
 /// Wraps an iterator so that it periodically yields the CPU to other threads.
-pub(crate) fn giving_way<I: IntoIterator>(items: I) -> impl Iterator<Item = I::Item> {
+pub(crate) fn yielding<I: IntoIterator>(items: I) -> impl Iterator<Item = I::Item> {
     let mut left = 1;
     items.into_iter().inspect(move |_| {
         left -= 1;
         if left == 0 {
             left = STEPS;
-            give_way();
+            maybe_yield();
         }
     })
 }
 
-fn give_way() {
+fn maybe_yield() {
     let now = Instant::now();
     // Thread-locals are unavailable while a thread exits; do not yield then.
     let last = LAST.try_with(|last| last.replace(last.get().or(Some(now)))).ok().flatten();
-    if last.is_some_and(|last| now.duration_since(last) >= MOST) {
+    if last.is_some_and(|last| now.duration_since(last) >= INTERVAL) {
         std::thread::yield_now();
         let _of_no_use_now = LAST.try_with(|last| last.set(Some(Instant::now())));
     }

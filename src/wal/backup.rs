@@ -69,7 +69,7 @@ pub struct Capture {
     superblock: Superblock,
     segments: Vec<Arc<Segment>>,
     end: Lsn,
-    beside: Option<Beside>,
+    side_files: Option<SideFiles>,
 }
 
 /// A log from which an archive takes successive restore points.
@@ -130,7 +130,7 @@ pub trait FilesBeside: fmt::Debug + Send + Sync {
 
 /// A subdirectory of the backup for side files, and a predicate that recognizes their names.
 #[derive(Clone, Copy, Debug)]
-struct Beside {
+struct SideFiles {
     directory: &'static str,
     is_of_copy: fn(&str) -> bool,
 }
@@ -149,7 +149,7 @@ pub struct UnfinishedBackup {
     superblock: Superblock,
     report: BackupReport,
     /// The backup's directories, each with the files that existed before the backup began.
-    places: Vec<(Arc<dyn Disk>, Vec<String>)>,
+    directories: Vec<(Arc<dyn Disk>, Vec<String>)>,
     lock: Box<dyn Lock>,
 }
 
@@ -188,7 +188,7 @@ impl Wal {
         captured.retain(|s| s.first_lsn() < end);
         let superblock = segments.superblock();
         drop(held);
-        Ok(Capture { opener: self.opener().clone(), superblock, segments: captured, end, beside: None })
+        Ok(Capture { opener: self.opener().clone(), superblock, segments: captured, end, side_files: None })
     }
 }
 
@@ -203,7 +203,7 @@ impl Capture {
     /// there that match `is_of_copy` are removed if an interrupted backup left them.
     #[must_use]
     pub fn with_files_in(self, directory: &'static str, is_of_copy: fn(&str) -> bool) -> Self {
-        Capture { beside: Some(Beside { directory, is_of_copy }), ..self }
+        Capture { side_files: Some(SideFiles { directory, is_of_copy }), ..self }
     }
 
     /// The superblock for a backup of this capture.
@@ -239,7 +239,7 @@ impl Capture {
     /// As [`Wal::backup`].
     pub fn copy_to(self, disk: Arc<dyn Disk>) -> Result<UnfinishedBackup> {
         self.opener.check()?;
-        let lock = claim(&disk, self.beside)?;
+        let lock = claim(&disk, self.side_files)?;
         let mut copy = UnfinishedBackup {
             opener: self.opener.clone(),
             superblock: self.superblock(),
@@ -248,7 +248,7 @@ impl Capture {
                 end_lsn: self.end,
                 ..BackupReport::default()
             },
-            places: vec![(Arc::clone(&disk), Vec::new())],
+            directories: vec![(Arc::clone(&disk), Vec::new())],
             disk,
             lock,
         };
@@ -392,7 +392,7 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
 }
 
 /// Locks the target directory of a backup, and removes an unfinished backup from it.
-fn claim(disk: &Arc<dyn Disk>, beside: Option<Beside>) -> Result<Box<dyn Lock>> {
+fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn Lock>> {
     let occupied = || Error::io("back up into", disk.path(), std::io::ErrorKind::AlreadyExists.into());
     let is_unfinished = |names: &[String]| {
         names.iter().any(|name| name == UNFINISHED)
@@ -410,7 +410,7 @@ fn claim(disk: &Arc<dyn Disk>, beside: Option<Beside>) -> Result<Box<dyn Lock>> 
     // List again under the lock: another backup may have finished meanwhile.
     let found = names(&**disk)?;
     if is_unfinished(&found) {
-        beside.map_or(Ok(()), |beside| beside.remove_from(&**disk))?;
+        side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
         remove_those(&**disk, &found, |name| parse_file_name(name).is_some())?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
@@ -427,7 +427,7 @@ fn remove_those(disk: &dyn Disk, found: &[String], which: impl Fn(&str) -> bool)
     sync_names(disk)
 }
 
-impl Beside {
+impl SideFiles {
     /// Removes the side files that an interrupted backup left.
     fn remove_from(self, copy: &dyn Disk) -> Result<()> {
         let path = copy.path().join(self.directory);
@@ -447,11 +447,11 @@ impl UnfinishedBackup {
     /// As [`Wal::backup`].
     pub fn begin(disk: Arc<dyn Disk>, superblock: Superblock) -> Result<Self> {
         let lock = claim(&disk, None)?;
-        let places = vec![(Arc::clone(&disk), Vec::new())];
+        let directories = vec![(Arc::clone(&disk), Vec::new())];
         create_in_place(&*disk, UNFINISHED).map_err(Error::at("create", disk.path().join(UNFINISHED)))?;
         sync_names(&*disk)?;
         let (opener, report) = (Opener::of(disk.path()), BackupReport::default());
-        Ok(UnfinishedBackup { opener, disk, superblock, report, places, lock })
+        Ok(UnfinishedBackup { opener, disk, superblock, report, directories, lock })
     }
 
     /// Replaces the superblock that `finish` will write, for example to move the end of the log.
@@ -472,9 +472,9 @@ impl UnfinishedBackup {
     /// [`Error::Io`].
     pub fn subdir(&mut self, name: &str) -> Result<Arc<dyn Disk>> {
         let path = self.disk.path().join(name);
-        let beside = self.disk.subdir(name).map_err(Error::at("open", path))?;
-        self.places.push((Arc::clone(&beside), names(&*beside)?));
-        Ok(beside)
+        let side_files = self.disk.subdir(name).map_err(Error::at("open", path))?;
+        self.directories.push((Arc::clone(&side_files), names(&*side_files)?));
+        Ok(side_files)
     }
 
     /// Writes the superblock, which turns the backup into a log that can be opened.
@@ -487,7 +487,7 @@ impl UnfinishedBackup {
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
         // From here on the directory may be a valid log even if a later step fails, so `drop` must
         // keep it.
-        self.places.clear();
+        self.directories.clear();
         self.disk
             .rename(UNFINISHED, FILE_NAME)
             .map_err(Error::at("rename", self.disk.path().join(UNFINISHED)))?;
@@ -498,11 +498,11 @@ impl UnfinishedBackup {
 
 impl Drop for UnfinishedBackup {
     fn drop(&mut self) {
-        if !self.opener.is_here() || self.places.is_empty() {
+        if !self.opener.is_here() || self.directories.is_empty() {
             return;
         }
         // Clean up subdirectories first, and the backup's own directory last.
-        for (disk, before) in self.places.iter().rev() {
+        for (disk, before) in self.directories.iter().rev() {
             let made = disk.list().unwrap_or_default().into_iter();
             let made = made.filter(|name| !before.contains(name) && name != LOCK);
             // Remove the file that marks an unfinished backup last. The next backup removes any

@@ -21,7 +21,7 @@ impl Options {
         let start = Instant::now();
         loop {
             match take_lock(dirs) {
-                Err(Error::Locked { .. }) if start.elapsed() < self.lock_patience() => thread::sleep(PAUSE),
+                Err(Error::Locked { .. }) if start.elapsed() < self.lock_timeout() => thread::sleep(PAUSE),
                 taken => return taken,
             }
         }

@@ -66,7 +66,7 @@ pub struct Options {
     pub(crate) newest_format: bool,
     standby: Option<PathBuf>,
     /// Whether to detach the standby when opening, even if it holds segments.
-    pub(crate) gives_up_standby: bool,
+    pub(crate) detach_standby: bool,
     failover_after: Duration,
     return_after: Duration,
     pub(crate) clock: Clock,
@@ -146,11 +146,11 @@ impl Options {
             threads: true,
             newest_format: false,
             standby: None,
-            gives_up_standby: false,
+            detach_standby: false,
             failover_after: Duration::from_millis(100),
             return_after: Duration::from_secs(10),
-            clock: Clock::of_the_system(),
-            observed: Observed::by_nobody(),
+            clock: Clock::system(),
+            observed: Observed::none(),
             codec: None,
             decoders: Vec::new(),
         }
@@ -365,7 +365,7 @@ impl Options {
     /// repaired with `seawall repair DIR --give-up-standby`.
     #[must_use]
     pub const fn give_up_standby(mut self, yes: bool) -> Self {
-        self.gives_up_standby = yes;
+        self.detach_standby = yes;
         self
     }
 
@@ -446,7 +446,7 @@ impl Options {
     /// The standby that these options ask for.
     pub(crate) fn wanted_standby(&self) -> WantedStandby<'_> {
         match &self.standby {
-            _ if self.gives_up_standby => WantedStandby::None,
+            _ if self.detach_standby => WantedStandby::None,
             Some(dir) => WantedStandby::At(dir),
             None => WantedStandby::AsNamed,
         }
@@ -457,7 +457,7 @@ impl Options {
         (self.failover_after, self.return_after)
     }
 
-    pub(crate) fn lock_patience(&self) -> Duration {
+    pub(crate) fn lock_timeout(&self) -> Duration {
         self.wait_for_lock
     }
 
@@ -506,7 +506,7 @@ impl Options {
         let below = self.segment_size & !(align - 1);
         if below != self.segment_size {
             return refuse(format!(
-                "segment_size is {}, which is no multiple of block_align ({align}): {below} bytes would be used; choose that or {}",
+                "segment_size is {}, which is not a multiple of block_align ({align}): {below} bytes would be used; choose that or {}",
                 self.segment_size,
                 below + align
             ));
@@ -536,7 +536,7 @@ impl Options {
             Some(max) if max <= fits => max,
             Some(max) => {
                 return refuse(format!(
-                    "max_record_size is {max}, but a segment of {} bytes has room for {fits}: lower it, or raise segment_size",
+                    "max_record_size is {max}, but a segment of {} bytes holds at most {fits}: lower it, or raise segment_size",
                     self.segment_size
                 ));
             }
@@ -557,17 +557,17 @@ impl Options {
         match self.spare_segments {
             Some(files) => files..=files,
             None => {
-                let most = at_most(MOST_SPARES, MOST_SPARE_BYTES / self.segment_size.max(1));
-                LEAST_SPARES..=most.max(LEAST_SPARES)
+                let most = at_most(MAX_SPARES, MAX_SPARE_BYTES / self.segment_size.max(1));
+                MIN_SPARES..=most.max(MIN_SPARES)
             }
         }
     }
 
     fn decoder(&self, max_record: u32) -> Result<Decoder> {
-        let mut decoder = Decoder::new((max_record as usize).max(MOST_DECODED));
+        let mut decoder = Decoder::new((max_record as usize).max(MAX_DECODED));
         for codec in self.codec.iter().chain(&self.decoders) {
             if !decoder.add(Arc::clone(codec)) {
-                let what = format!("two codecs have the number {}", codec.id());
+                let what = format!("two codecs have the id {}", codec.id());
                 return Err(Error::InvalidOptions { what });
             }
         }
@@ -576,15 +576,15 @@ impl Options {
 }
 
 /// The number of released files that are always kept for recycling by default.
-const LEAST_SPARES: usize = 2;
+const MIN_SPARES: usize = 2;
 
 /// The upper limit of that number, for a log that releases many segments at once.
-const MOST_SPARES: usize = 16;
-const MOST_SPARE_BYTES: u64 = 1 << 30;
+const MAX_SPARES: usize = 16;
+const MAX_SPARE_BYTES: u64 = 1 << 30;
 
 /// The limit on a decoded payload, unless `max_record_size` is higher. This floor keeps older
 /// records readable after `max_record_size` is lowered.
-pub(crate) const MOST_DECODED: usize = 16 << 20;
+pub(crate) const MAX_DECODED: usize = 16 << 20;
 
 /// A commit that frees space takes a block; this is enough for a few hundred of them.
 const MIN_RESERVE_BYTES: u64 = 1 << 20;

@@ -299,7 +299,7 @@ impl Monitor {
                 milliseconds = call.lasts.as_millis(),
                 "a disk call hangs"
             );
-            self.observed.tell(|o| o.stalled(&call));
+            self.observed.notify(|o| o.stalled(&call));
         }
     }
 
@@ -336,11 +336,11 @@ impl Monitor {
                 milliseconds = call.lasts.as_millis(),
                 "a hanging disk call has returned"
             );
-            self.observed.tell(|o| o.resumed(&call));
+            self.observed.notify(|o| o.resumed(&call));
         }
         if self.has_moved.swap(false, Ordering::AcqRel) {
             let moves = std::mem::take(&mut *self.moves.lock());
-            moves.iter().for_each(|to| self.observed.tell(|o| o.changed_directory(to)));
+            moves.iter().for_each(|to| self.observed.notify(|o| o.changed_directory(to)));
         }
     }
 

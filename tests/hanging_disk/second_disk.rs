@@ -607,7 +607,7 @@ fn a_standby_that_would_not_take_over_is_told_of() {
     };
     assert!(says("healthy"));
     disks.gate.close_all();
-    assert!(says("its standby would not take over: "), "{}", wal.health().condition());
+    assert!(says("its standby is unusable: "), "{}", wal.health().condition());
     disks.gate.open();
     assert!(says("healthy"), "{}", wal.health().condition());
     assert_eq!(wal.stats().failovers, 0);

@@ -308,8 +308,8 @@ fn a_wrong_directory() -> Vec<Met> {
         met_in(
             &dir,
             locked,
-            "DIR is locked: another process, or another handle in this one, has this log open. Close it first; a killed \
-             process leaves no lock behind once the system has taken it down",
+            "DIR is locked: another process, or another handle in this one, has this log open. Close it first; the lock of a killed process \
+             is released once it has exited",
         ),
         met(
             RaftOptions::new().node_id(0).open(&dir).unwrap_err(),

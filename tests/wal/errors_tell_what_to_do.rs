@@ -112,7 +112,7 @@ fn a_second_opener() {
     assert_eq!(
         refused(dir.path(), &options()),
         "DIR is locked: another process, or another handle in this one, has this log open. \
-         Close it first; a killed process leaves no lock behind once the system has taken it down"
+         Close it first; the lock of a killed process is released once it has exited"
     );
     drop(wal);
 }
@@ -175,7 +175,7 @@ fn an_empty_file() {
     assert_eq!(
         refused(dir.path(), &options()),
         format!(
-            "DIR/{segment} at offset 0: the first page of the segment does not verify (LSN 0 to 8192); \
+            "DIR/{segment} at offset 0: the first page of the segment is invalid (LSN 0 to 8192); \
              it was durable: the superblock says that everything below 8192 was. {rest}"
         )
     );
@@ -185,7 +185,7 @@ fn an_empty_file() {
     assert_eq!(
         refused(dir.path(), &options()),
         format!(
-            "DIR/superblock at offset 0: neither slot of the superblock verifies (LSN 0 to 18446744073709551615). {rest}"
+            "DIR/superblock at offset 0: both slots of the superblock are invalid (LSN 0 to 18446744073709551615). {rest}"
         )
     );
 }
@@ -225,7 +225,7 @@ fn options_that_cannot_work() {
         ),
         (
             options().segment_size((64 << 10) + 100),
-            "invalid options: segment_size is 65636, which is no multiple of block_align (4096): 65536 bytes would be \
+            "invalid options: segment_size is 65636, which is not a multiple of block_align (4096): 65536 bytes would be \
              used; choose that or 69632",
         ),
         (
@@ -238,8 +238,8 @@ fn options_that_cannot_work() {
         ),
         (
             options().max_record_size(1 << 20),
-            "invalid options: max_record_size is 1048576, but a segment of 65536 bytes has room for \
-             57264: lower it, or raise segment_size",
+            "invalid options: max_record_size is 1048576, but a segment of 65536 bytes holds \
+             at most 57264: lower it, or raise segment_size",
         ),
     ] {
         assert_eq!(refused(dir.path(), &options), said);
@@ -335,7 +335,7 @@ fn each_failure_of_the_system_with_a_usual_cause_has_a_hint_and_stands_on_the_pa
         (Call::Open, 24, "`ulimit -n`", "EMFILE"),
         (Call::Open, 23, "`fs.file-max`", "ENFILE"),
         (Call::Open, 13, "must be able to read and write", "EACCES"),
-        (Call::SyncDir, 22, "cannot make names durable", "EINVAL"),
+        (Call::SyncDir, 22, "cannot sync directories", "EINVAL"),
     ];
     for (call, code, hint, name) in cases {
         if cfg!(windows) && [23, 24, 37, 116].contains(&code) {
@@ -465,8 +465,8 @@ fn an_open_log_that_refuses() {
     );
     assert_eq!(
         said(&wal.read(lsn.plus(8)).unwrap_err()),
-        "no record starts at 48: the log ends at 4096. Use addresses from appending, from tickets, or \
-         from reading; they cannot be guessed"
+        "no record starts at 48: the log ends at 4096. Use an LSN returned by an append, a \
+         ticket or a read; LSNs are not consecutive"
     );
     for _ in 0..60 {
         wal.append([2; 4000]).unwrap();

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use seawall::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use seawall::format::footer::Footer;
-use seawall::format::record::{RecordHeader, encode_dated, encode_unsealed, reseal};
+use seawall::format::record::{RecordHeader, encode_dated, encode_unmasked, remask};
 use seawall::format::segment::{Generation, Predecessor, SegmentHeader, file_name, parse_file_name};
 use seawall::format::superblock::{FILE_NAME, Superblock};
 use seawall::format::{DATA_START, PAGE, crc32};
@@ -128,10 +128,10 @@ fn write<const N: usize>(version: u32, content: [Vec<GoldenBlock>; N]) -> BTreeM
                         let parts = [&payload[..], &date.to_le_bytes()];
                         encode_dated(&mut body, label.unwrap(), codec, &parts, len + 4);
                     }
-                    None => encode_unsealed(&mut body, *label, codec, &[payload], len),
+                    None => encode_unmasked(&mut body, *label, codec, &[payload], len),
                 }
             }
-            let count = reseal(&mut body, lsn.plus(BLOCK_HEADER as u64), |l| identity.seal(l));
+            let count = remask(&mut body, lsn.plus(BLOCK_HEADER as u64), |l| identity.mask(l));
             let header = BlockHeader {
                 kind: block.kind,
                 lsn,
@@ -273,7 +273,7 @@ fn fields_lie_where_the_document_says() {
     assert_eq!(&first[record + 12..record + 24], b"\x01\0\0\0hello\0\0\0");
     let identity = seawall::format::Identity::new(uuid(), 0x5a17);
     let header = RecordHeader::decode(&first[record..], &identity, Lsn::new(40)).unwrap();
-    assert_eq!(u32_at(record), crc32(&first[record + 4..record + 16]) ^ identity.seal(Lsn::new(40)));
+    assert_eq!(u32_at(record), crc32(&first[record + 4..record + 16]) ^ identity.mask(Lsn::new(40)));
     assert_eq!(header.payload_len, 5);
     // The second block follows at the next multiple of 512, and names the first one's checksum.
     assert_eq!(u32_at(block + 512 + 32), u32_at(block));

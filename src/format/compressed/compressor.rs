@@ -3,7 +3,7 @@
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 
-use super::{ENTRY, Head, LZ4, MAGIC, PLAIN, TABLE, behind_header, end_of_table};
+use super::{ENTRY, Head, LZ4, MAGIC, PLAIN, TABLE, after_header, end_of_table};
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::{PLAIN_HEADER, RecordHeader, split_record};
 use crate::format::{Identity, align_up, crc32};
@@ -17,9 +17,9 @@ const PIECE: (usize, usize) = (6 << 10, 12 << 10);
 
 /// Compresses records into pieces, reusing its buffers.
 #[derive(Default)]
-pub struct Press {
+pub struct Compressor {
     table: CompressTable,
-    gathered: Vec<u8>,
+    columns: Vec<u8>,
     /// The table entry of each piece.
     entries: Vec<u8>,
     /// The pieces, up to `len`.
@@ -27,22 +27,22 @@ pub struct Press {
     len: usize,
 }
 
-impl std::fmt::Debug for Press {
+impl std::fmt::Debug for Compressor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Press").finish_non_exhaustive()
+        f.debug_struct("Compressor").finish_non_exhaustive()
     }
 }
 
-impl Press {
+impl Compressor {
     /// The size of the retained buffers, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        self.gathered.capacity() + self.pieces.capacity()
+        self.columns.capacity() + self.pieces.capacity()
     }
 
     /// Compresses whole records, the first of which is at `lsn`. Returns `None` if a record header
     /// is invalid.
-    pub fn press(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
+    pub fn compress(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
         // Decompression recomputes header checksums, which would hide an already corrupt header.
         // Leave such a block uncompressed, so that the corruption is detected.
         let (mut rest, mut here) = (records, lsn);
@@ -54,17 +54,17 @@ impl Press {
         self.entries.clear();
         self.len = 0;
         while let Some((piece, rest)) = split_piece(records) {
-            gather(piece, &mut self.gathered)?;
-            let most = self.len + get_maximum_output_size(self.gathered.len());
+            to_columns(piece, &mut self.columns)?;
+            let most = self.len + get_maximum_output_size(self.columns.len());
             if self.pieces.len() < most {
                 self.pieces.resize(most, 0);
             }
             let (_, place) = self.pieces.split_at_mut(self.len);
             let mut method = LZ4;
-            let mut stored = compress_into_with_table(&self.gathered, place, &mut self.table).ok()?;
-            if stored >= self.gathered.len() {
-                (method, stored) = (PLAIN, self.gathered.len());
-                place.get_mut(..stored)?.copy_from_slice(&self.gathered);
+            let mut stored = compress_into_with_table(&self.columns, place, &mut self.table).ok()?;
+            if stored >= self.columns.len() {
+                (method, stored) = (PLAIN, self.columns.len());
+                place.get_mut(..stored)?.copy_from_slice(&self.columns);
             }
             for field in [in_header(piece.len()) | method, in_header(stored), crc32(place.split_at(stored).0)]
             {
@@ -79,11 +79,11 @@ impl Press {
 
 /// Assembles a block from compressed pieces, reusing its buffer.
 #[derive(Debug, Default)]
-pub struct Packer {
+pub struct CompressedBlockBuilder {
     block: Vec<u8>,
 }
 
-impl Packer {
+impl CompressedBlockBuilder {
     /// The size of the retained buffers, in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
@@ -93,11 +93,11 @@ impl Packer {
     /// Builds the compressed form of the data block at `lsn` from the output of `records`, in
     /// order, padded to a multiple of `align`. Returns `None` if that would save less than a
     /// sixteenth.
-    pub fn pack(
+    pub fn build(
         &mut self,
         block: &[u8],
         lsn: Lsn,
-        records: &[&Press],
+        records: &[&Compressor],
         identity: &Identity,
         align: u32,
     ) -> Option<&[u8]> {
@@ -109,29 +109,29 @@ impl Packer {
         if padded > block.len() - block.len() / 16 {
             return None;
         }
-        let packed = &mut self.block;
-        packed.clear();
-        packed.extend_from_slice(header);
-        packed.extend_from_slice(&[0; TABLE]);
-        records.iter().for_each(|part| packed.extend_from_slice(&part.entries));
+        let output = &mut self.block;
+        output.clear();
+        output.extend_from_slice(header);
+        output.extend_from_slice(&[0; TABLE]);
+        records.iter().for_each(|part| output.extend_from_slice(&part.entries));
         let mut head = [0; TABLE];
         LE::write_u32(&mut head[4..8], in_header(entries / ENTRY));
-        LE::write_u32(&mut head[8..12], crc32(packed.get(BLOCK_HEADER + TABLE..)?));
+        LE::write_u32(&mut head[8..12], crc32(output.get(BLOCK_HEADER + TABLE..)?));
         LE::write_u32(&mut head[12..16], MAGIC);
         let sum = crc32(&head[4..]);
-        let sealed_at = |lsn: Lsn| {
-            let mut sealed = head;
-            LE::write_u32(&mut sealed[..4], sum ^ identity.seal(lsn));
-            sealed
+        let masked_at = |lsn: Lsn| {
+            let mut masked = head;
+            LE::write_u32(&mut masked[..4], sum ^ identity.mask(lsn));
+            masked
         };
-        packed.get_mut(BLOCK_HEADER..BLOCK_HEADER + TABLE)?.copy_from_slice(&sealed_at(behind_header(lsn)));
+        output.get_mut(BLOCK_HEADER..BLOCK_HEADER + TABLE)?.copy_from_slice(&masked_at(after_header(lsn)));
         for part in records {
-            packed.extend_from_slice(part.pieces.get(..part.len)?);
+            output.extend_from_slice(part.pieces.get(..part.len)?);
         }
-        packed.resize(at - TABLE, 0);
-        packed.extend_from_slice(&sealed_at(lsn.plus((at - TABLE) as u64)));
-        packed.resize(padded, 0);
-        Some(packed)
+        output.resize(at - TABLE, 0);
+        output.extend_from_slice(&masked_at(lsn.plus((at - TABLE) as u64)));
+        output.resize(padded, 0);
+        Some(output)
     }
 }
 
@@ -140,9 +140,9 @@ impl Packer {
 pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
     let mut rest = records;
     while rest.len() > records.len() / 2
-        && let Some((_, behind)) = split_piece(rest)
+        && let Some((_, after)) = split_piece(rest)
     {
-        rest = behind;
+        rest = after;
     }
     records.split_at(records.len() - rest.len())
 }
@@ -151,36 +151,36 @@ pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
 /// itself.
 fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let (mut len, mut rest, mut last) = (0, records, None);
-    while let Some((header, _, behind)) = split_record(rest) {
-        let with = records.len() - behind.len();
+    while let Some((header, _, after)) = split_record(rest) {
+        let with = records.len() - after.len();
         let stream = header.get(16..24);
         if len > 0 && (with > PIECE.1 || len >= PIECE.0 && stream != last) {
             break;
         }
-        (len, rest, last) = (with, behind, stream);
+        (len, rest, last) = (with, after, stream);
     }
     records.split_at_checked(len).filter(|(piece, _)| !piece.is_empty())
 }
 
 /// Rearranges records into columns (headers, checksums, payloads), which compress better.
-fn gather(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn to_columns(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     let (mut rest, mut expected) = (records, Head::default());
-    while let Some((header, _, behind)) = split_record(rest) {
+    while let Some((header, _, after)) = split_record(rest) {
         let head = Head::of(header, &expected)?;
         head.encode(&expected, out);
-        (rest, expected) = (behind, head.next());
+        (rest, expected) = (after, head.next());
     }
     let is_whole = rest.is_empty();
     rest = records;
-    while let Some((header, _, behind)) = split_record(rest) {
+    while let Some((header, _, after)) = split_record(rest) {
         out.extend_from_slice(&header.first_chunk::<PLAIN_HEADER>()?[8..12]);
-        rest = behind;
+        rest = after;
     }
     rest = records;
-    while let Some((_, payload, behind)) = split_record(rest) {
+    while let Some((_, payload, after)) = split_record(rest) {
         out.extend_from_slice(payload);
-        rest = behind;
+        rest = after;
     }
     is_whole.then_some(())
 }

@@ -28,7 +28,7 @@ mod compressor;
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 use lz4_flex::block::decompress_into;
 
-pub use compressor::{Packer, Press, halves};
+pub use compressor::{CompressedBlockBuilder, Compressor, halves};
 
 use super::block::BLOCK_HEADER;
 use super::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, is_labelled, record_len, split_record};
@@ -77,14 +77,14 @@ impl TableHead {
     /// Decodes the bytes after the header of the block at `block`; `None` if they are not a table.
     #[must_use]
     pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn) -> Option<TableHead> {
-        Self::decode_at(bytes, identity, behind_header(block))
+        Self::decode_at(bytes, identity, after_header(block))
     }
 
     /// Decodes the beginning of a table, or the copy at its end, which lies at `lsn`.
     fn decode_at(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<TableHead> {
         let b = bytes.first_chunk::<TABLE>()?;
         let is_one =
-            LE::read_u32(&b[12..16]) == MAGIC && LE::read_u32(&b[..4]) == crc32(&b[4..]) ^ identity.seal(lsn);
+            LE::read_u32(&b[12..16]) == MAGIC && LE::read_u32(&b[..4]) == crc32(&b[4..]) ^ identity.mask(lsn);
         let entries = (LE::read_u32(&b[4..8]) as usize).saturating_mul(ENTRY);
         is_one.then(|| TableHead { entries, crc: LE::read_u32(&b[8..12]) })
     }
@@ -95,7 +95,7 @@ impl TableHead {
     #[must_use]
     pub fn pieces(&self, entries: &[u8], block: Lsn, body_len: Option<u32>) -> Option<Vec<Piece>> {
         let entries = entries.get(..self.entries).filter(|entries| crc32(entries) == self.crc)?;
-        let (mut lsn, mut at) = (behind_header(block), BLOCK_HEADER + TABLE + self.entries);
+        let (mut lsn, mut at) = (after_header(block), BLOCK_HEADER + TABLE + self.entries);
         let pieces: Vec<Piece> = entries
             .as_chunks::<ENTRY>()
             .0
@@ -109,11 +109,11 @@ impl TableHead {
                 piece
             })
             .collect();
-        body_len.is_none_or(|len| lsn == behind_header(block).plus(len.into())).then_some(pieces)
+        body_len.is_none_or(|len| lsn == after_header(block).plus(len.into())).then_some(pieces)
     }
 }
 
-fn behind_header(block: Lsn) -> Lsn {
+fn after_header(block: Lsn) -> Lsn {
     block.plus(BLOCK_HEADER as u64)
 }
 
@@ -127,7 +127,7 @@ pub fn pieces(block: &[u8], identity: &Identity, lsn: Lsn, body_len: u32) -> Opt
 
 /// Searches `bytes`, which begin at `lsn`, for intact pieces, even amid corruption. Yields the
 /// first LSN and the decompressed records of each.
-pub fn unpacked_in<'a>(
+pub fn decompressed_in<'a>(
     bytes: &'a [u8],
     identity: &'a Identity,
     lsn: Lsn,
@@ -140,7 +140,7 @@ pub fn unpacked_in<'a>(
     tables.flat_map(move |(block, pieces)| {
         pieces.into_iter().filter_map(move |piece| {
             let stored = block.get(piece.at..)?.get(..piece.stored)?;
-            let mut records = piece.verifies(stored).then(|| piece.unpack(stored, identity))??;
+            let mut records = piece.verifies(stored).then(|| piece.decompress(stored, identity))??;
             add_checksums(&mut records);
             Some((piece.lsn, records))
         })
@@ -181,7 +181,7 @@ impl Piece {
     /// Decompresses the piece. Each header's checksum field holds only the mask; [`add_checksum`]
     /// completes it. Returns `None` if `stored` is malformed.
     #[must_use]
-    pub fn unpack(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
+    pub fn decompress(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
         // The columnar form is never longer than the records. Reject a length that LZ4 could not
         // produce, before allocating for it.
         let len = self.len as usize;
@@ -190,11 +190,11 @@ impl Piece {
         }
         match self.method {
             LZ4 => {
-                let mut gathered = vec![0; len];
-                let used = decompress_into(stored, &mut gathered).ok()?;
-                scatter(gathered.split_at_checked(used)?.0, len, self.lsn, identity)
+                let mut columns = vec![0; len];
+                let used = decompress_into(stored, &mut columns).ok()?;
+                from_columns(columns.split_at_checked(used)?.0, len, self.lsn, identity)
             }
-            PLAIN => scatter(stored, len, self.lsn, identity),
+            PLAIN => from_columns(stored, len, self.lsn, identity),
             _ => None,
         }
     }
@@ -210,9 +210,9 @@ fn end_of_table(pieces: usize) -> usize {
 pub fn add_checksum(record: &mut [u8]) {
     let Some(plain) = record.first_chunk::<PLAIN_HEADER>() else { return };
     let len = if is_labelled(plain[12]) { LABELLED_HEADER } else { PLAIN_HEADER };
-    let Some((seal, behind)) = record.split_first_chunk_mut::<4>() else { return };
-    if let Some(covered) = behind.get(..len - seal.len()) {
-        *seal = (u32::from_le_bytes(*seal) ^ checksum("record", covered)).to_le_bytes();
+    let Some((mask, after)) = record.split_first_chunk_mut::<4>() else { return };
+    if let Some(covered) = after.get(..len - mask.len()) {
+        *mask = (u32::from_le_bytes(*mask) ^ checksum("record", covered)).to_le_bytes();
     }
 }
 
@@ -321,9 +321,9 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// The inverse of `gather`: restores records with a total size of `len`, the first at `lsn`.
-fn scatter(gathered: &[u8], len: usize, lsn: Lsn, identity: &Identity) -> Option<Vec<u8>> {
-    let (mut rest, mut expected, mut at) = (gathered, Head::default(), 0);
+/// The inverse of `to_columns`: restores records with a total size of `len`, the first at `lsn`.
+fn from_columns(columns: &[u8], len: usize, lsn: Lsn, identity: &Identity) -> Option<Vec<u8>> {
+    let (mut rest, mut expected, mut at) = (columns, Head::default(), 0);
     let mut heads = Vec::with_capacity(len / 256);
     while at < len {
         let head = Head::decode(&mut rest, &expected)?;
@@ -338,12 +338,12 @@ fn scatter(gathered: &[u8], len: usize, lsn: Lsn, identity: &Identity) -> Option
     let mut records = Vec::with_capacity(len);
     for (head, crc) in heads.iter().zip(crcs.as_chunks::<4>().0) {
         let (mut header, header_len) = head.header(*crc);
-        LE::write_u32(&mut header[..4], identity.seal(lsn.plus(records.len() as u64)));
-        let (payload, behind) = payloads.split_at_checked(head.len as usize)?;
+        LE::write_u32(&mut header[..4], identity.mask(lsn.plus(records.len() as u64)));
+        let (payload, after) = payloads.split_at_checked(head.len as usize)?;
         records.extend_from_slice(header.split_at(header_len).0);
         records.extend_from_slice(payload);
         records.resize(in_memory(align_up(records.len() as u64, RECORD_ALIGN as u64)), 0);
-        payloads = behind;
+        payloads = after;
     }
     payloads.is_empty().then_some(records)
 }
@@ -353,7 +353,7 @@ mod tests {
     use super::*;
     use crate::error::LogUuid;
     use crate::format::block::{BlockHeader, BlockKind};
-    use crate::format::record::{RecordHeader, encode_unsealed, reseal};
+    use crate::format::record::{RecordHeader, encode_unmasked, remask};
     use crate::lsn::Label;
     use proptest::prelude::*;
     use std::num::NonZeroU16;
@@ -369,9 +369,9 @@ mod tests {
         let mut body = Vec::new();
         for (label, codec, payload) in records {
             let len = u32::try_from(payload.len()).unwrap();
-            encode_unsealed(&mut body, *label, NonZeroU16::new(*codec), &[payload], len);
+            encode_unmasked(&mut body, *label, NonZeroU16::new(*codec), &[payload], len);
         }
-        let count = reseal(&mut body, behind_header(lsn), |lsn| identity().seal(lsn));
+        let count = remask(&mut body, after_header(lsn), |lsn| identity().mask(lsn));
         let header = BlockHeader {
             kind: BlockKind::Data,
             lsn,
@@ -388,8 +388,8 @@ mod tests {
     }
 
     /// Compresses a block, in one part or two.
-    fn pack<'a>(
-        packer: &'a mut Packer,
+    fn build<'a>(
+        builder: &'a mut CompressedBlockBuilder,
         block: &[u8],
         len: usize,
         lsn: Lsn,
@@ -397,25 +397,25 @@ mod tests {
     ) -> Option<&'a [u8]> {
         let records = &block[BLOCK_HEADER..BLOCK_HEADER + len];
         let (first, second) = if parts == 1 { (records, &[][..]) } else { halves(records) };
-        let (mut here, mut pressed) = (behind_header(lsn), Vec::new());
+        let (mut here, mut parts_done) = (after_header(lsn), Vec::new());
         for part in [first, second] {
-            let mut press = Press::default();
+            let mut compress = Compressor::default();
             // The second call reuses the buffers.
-            (0..2).for_each(|_| press.press(part, here, &identity()).unwrap());
+            (0..2).for_each(|_| compress.compress(part, here, &identity()).unwrap());
             here = here.plus(part.len() as u64);
-            pressed.push(press);
+            parts_done.push(compress);
         }
-        packer.pack(block, lsn, &pressed.iter().collect::<Vec<_>>(), &identity(), ALIGN)
+        builder.build(block, lsn, &parts_done.iter().collect::<Vec<_>>(), &identity(), ALIGN)
     }
 
     /// Decompresses the records of a block.
-    fn unpacked(packed: &[u8], lsn: Lsn, body_len: usize) -> Option<Vec<u8>> {
-        let pieces = pieces(packed, &identity(), lsn, u32::try_from(body_len).unwrap())??;
+    fn decompressed(output: &[u8], lsn: Lsn, body_len: usize) -> Option<Vec<u8>> {
+        let pieces = pieces(output, &identity(), lsn, u32::try_from(body_len).unwrap())??;
         let mut records = Vec::new();
         for piece in pieces {
-            let stored = packed.get(piece.at..piece.at + piece.stored)?;
-            assert_eq!(piece.lsn, behind_header(lsn).plus(records.len() as u64));
-            records.extend(piece.verifies(stored).then(|| piece.unpack(stored, &identity()))??);
+            let stored = output.get(piece.at..piece.at + piece.stored)?;
+            assert_eq!(piece.lsn, after_header(lsn).plus(records.len() as u64));
+            records.extend(piece.verifies(stored).then(|| piece.decompress(stored, &identity()))??);
         }
         add_checksums(&mut records);
         Some(records)
@@ -429,23 +429,26 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_block_is_shorter_and_every_written_bit_counts() {
+    fn a_compressed_block_is_shorter_and_detects_bit_flips() {
         let lsn = Lsn::new(8192);
         let (plain, body_len) = block(&entries(400), lsn);
-        let mut packer = Packer::default();
-        let packed = pack(&mut packer, &plain, body_len, lsn, 2).unwrap().to_vec();
-        assert!(packed.len() * 4 < plain.len(), "{} of {}", packed.len(), plain.len());
-        assert_eq!(unpacked(&packed, lsn, body_len).unwrap(), plain[BLOCK_HEADER..BLOCK_HEADER + body_len]);
-        let pieces = pieces(&packed, &identity(), lsn, u32::try_from(body_len).unwrap()).unwrap().unwrap();
+        let mut builder = CompressedBlockBuilder::default();
+        let output = build(&mut builder, &plain, body_len, lsn, 2).unwrap().to_vec();
+        assert!(output.len() * 4 < plain.len(), "{} of {}", output.len(), plain.len());
+        assert_eq!(
+            decompressed(&output, lsn, body_len).unwrap(),
+            plain[BLOCK_HEADER..BLOCK_HEADER + body_len]
+        );
+        let pieces = pieces(&output, &identity(), lsn, u32::try_from(body_len).unwrap()).unwrap().unwrap();
         let last = pieces.last().unwrap();
-        assert_eq!(last_table(&packed, &identity(), lsn), Some(lsn.plus(last.end_of_table() as u64)));
+        assert_eq!(last_table(&output, &identity(), lsn), Some(lsn.plus(last.end_of_table() as u64)));
         for at in BLOCK_HEADER..last.at + last.stored {
-            let mut damaged = packed.clone();
+            let mut damaged = output.clone();
             damaged[at] ^= 1 << (at % 8);
-            assert_eq!(unpacked(&damaged, lsn, body_len), None, "byte {at}");
+            assert_eq!(decompressed(&damaged, lsn, body_len), None, "byte {at}");
         }
         assert!(
-            super::pieces(&packed, &identity(), lsn.plus(512), 0).is_none(),
+            super::pieces(&output, &identity(), lsn.plus(512), 0).is_none(),
             "it is bound to its address"
         );
     }
@@ -459,7 +462,7 @@ mod tests {
             LE::write_u32(&mut table[4..8], 1);
             LE::write_u16(&mut table[8..10], n);
             LE::write_u32(&mut table[12..16], MAGIC);
-            let sum = crc32(&table[4..TABLE]) ^ identity().seal(lsn);
+            let sum = crc32(&table[4..TABLE]) ^ identity().mask(lsn);
             LE::write_u32(&mut table[..4], sum);
             assert!(TableHead::decode_at(&table, &identity(), lsn).is_some());
             assert!(RecordHeader::decode(&table, &identity(), lsn).is_err());
@@ -467,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_compressed_stays_as_it_is() {
+    fn incompressible_records_stay_uncompressed() {
         let mut x = 7u64;
         let mut random = || {
             x = x.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
@@ -475,7 +478,7 @@ mod tests {
         };
         let records: Vec<_> = (0..100).map(|_| (None, 0, (0..500).map(|_| random()).collect())).collect();
         let (plain, body_len) = block(&records, Lsn::ZERO);
-        assert_eq!(pack(&mut Packer::default(), &plain, body_len, Lsn::ZERO, 1), None);
+        assert_eq!(build(&mut CompressedBlockBuilder::default(), &plain, body_len, Lsn::ZERO, 1), None);
     }
 
     fn any_record() -> impl Strategy<Value = (Option<Label>, u16, Vec<u8>)> {
@@ -489,27 +492,27 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_is_packed_is_unpacked(records in proptest::collection::vec(any_record(), 1..60), at in 0u64..99) {
+        fn compression_round_trips(records in proptest::collection::vec(any_record(), 1..60), at in 0u64..99) {
             let lsn = Lsn::new(at * u64::from(ALIGN));
             let (plain, body_len) = block(&records, lsn);
-            let mut packer = Packer::default();
+            let mut builder = CompressedBlockBuilder::default();
             for parts in 1..=2 {
-                if let Some(packed) = pack(&mut packer, &plain, body_len, lsn, parts) {
-                    prop_assert!(packed.len() < plain.len());
-                    let records = unpacked(packed, lsn, body_len);
+                if let Some(output) = build(&mut builder, &plain, body_len, lsn, parts) {
+                    prop_assert!(output.len() < plain.len());
+                    let records = decompressed(output, lsn, body_len);
                     prop_assert_eq!(records.as_deref(), Some(&plain[BLOCK_HEADER..BLOCK_HEADER + body_len]));
                 }
             }
         }
 
         #[test]
-        fn arbitrary_pieces_are_refused_quietly(bytes in proptest::collection::vec(0u8..32, 0..300), len in 0u32..4000) {
+        fn arbitrary_pieces_do_not_panic(bytes in proptest::collection::vec(0u8..32, 0..300), len in 0u32..4000) {
             let len = len & !METHODS;
             let piece = Piece { lsn: Lsn::ZERO, len, at: 0, stored: bytes.len(), method: LZ4, crc: 0 };
-            if let Some(records) = piece.unpack(&bytes, &identity()) {
+            if let Some(records) = piece.decompress(&bytes, &identity()) {
                 prop_assert_eq!(records.len(), len as usize);
             }
-            if let Some(records) = scatter(&bytes, len as usize, Lsn::ZERO, &identity()) {
+            if let Some(records) = from_columns(&bytes, len as usize, Lsn::ZERO, &identity()) {
                 prop_assert_eq!(records.len(), len as usize);
             }
         }

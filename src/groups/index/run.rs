@@ -9,7 +9,7 @@ use byteorder::{ByteOrder as _, LittleEndian};
 use bytes::Bytes;
 
 use crate::util::size::{in_header, in_memory};
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::{Lsn, SegmentId};
 
 /// Entries per allocation of a memory run; bounds both the copying when it grows and the wasted space.
@@ -189,14 +189,14 @@ impl Counted {
     ) -> Result<(), E> {
         let Uncounted { part, end } = uncounted;
         if let Addresses::Memory { .. } = part.addresses {
-            for lsn in giving_way(part.lsns()) {
+            for lsn in yielding(part.lsns()) {
                 if let Entry::Vacant(record) = self.records.entry(lsn) {
                     record.insert(size(lsn)?);
                 }
             }
             return Ok(());
         }
-        let bytes = match giving_way(part.lsns()).map(size).sum::<Result<u64, E>>() {
+        let bytes = match yielding(part.lsns()).map(size).sum::<Result<u64, E>>() {
             Ok(bytes) => Some(bytes),
             // Nobody needs those records any more: then the others are counted.
             Err(_) if part.end() < end => None,

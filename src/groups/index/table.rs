@@ -15,7 +15,7 @@ use crate::groups::error::Error;
 use crate::groups::ids::ById;
 use crate::groups::summary::recent::Recent;
 use crate::groups::summary::{SegmentSummary, builder};
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// The groups of one log.
@@ -89,7 +89,7 @@ impl Groups {
     fn adopt(&self, segment: SegmentId, summary: &Summary) {
         // A summary that cannot be decoded is ignored: memory has the positions, and the next open judges the footer.
         let Ok(summary) = SegmentSummary::decode(segment, summary) else { return };
-        for (id, effect) in giving_way(&summary.effects) {
+        for (id, effect) in yielding(&summary.effects) {
             let Some(group) = self.get(*id) else { continue };
             let mut contents = group.contents.write();
             for range in effect.ranges() {

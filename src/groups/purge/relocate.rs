@@ -62,7 +62,7 @@ use crate::groups::read::{entry_kind, misplaced};
 use crate::groups::state::{EntryKind, Position, Root};
 use crate::groups::summary::changes::{Change, Changes};
 use crate::util::mutant::mutant;
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::{
     Batch, LastBlock, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord,
     SubmitOptions, Ticket, Wal,
@@ -174,7 +174,7 @@ impl<'a> Relocation<'a> {
         let reader = self.store.wal.segment_reader(segment.id)?;
         let earlier = self.earlier.get(&segment.id).copied().unwrap_or(0);
         let (present, mut last) = (self.store.wal.present(), LastBlock::after(earlier));
-        for group in giving_way(groups) {
+        for group in yielding(groups) {
             let contents = group.contents.read();
             let state = contents.record.map(|record| record.lsn);
             let state = state.filter(|lsn| lsns.contains(lsn) && !contents.gone);
@@ -186,7 +186,7 @@ impl<'a> Relocation<'a> {
                 }
                 self.states.push((Arc::clone(group), lsn));
             }
-            for (index, term, from) in giving_way(live_entries(group, &lsns)) {
+            for (index, term, from) in yielding(live_entries(group, &lsns)) {
                 let record = reader.read_stored(from)?;
                 let date = present.map(|present| match reader.date_of(&record, &mut last) {
                     // Too young is better than too old: entries may be dropped by their age.

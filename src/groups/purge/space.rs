@@ -21,7 +21,7 @@ use crate::groups::codec::root::encode_root;
 use crate::groups::error::Result;
 use crate::groups::index::contents::{Contents, SharedGroup};
 use crate::groups::index::{Accuracy, Counted};
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
 /// Space usage of a log. See [`GroupLog::space`](crate::groups::GroupLog::space).
@@ -153,7 +153,7 @@ pub(in crate::groups) fn account(
     bounds.extend(to_come.into_iter().filter(|first| Some(*first) > newest));
     let mut sizes = Sizes { wal, segments: &segments, reader: None };
     let mut live = Vec::with_capacity(groups.len());
-    for group in giving_way(groups) {
+    for group in yielding(groups) {
         let Some(pieces) = pieces_of(&group, &bounds, &mut sizes, accuracy)? else { continue };
         let mut by_segment = BTreeMap::new();
         for (lsn, bytes) in pieces {

@@ -20,7 +20,7 @@ use crate::groups::index::{SegmentPositions, Slice, Width};
 use crate::groups::state::{Position, Root};
 use crate::util::mutant::mutant;
 use crate::util::size::{at_most, in_header};
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 
 /// The summary of a sealed segment, from everything that its records change.
@@ -32,7 +32,7 @@ pub(in crate::groups) fn summarize_changes(
     changes: &[Changes],
 ) -> Result<SegmentSummary> {
     let mut groups = with_room_for(changes);
-    for (group, change) in giving_way(changes.iter().flat_map(Changes::iter)) {
+    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
         let done = groups.entry(group).or_default().add(change);
         done.map_err(|_| {
             Error::internal("the changes that are remembered of a segment contradict each other")
@@ -44,7 +44,7 @@ pub(in crate::groups) fn summarize_changes(
 /// Groups without changes yet. Their memory need not grow, which would take as long as everything else.
 fn with_room_for(changes: &[Changes]) -> ById<OfGroup> {
     let mut appended: ById<usize> = ById::default();
-    for (group, change) in giving_way(changes.iter().flat_map(Changes::iter)) {
+    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
         if let Change::Append { sizes, .. } = change {
             *appended.entry(group).or_default() += sizes.len();
         }
@@ -70,7 +70,7 @@ pub(in crate::groups) fn summarize_piece(
     blocks: &Range<Lsn>,
 ) -> Result<SegmentSummary> {
     let mut groups: ById<OfGroup> = ById::default();
-    for head in giving_way(segment.heads_within(blocks)) {
+    for head in yielding(segment.heads_within(blocks)) {
         add(&mut groups, segment, &head?)?;
     }
     assemble(groups, segment)
@@ -133,7 +133,7 @@ fn assemble(groups: ById<OfGroup>, segment: &SegmentReader) -> Result<SegmentSum
     }
     let mut body = Vec::with_capacity(entries.saturating_mul(width.bytes()));
     let mut effects = BTreeMap::new();
-    for (group, mut of) in giving_way(groups) {
+    for (group, mut of) in yielding(groups) {
         let mut at = body.len() / width.bytes();
         of.effect.relocated = of.relocated_ranges(at);
         at += of.relocated.len();

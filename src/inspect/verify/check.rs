@@ -7,14 +7,15 @@ use super::report::{SegmentCheck, VerifyReport};
 use crate::error::{CorruptionReason, Error, Result, Witness};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Fault as _, Place, overtaken};
+use crate::inspect::recheck::{Fault as _, Location, overtaken};
 use crate::io::{Access, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::TailPolicy;
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
-    Catalog, ChainSegment, Look, Loose, LooseSegment, is_given, proven_by, scan_ended, survey, walk, witness,
+    Catalog, ChainSegment, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by, scan_sealed,
+    scan_tail, walk, witness,
 };
 use crate::wal::segment::{Segment, SuperblockFile, last_block_end, load_footer};
 
@@ -28,7 +29,7 @@ pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<Verif
             match crate::wal::recovery::assumed(disk)? {
                 Some(sb) => {
                     report.uuid = Some(sb.uuid);
-                    one_by_one(disk, &sb, &mut report, meter)?;
+                    file_by_file(disk, &sb, &mut report, meter)?;
                 }
                 None => report.foreign = foreign(disk)?,
             }
@@ -55,7 +56,7 @@ pub(super) fn check_under(
         Ok(catalog) => in_order(&catalog, sb, &mut report, meter)?,
         Err(Error::Corruption(c)) => {
             report.add(*c);
-            one_by_one(disk, sb, &mut report, meter)?;
+            file_by_file(disk, sb, &mut report, meter)?;
         }
         Err(e) => return Err(e),
     }
@@ -66,24 +67,29 @@ pub(super) fn check_under(
 pub(super) fn cuts_now(disk: &Arc<dyn Disk>) -> Result<Vec<Cut>> {
     let sb = SuperblockFile::read(disk)?;
     let catalog = Catalog::read(disk, &sb, Access::Read, false)?;
-    Ok(survey(&catalog, &sb, newest_only())?.into_cuts())
+    Ok(scan_tail(&catalog, &sb, newest_only())?.into_cuts())
 }
 
-fn newest_only() -> Look {
-    Look { policy: TailPolicy::Truncate, mmap: false, cores: Cores::available(true), newest_only: true }
+fn newest_only() -> ScanOptions {
+    ScanOptions {
+        policy: TailPolicy::Truncate,
+        mmap: false,
+        cores: Cores::available(true),
+        newest_only: true,
+    }
 }
 
 /// The files in the directory with names that the log never uses. Only names can be checked if no
 /// segment identifies the log.
 fn foreign(disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
     let mut names = names(&**disk)?;
-    names.retain(|name| !is_given(name));
+    names.retain(|name| !is_log_name(name));
     Ok(names)
 }
 
 /// Drops the results for segments released during the pass, whose files may have been recycled.
 fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
-    report.problems.retain(|p| Place::of(p).rests_on().is_none_or(|id| id >= oldest));
+    report.problems.retain(|p| Location::of(p).rests_on().is_none_or(|id| id >= oldest));
     report.segments.retain(|s| s.id >= oldest);
     if let Some(first) = report.segments.first() {
         report.first_lsn = first.first_lsn;
@@ -100,13 +106,13 @@ fn in_order(
     report.first_lsn = catalog.members.first().map_or(Lsn::ZERO, |m| m.segment.first_lsn());
     report.foreign.clone_from(&catalog.foreign);
     report.foreign.sort();
-    let ended: u64 = catalog.ended().map(|(member, end)| extent(&member.segment, end.end)).sum();
+    let ended: u64 = catalog.sealed().map(|(member, end)| extent(&member.segment, end.end)).sum();
     // Beyond the last block of the newest segment, the rest is searched for evidence of further
     // blocks.
     let room = catalog.members.last().map_or(0, |m| extent(&m.segment, m.segment.limit()));
     meter.begin(ended.saturating_add(room));
-    for (member, end) in catalog.ended() {
-        check_ended(member, &end, report)?;
+    for (member, end) in catalog.sealed() {
+        check_sealed(member, &end, report)?;
         meter.add(extent(&member.segment, end.end));
     }
     check_newest(catalog, sb, report)?;
@@ -122,11 +128,11 @@ fn extent(segment: &Segment, end: Lsn) -> u64 {
 }
 
 /// Checks every byte of a sealed segment, including its footer.
-fn check_ended(member: &ChainSegment, end: &Predecessor, report: &mut VerifyReport) -> Result<()> {
+fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyReport) -> Result<()> {
     let segment = &member.segment;
     let footer = load_footer(segment, end.end, false)?;
     let has_footer = footer.is_some();
-    let scanned = scan_ended(member, end);
+    let scanned = scan_sealed(member, end);
     let mut bad_footer = false;
     if let Some(footer) = footer {
         bad_footer = match &scanned {
@@ -159,13 +165,13 @@ fn check_ended(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRepo
 /// Reports the torn tail and all corruption in the newest segment.
 fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
     let newest = catalog.members.last();
-    match survey(catalog, sb, newest_only()) {
-        Ok(survey) => {
-            report.end_lsn = survey.end();
-            if let (Some(newest), Some(counted)) = (newest, survey.newest_counts()) {
-                report.segments.push(segment_check(&newest.segment, survey.end(), counted, false));
+    match scan_tail(catalog, sb, newest_only()) {
+        Ok(tail_scan) => {
+            report.end_lsn = tail_scan.end();
+            if let (Some(newest), Some(counted)) = (newest, tail_scan.newest_counts()) {
+                report.segments.push(segment_check(&newest.segment, tail_scan.end(), counted, false));
             }
-            report.torn = survey.into_cuts();
+            report.torn = tail_scan.into_cuts();
         }
         Err(Error::Corruption(first)) => {
             let (file, proven) = (first.file.clone(), first.lsns.end);
@@ -188,41 +194,41 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
 }
 
 /// Checks a log whose chain is broken, file by file.
-fn one_by_one(
+fn file_by_file(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
     report: &mut VerifyReport,
     meter: &mut Meter<'_>,
 ) -> Result<()> {
-    let loose = Loose::read(disk, sb)?;
-    loose.damage.into_iter().for_each(|d| report.add(d));
-    report.foreign = loose.foreign;
+    let unchained = Unchained::read(disk, sb)?;
+    unchained.damage.into_iter().for_each(|d| report.add(d));
+    report.foreign = unchained.foreign;
     report.foreign.sort();
-    meter.begin(loose.segments.iter().map(|one| extent(&one.segment, one.end)).sum());
-    report.first_lsn = loose.segments.first().map_or(Lsn::ZERO, |one| one.segment.first_lsn());
-    for one in &loose.segments {
-        check_loose(one, sb, report)?;
+    meter.begin(unchained.segments.iter().map(|one| extent(&one.segment, one.end)).sum());
+    report.first_lsn = unchained.segments.first().map_or(Lsn::ZERO, |one| one.segment.first_lsn());
+    for one in &unchained.segments {
+        check_unchained(one, sb, report)?;
         report.end_lsn = report.end_lsn.max(one.end);
         meter.add(extent(&one.segment, one.end));
     }
     Ok(())
 }
 
-fn check_loose(loose: &LooseSegment, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
-    let (segment, previous) = (&loose.segment, loose.previous());
-    let footer = load_footer(segment, loose.end, false)?;
-    let counted = match loose.ended {
-        Some(end) => all_damage(segment, previous, loose.end, witness(end), report)?,
+fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
+    let (segment, previous) = (&unchained.segment, unchained.previous());
+    let footer = load_footer(segment, unchained.end, false)?;
+    let counted = match unchained.ended {
+        Some(end) => all_damage(segment, previous, unchained.end, witness(end), report)?,
         None => {
             let in_file = proven_by(segment, previous)?;
-            let own = loose.header.map_or(Lsn::ZERO, |h| h.durable);
+            let own = unchained.header.map_or(Lsn::ZERO, |h| h.durable);
             let proven = in_file.max(own).max(sb.durable);
-            let found = walk(segment, previous, loose.end, None)?;
+            let found = walk(segment, previous, unchained.end, None)?;
             found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
             (found.blocks, found.records)
         }
     };
-    report.segments.push(segment_check(segment, loose.end, counted, footer.is_some()));
+    report.segments.push(segment_check(segment, unchained.end, counted, footer.is_some()));
     Ok(())
 }
 

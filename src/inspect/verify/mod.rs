@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::error::{Corruption, Result};
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Outcome, Place, unsettled, until_certain};
+use crate::inspect::recheck::{Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::wal::observe::recovery_report::Cut;
 use crate::wal::recovery::open_log;
@@ -61,7 +61,7 @@ pub fn verify_on(disk: &Arc<dyn Disk>) -> Result<VerifyReport> {
 /// # Errors
 /// As [`verify`].
 pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<VerifyReport> {
-    let mut report = look(disk, progress)?;
+    let mut report = check_until_certain(disk, progress)?;
     if report.is_ok() && !report.torn.is_empty() && is_being_written(disk, &report.torn) {
         report.torn.clear();
     }
@@ -70,7 +70,7 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
 
 /// All corruption in the log. A torn tail is not corruption.
 pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
-    look(disk, |_| {}).map(|report| report.problems)
+    check_until_certain(disk, |_| {}).map(|report| report.problems)
 }
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log
@@ -79,17 +79,20 @@ pub(crate) fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<
     check_under(disk, sb, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
 }
 
-fn look(disk: &Arc<dyn Disk>, mut progress: impl FnMut(VerifyProgress)) -> Result<VerifyReport> {
+fn check_until_certain(
+    disk: &Arc<dyn Disk>,
+    mut progress: impl FnMut(VerifyProgress),
+) -> Result<VerifyReport> {
     let mut meter = Meter::new(&mut progress);
-    let places = |looked: &Result<VerifyReport>| match looked {
-        Ok(report) => report.problems.iter().map(Place::of).collect(),
-        Err(e) => Place::of_failure(e).into_iter().collect(),
+    let places = |result: &Result<VerifyReport>| match result {
+        Ok(report) => report.problems.iter().map(Location::of).collect(),
+        Err(e) => Location::of_failure(e).into_iter().collect(),
     };
     match until_certain(disk, || check(disk, &mut meter), places) {
-        Outcome::Intact(looked) => looked,
-        Outcome::Faulty(looked, certain) => {
-            let mut report = looked?;
-            report.problems.retain(|p| certain.contains(&Place::of(p)));
+        Outcome::Intact(result) => result,
+        Outcome::Faulty(result, certain) => {
+            let mut report = result?;
+            report.problems.retain(|p| certain.contains(&Location::of(p)));
             Ok(report)
         }
         Outcome::Unsettled => Err(unsettled(disk.path())),

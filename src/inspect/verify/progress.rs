@@ -13,24 +13,24 @@ pub struct VerifyProgress {
 
 /// Counts the bytes read, over all passes.
 pub(super) struct Meter<'a> {
-    tell: &'a mut dyn FnMut(VerifyProgress),
+    report_to: &'a mut dyn FnMut(VerifyProgress),
     at: VerifyProgress,
 }
 
 impl<'a> Meter<'a> {
-    pub(super) fn new(tell: &'a mut dyn FnMut(VerifyProgress)) -> Self {
-        Meter { tell, at: VerifyProgress::default() }
+    pub(super) fn new(report_to: &'a mut dyn FnMut(VerifyProgress)) -> Self {
+        Meter { report_to, at: VerifyProgress::default() }
     }
 
     /// Starts a pass over this many bytes. Bytes that an earlier pass left unread are dropped from
     /// the total.
     pub(super) fn begin(&mut self, bytes: u64) {
         self.at.total = self.at.done.saturating_add(bytes);
-        (self.tell)(self.at);
+        (self.report_to)(self.at);
     }
 
     pub(super) fn add(&mut self, bytes: u64) {
         self.at.done = self.at.done.saturating_add(bytes);
-        (self.tell)(self.at);
+        (self.report_to)(self.at);
     }
 }

@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "only Linux clears a page in a child")]
-    fn a_process_is_itself_and_a_cleared_page_is_another_one() {
+    fn a_cleared_page_yields_a_new_process_token() {
         assert!(Process::current().is_current());
         let page = Page::new().unwrap();
         let first = page.token();

@@ -32,7 +32,7 @@ const ERROR_ACCESS_DENIED: i32 = 5;
 const ERROR_SHARING_VIOLATION: i32 = 32;
 
 /// How long to retry a call that fails because another program has the file open.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A directory of the operating system.
 #[derive(Debug)]
@@ -83,11 +83,11 @@ impl RealDisk {
 
 /// Retries a directory operation while another program has the file open. Some operations report
 /// this as "access denied" rather than as a sharing violation.
-fn patiently<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn with_retries<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let begun = Instant::now();
     loop {
         match call() {
-            Err(e) if (is_held(&e) || is_denied(&e)) && begun.elapsed() < PATIENCE => {
+            Err(e) if (is_held(&e) || is_denied(&e)) && begun.elapsed() < RETRY_TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(5));
             }
             done => return done,
@@ -134,14 +134,14 @@ impl Disk for RealDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let path = self.place.join(name);
-        let file = patiently(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path))?;
+        let file = with_retries(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path))?;
         Ok(Arc::new(RealFile(file)))
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
         let mut options = OpenOptions::new();
         options.read(true).write(access == Access::ReadWrite);
-        let file = patiently(|| match self.open_file(name, &options) {
+        let file = with_retries(|| match self.open_file(name, &options) {
             Err(e) if is_denied(&e) && is_being_removed(&self.place.join(name)) => {
                 Err(io::ErrorKind::NotFound.into())
             }
@@ -152,14 +152,14 @@ impl Disk for RealDisk {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (from, to) = (self.place.join(from), self.place.join(to));
-        patiently(|| fs::rename(&from, &to))?;
+        with_retries(|| fs::rename(&from, &to))?;
         // Windows promises that this makes the file's metadata durable, and the name is part of it.
-        patiently(|| OpenOptions::new().write(true).open(&to))?.sync_all()
+        with_retries(|| OpenOptions::new().write(true).open(&to))?.sync_all()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.place.join(name);
-        patiently(|| fs::remove_file(&path))
+        with_retries(|| fs::remove_file(&path))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_has_the_lock_and_its_file_cannot_be_removed() {
+    fn the_lock_is_exclusive_and_its_file_cannot_be_removed() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path()).unwrap();
         let mut lock = disk.lock("lock").unwrap();

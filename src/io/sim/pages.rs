@@ -162,7 +162,7 @@ mod tests {
 
     /// Compares with a plain vector.
     #[test]
-    fn reads_what_was_written_whatever_is_shared() {
+    fn clones_are_unaffected_by_later_writes() {
         let mut rng = crate::io::sim::Rng::new(1);
         let (mut pages, mut plain) = (Pages::default(), Vec::<u8>::new());
         let mut copies = Vec::new();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_tells_a_bit_and_a_length() {
+    fn a_fingerprint_depends_on_every_bit_and_the_length() {
         let bytes = vec![7; 6000];
         let base = Pages::from_bytes(&bytes).fingerprint();
         for at in [0, 4095, 4096, 5999] {

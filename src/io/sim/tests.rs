@@ -95,7 +95,7 @@ fn a_size_is_lost_unless_synced_and_may_be_one_in_between() {
 }
 
 #[test]
-fn what_was_cut_off_does_not_come_back_when_the_file_grows() {
+fn truncated_data_does_not_return_when_the_file_grows() {
     let (disk, file) = disk();
     file.set_len(SECTOR as u64 + 10).unwrap();
     file.set_len(4 * SECTOR as u64).unwrap();
@@ -136,7 +136,7 @@ fn a_rename_without_the_creation_before_it_still_leads_to_the_file() {
 }
 
 #[test]
-fn syncing_a_directory_says_nothing_of_another() {
+fn syncing_a_directory_does_not_sync_its_subdirectories() {
     let disk = SimDisk::new();
     let below = disk.subdir("d").unwrap();
     below.create("x").unwrap();
@@ -147,7 +147,7 @@ fn syncing_a_directory_says_nothing_of_another() {
 }
 
 #[test]
-fn a_directory_is_opened_where_there_is_one_and_not_made() {
+fn open_dir_does_not_create_the_directory() {
     let real = tempfile::tempdir().unwrap();
     let disks: [Arc<dyn Disk>; 2] =
         [Arc::new(SimDisk::new()), Arc::new(crate::io::RealDisk::open(real.path()).unwrap())];

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_length_gets_no_memory_before_it_is_plausible() {
+    fn an_implausible_length_is_rejected_before_allocating() {
         let mut stored = vec![0xff; 100];
         LE::write_u32(&mut stored[..4], 1 << 30);
         assert!(matches!(decoded(&stored, 1 << 20), Err(DecodeError::TooLong { len, .. }) if len == 1 << 30));
@@ -106,7 +106,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_is_decoded(
+        fn encoding_round_trips(
             parts in proptest::collection::vec(proptest::collection::vec(0u8..4, 0..600), 1..4),
         ) {
             let slices: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unsealed, record_len};
+use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
 use crate::lsn::{Label, Lsn};
 use crate::wal::codec::Encoder;
 use crate::wal::segment::StoredRecord;
@@ -220,7 +220,7 @@ fn total(parts: &[&[u8]]) -> u64 {
 fn frame(body: &mut Vec<u8>, label: Option<Label>, codec: Option<NonZeroU16>, parts: &[&[u8]]) -> u64 {
     let len = total(parts);
     if let Ok(len) = u32::try_from(len) {
-        encode_unsealed(body, label, codec, parts, len);
+        encode_unmasked(body, label, codec, parts, len);
     }
     len
 }

@@ -151,7 +151,7 @@ impl Pipeline {
                 MutexGuard::unlocked(&mut state, || {
                     let woken = if is_crowded { done.threads() } else { 0 };
                     done.done();
-                    self.options.observed.tell_all(&news);
+                    self.options.observed.notify_all(&news);
                     self.gather(woken, waits_begun, took, &mut habit);
                 });
                 state.habit = habit;

@@ -15,7 +15,7 @@ use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
-use crate::wal::observe::observer::{Flushed, News};
+use crate::wal::observe::observer::{Event, Flushed};
 use crate::wal::reentrancy::Duty;
 use crate::wal::segment::{Segment, SpacePool, Tip};
 
@@ -105,7 +105,7 @@ impl Pipeline {
         let (mut done, mut news) = (Durable::default(), Vec::new());
         let result = self.flush_until(state, end, &mut done.0, &mut news);
         done.tell();
-        self.options.observed.tell_all(&news);
+        self.options.observed.notify_all(&news);
         self.monitor.report_resumed();
         result
     }
@@ -116,7 +116,7 @@ impl Pipeline {
         state: MutexGuard<'a, State>,
         end: Lsn,
         done: &mut Waiters,
-        news: &mut Vec<News>,
+        news: &mut Vec<Event>,
     ) -> Result<()> {
         let _duty = self.opener.on_duty(Duty::Flush);
         let _guard = self.panic_guard("a caller's thread that flushed");
@@ -180,7 +180,7 @@ impl Pipeline {
         &self,
         state: &mut MutexGuard<'_, State>,
         by: Flusher,
-        news: &mut Vec<News>,
+        news: &mut Vec<Event>,
     ) -> Option<Waiters> {
         let pen = Some(self.take_pen(state));
         if state.poison.is_some() {
@@ -205,7 +205,7 @@ impl Pipeline {
         &self,
         state: &mut MutexGuard<'_, State>,
         by: Flusher,
-        news: &mut Vec<News>,
+        news: &mut Vec<Event>,
     ) -> Option<Waiters> {
         let block = state.flight.as_ref().filter(|_| state.poison.is_none())?;
         let hangs = std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk does not answer");
@@ -222,7 +222,7 @@ impl Pipeline {
         mut departure: Departure,
         mut pen: Option<Writing<'a>>,
         why: Option<Error>,
-        news: &mut Vec<News>,
+        news: &mut Vec<Event>,
     ) -> Option<Waiters> {
         let written: Result<Option<Instant>> = MutexGuard::unlocked(state, || {
             let Some(written) = self.write(&mut departure, &mut pen, why)? else { return Ok(None) };
@@ -235,7 +235,7 @@ impl Pipeline {
             _ if state.poison.is_some() => Waiters::default(),
             Ok(Some(at)) => self.arrive(state, departure, at),
             Err(e) => {
-                self.options.observed.keep(news, || News::Poisoned(e.clone()));
+                self.options.observed.keep(news, || Event::Poisoned(e.clone()));
                 let failed = self.fail(state, &e);
                 // Until the log is poisoned, nobody may write behind a block that was not written.
                 drop(pen);
@@ -354,10 +354,10 @@ impl Pipeline {
     }
 
     /// Counts a durable block, and registers its segment if it is the first one there.
-    fn account(&self, d: &Departure, written: &Timing, news: &mut Vec<News>) {
+    fn account(&self, d: &Departure, written: &Timing, news: &mut Vec<Event>) {
         let flushed = d.flushed(written);
         self.counters.flushed(&flushed);
-        self.options.observed.keep(news, || News::Flushed(flushed));
+        self.options.observed.keep(news, || Event::Flushed(flushed));
         if written.sync >= self.options.slow_sync {
             self.slow_sync(&d.segment, written.sync, news);
         }
@@ -367,7 +367,7 @@ impl Pipeline {
         let _span = span!(DEBUG, "rotation", segment = d.segment.id().get());
         if d.before.segment.is_some() {
             self.counters.rotations.add(1);
-            self.options.observed.keep(news, || News::Rotated(d.segment.id()));
+            self.options.observed.keep(news, || Event::Rotated(d.segment.id()));
         }
         self.segments.started(&d.segment, d.before);
     }
@@ -378,9 +378,9 @@ impl Pipeline {
         self.counters.batch_bytes.add((d.bytes.end() - BLOCK_HEADER) as u64);
     }
 
-    fn slow_sync(&self, segment: &Segment, took: Duration, news: &mut Vec<News>) {
+    fn slow_sync(&self, segment: &Segment, took: Duration, news: &mut Vec<Event>) {
         self.counters.slow_syncs.add(1);
-        self.options.observed.keep(news, || News::SlowSync(took));
+        self.options.observed.keep(news, || Event::SlowSync(took));
         event!(
             warn,
             file = segment.path.display().to_string(),
@@ -469,7 +469,7 @@ impl Pipeline {
 
     /// Tells everyone that the log is poisoned; without a lock, because wakers and observers are foreign code.
     fn spread(&self, failed: Failed, why: &Error) {
-        failed.tell_and(|| self.options.observed.tell(|o| o.poisoned(why)));
+        failed.tell_and(|| self.options.observed.notify(|o| o.poisoned(why)));
     }
 
     /// Poisons the log because an invariant of the commit path does not hold, so what is durable is no longer known.

@@ -35,7 +35,7 @@ impl Pipeline {
         let leader = usize::from(durable.by == Flusher::Caller);
         let next = state.front_waiters().map_or(0, |next| next.threads());
         let are_several = leader + done.threads() + next > 1;
-        let is_foreign = done.has_others() || self.options.observed.by_anybody();
+        let is_foreign = done.has_others() || self.options.observed.is_set();
         let is_allowed = state.habit.allows_committer();
         state.is_crowded = is_allowed && !is_foreign && (are_several || durable.segment.file.is_limited());
     }

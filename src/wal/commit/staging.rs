@@ -23,8 +23,8 @@ use super::waiter::{Gate, TaskSlot, Waiters};
 use crate::error::Error;
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::format::partial_block::Tally;
-use crate::format::record::{RecordHeader, reseal};
+use crate::format::partial_block::Trailer;
+use crate::format::record::{RecordHeader, remask};
 use crate::lsn::Lsn;
 use crate::util::size::{in_header, in_memory};
 use crate::wal::segment::{Segment, StoredRecord, Tip};
@@ -47,7 +47,7 @@ pub(super) struct StagedBlock {
     /// Space for the header, then the records. Nobody else has them before the flush.
     pub(super) bytes: Arc<Buffer>,
     /// What the file has of them already.
-    pub(super) early: Option<Tally>,
+    pub(super) early: Option<Trailer>,
     /// For the header: see [`Segment::date`].
     pub(super) time: u32,
     pub(super) waiters: Waiters,
@@ -114,7 +114,7 @@ impl StagedBlock {
         self.batches += 1;
         let identity = self.segment.identity;
         let records =
-            reseal(Arc::make_mut(&mut self.bytes).append(batch.body()), first, |lsn| identity.seal(lsn));
+            remask(Arc::make_mut(&mut self.bytes).append(batch.body()), first, |lsn| identity.mask(lsn));
         self.records += records;
         (records as usize == batch.len()).then_some(first)
     }
@@ -134,22 +134,22 @@ impl StagedBlock {
         let first = self.lsn.plus(BLOCK_HEADER as u64);
         let (old, new) = (self.segment.identity, segment.identity);
         let records =
-            reseal(Arc::make_mut(&mut self.bytes).body(), first, |lsn| old.seal(lsn) ^ new.seal(lsn));
+            remask(Arc::make_mut(&mut self.bytes).body(), first, |lsn| old.mask(lsn) ^ new.mask(lsn));
         assert!(records == self.records, "{records} of {} records were moved", self.records);
         self.segment = Arc::clone(segment);
     }
 
     /// What the block holds now.
-    pub(super) fn content(&self) -> Tally {
+    pub(super) fn content(&self) -> Trailer {
         // `has_room` has kept it within `Checked::max_body`.
-        Tally { body_len: in_header(self.body_len()), records: self.records }
+        Trailer { body_len: in_header(self.body_len()), records: self.records }
     }
 
     /// The header of the block when it holds this much.
     pub(super) fn header(
         &self,
         kind: BlockKind,
-        content: Tally,
+        content: Trailer,
         durable: Lsn,
         previous: u32,
     ) -> [u8; BLOCK_HEADER] {

@@ -19,7 +19,7 @@ use super::staging::{BlockSeq, StagedBlock, State};
 use crate::error::{Error, Result};
 use crate::format::PAGE;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::format::partial_block::{TALLY, Tally};
+use crate::format::partial_block::{TRAILER, Trailer};
 use crate::format::segment::SegmentHeader;
 use crate::io::write_all_at;
 use crate::lsn::Lsn;
@@ -39,7 +39,7 @@ pub(super) struct Grown {
     pub(super) segment: Arc<Segment>,
     lsn: Lsn,
     /// What the file had of it before.
-    pub(super) had: Option<Tally>,
+    pub(super) had: Option<Trailer>,
     /// The header that covers that, if it must be written first.
     cover: Option<[u8; BLOCK_HEADER]>,
     /// Where the new bytes begin in the block.
@@ -86,13 +86,13 @@ impl State {
         }
         block.time = block.segment.date(now);
         let (had, now) = (block.early.replace(block.content()), block.content());
-        let header = |content| block.header(BlockKind::Growing, content, durable, before.digest);
+        let header = |content| block.header(BlockKind::Partial, content, durable, before.digest);
         let used = block.bytes.used();
         let (at, known) = (block.segment.offset(block.lsn), had.map_or(0, len_of));
         bytes.clear();
         let (from, cover, cover_all) = match had {
             Some(had) if !within_a_page(at, used.len()) => {
-                let has_tally = (used.len() + TALLY) as u64 <= block.padded_len();
+                let has_tally = (used.len() + TRAILER) as u64 <= block.padded_len();
                 bytes.extend_from_slice(used.split_at(known).1);
                 if has_tally {
                     bytes.extend_from_slice(&now.encode(&block.segment.identity, block.lsn));
@@ -134,7 +134,7 @@ impl StagedBlock {
     pub(super) fn regrow(&mut self, bytes: &mut Vec<u8>, durable: Lsn, previous: u32) {
         let content = self.content();
         bytes.clear();
-        bytes.extend_from_slice(&self.header(BlockKind::Growing, content, durable, previous));
+        bytes.extend_from_slice(&self.header(BlockKind::Partial, content, durable, previous));
         bytes.extend_from_slice(self.bytes.used().split_at(BLOCK_HEADER).1);
         self.early = Some(content);
     }
@@ -150,7 +150,7 @@ pub(super) struct Early {
 impl Early {
     pub(super) fn of(block: &StagedBlock, durable: Lsn, previous: u32) -> Option<Self> {
         let content = block.early?;
-        let cover = block.header(BlockKind::Growing, content, durable, previous);
+        let cover = block.header(BlockKind::Partial, content, durable, previous);
         Some(Early { len: len_of(content), cover })
     }
 }
@@ -183,7 +183,7 @@ pub(super) fn write_header_page(segment: &Segment, before: Tip) -> Result<()> {
 }
 
 /// The length of a block that holds this much, without padding.
-fn len_of(content: Tally) -> usize {
+fn len_of(content: Trailer) -> usize {
     BLOCK_HEADER + content.body_len as usize
 }
 
@@ -206,4 +206,4 @@ impl StagedBlock {
 }
 
 // A batch takes the place of the tally before it.
-const _: () = assert!(TALLY.is_multiple_of(8));
+const _: () = assert!(TRAILER.is_multiple_of(8));

@@ -52,7 +52,7 @@ impl Log {
         for (id, end, digest) in to_do.footers {
             log.segments.want_footer(id, end, digest);
         }
-        options.observed.tell(|o| o.opened(&log.recovery));
+        options.observed.notify(|o| o.opened(&log.recovery));
         if log.recovery.created && options.threads {
             // So the first append takes one sync, as all others do, and is not refused where it must not wait.
             log.pipeline.warm_up();

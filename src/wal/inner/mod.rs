@@ -140,7 +140,7 @@ impl End {
             let durable = self.pipeline.durable().get();
             event!(info, dir = dir.display().to_string(), durable = durable, "log closed");
             drop(lock);
-            self.observed.tell(|o| o.closed());
+            self.observed.notify(|o| o.closed());
         }
         drained.and(finished).and(released)
     }

@@ -217,7 +217,7 @@ impl SegmentManager {
         let released = self.release_segments(lsn);
         self.monitor.report_resumed();
         let (ids, reused) = released?;
-        ids.iter().for_each(|id| self.options.observed.tell(|o| o.released(*id)));
+        ids.iter().for_each(|id| self.options.observed.notify(|o| o.released(*id)));
         reused?;
         Ok(ids.len())
     }
@@ -325,7 +325,7 @@ impl SegmentManager {
 
     pub(super) fn tell_failure<T>(&self, result: &Result<T>) {
         if let Err(e) = result {
-            self.options.observed.tell(|o| o.background_error(e));
+            self.options.observed.notify(|o| o.background_error(e));
         }
     }
 }

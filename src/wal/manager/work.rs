@@ -201,7 +201,7 @@ impl SegmentManager {
         self.tell_failure(made);
         if let Ok(segment) = made {
             let recycled = segment.generation.recycled && segment.pool == SpacePool::Ordinary;
-            self.options.observed.tell(|o| o.prepared(segment.id(), recycled));
+            self.options.observed.notify(|o| o.prepared(segment.id(), recycled));
         }
     }
 
@@ -241,7 +241,7 @@ impl SegmentManager {
         if let (Some(summarizer), Some(footer)) = (&self.summarizer, segment.footer()) {
             summarizer.sealed(id, &footer.summary);
         }
-        self.options.observed.tell(|o| o.sealed(id));
+        self.options.observed.notify(|o| o.sealed(id));
         Ok(())
     }
 }

@@ -173,7 +173,7 @@ impl fmt::Display for Condition<'_> {
             Condition::Busy(call) => write!(f, "busy: {call}"),
             Condition::Full(why) => write!(f, "full: {why}"),
             Condition::OnStandby(dir) => write!(f, "on its standby {}", dir.display()),
-            Condition::StandbyFailed(why) => write!(f, "its standby would not take over: {why}"),
+            Condition::StandbyFailed(why) => write!(f, "its standby is unusable: {why}"),
             Condition::WithoutMapping(segments) => {
                 write!(f, "{segments} segments are read without a mapping")
             }
@@ -188,7 +188,7 @@ mod tests {
 
     /// Everything that can be wrong at once, removed one by one, most severe first.
     #[test]
-    fn the_gravest_thing_is_said_first() {
+    fn the_most_severe_condition_wins() {
         let full = Error::io("allocate", "next", std::io::ErrorKind::StorageFull.into());
         let call = DiskCall {
             op: "fdatasync",

@@ -147,7 +147,7 @@ pub struct Flushed {
 
 /// An event that is queued for the observer, because it occurred under a lock or during a flush.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum Event {
     Flushed(Flushed),
     SlowSync(Duration),
     Rotated(SegmentId),
@@ -165,7 +165,7 @@ impl fmt::Debug for Observed {
 }
 
 impl Observed {
-    pub(crate) const fn by_nobody() -> Self {
+    pub(crate) const fn none() -> Self {
         Observed(None)
     }
 
@@ -173,33 +173,33 @@ impl Observed {
         Observed(Some(observer))
     }
 
-    pub(crate) fn by_anybody(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.is_some()
     }
 
     /// Calls the observer at once; for places where no lock is held.
-    pub(crate) fn tell(&self, what: impl FnOnce(&dyn Observer)) {
+    pub(crate) fn notify(&self, what: impl FnOnce(&dyn Observer)) {
         if let Some(observer) = &self.0 {
             what(&**observer);
         }
     }
 
     /// Queues an event for later delivery, if there is an observer.
-    pub(crate) fn keep(&self, news: &mut Vec<News>, what: impl FnOnce() -> News) {
+    pub(crate) fn keep(&self, events: &mut Vec<Event>, what: impl FnOnce() -> Event) {
         if self.0.is_some() {
-            news.push(what());
+            events.push(what());
         }
     }
 
     /// Delivers queued events.
     #[inline]
-    pub(crate) fn tell_all(&self, news: &[News]) {
-        for what in news {
-            self.tell(|observer| match what {
-                News::Flushed(flushed) => observer.flushed(flushed),
-                News::SlowSync(took) => observer.slow_sync(*took),
-                News::Rotated(segment) => observer.rotated(*segment),
-                News::Poisoned(error) => observer.poisoned(error),
+    pub(crate) fn notify_all(&self, events: &[Event]) {
+        for what in events {
+            self.notify(|observer| match what {
+                Event::Flushed(flushed) => observer.flushed(flushed),
+                Event::SlowSync(took) => observer.slow_sync(*took),
+                Event::Rotated(segment) => observer.rotated(*segment),
+                Event::Poisoned(error) => observer.poisoned(error),
             });
         }
     }

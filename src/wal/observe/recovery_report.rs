@@ -100,7 +100,7 @@ impl fmt::Display for Recovery {
         let counted = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         write!(
             f,
-            "{} ({} read whole), {}, {}, {} bytes in {:.1} ms; {}",
+            "{} ({} scanned), {}, {}, {} bytes in {:.1} ms; {}",
             counted(self.segments, "segment"),
             self.scanned,
             counted(self.blocks, "block"),
@@ -112,7 +112,7 @@ impl fmt::Display for Recovery {
         if self.rewritten > 0 {
             write!(
                 f,
-                "; its last {} bytes were written again, because nothing proved that they were durable",
+                "; its last {} bytes were rewritten, because they were not proven durable",
                 self.rewritten
             )?;
         }
@@ -120,7 +120,7 @@ impl fmt::Display for Recovery {
             write!(f, "; {} segments could not be mapped and are read by pread", self.without_mapping)?;
         }
         if let Some(lost) = &self.lost_standby {
-            write!(f, "; its standby {} is lost, with what was acknowledged there", lost.display())?;
+            write!(f, "; its standby {} is lost, with any records acknowledged on it", lost.display())?;
         }
         for cut in &self.cut {
             write!(f, "; {cut}")?;

@@ -15,7 +15,7 @@ use crate::format::superblock::{self, Superblock};
 use crate::format::{DATA_START, PAGE, is_zero};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::segment::{Segment, Sighting, Window, look_around};
+use crate::wal::segment::{Landmark, Segment, Window, search_from};
 
 use super::listing::{Candidate, Listing, overlap};
 use super::verdict::{Facts, Found, Proof, decide};
@@ -45,7 +45,7 @@ pub(crate) struct Catalog {
     /// Files after the newest segment in which something was written.
     pub(crate) strays: Vec<Stray>,
     /// Files that do not belong to the log and can be reused.
-    pub(crate) junk: Vec<String>,
+    pub(crate) recyclable: Vec<String>,
     /// Former segments that were replaced. They may be removed but not renamed, because their
     /// header would still claim the old position under the new name.
     pub(crate) replaced: Vec<String>,
@@ -60,7 +60,7 @@ pub(crate) struct Catalog {
 }
 
 /// A segment that must exist, and the evidence for it.
-struct Promise {
+struct Reference {
     id: SegmentId,
     /// The file that refers to the segment, and the offset of the reference.
     by: PathBuf,
@@ -68,22 +68,22 @@ struct Promise {
     witness: Witness,
 }
 
-impl Promise {
+impl Reference {
     fn of_superblock(disk: &Arc<dyn Disk>, sb: &Superblock, id: SegmentId) -> Self {
         let witness = Witness { source: WitnessSource::Superblock, durable: sb.durable };
-        Promise { id, by: disk.path_of(superblock::FILE_NAME), at: 0, witness }
+        Reference { id, by: disk.path_of(superblock::FILE_NAME), at: 0, witness }
     }
 
     /// The predecessor that a segment's header refers to.
     fn of_successor(member: &ChainSegment) -> Option<Self> {
         let p = member.header.predecessor?;
         let witness = Witness { source: WitnessSource::Successor, durable: p.end };
-        Some(Promise { id: p.id, by: member.segment.path.clone(), at: PAGE as u64, witness })
+        Some(Reference { id: p.id, by: member.segment.path.clone(), at: PAGE as u64, witness })
     }
 
     /// The error for the segment being missing.
     fn broken(self) -> Result<()> {
-        let Promise { id, by, at, witness } = self;
+        let Reference { id, by, at, witness } = self;
         decide(Facts::of_files(Found::Missing))
             .refuse(|| Corruption::missing_segment(id, by, at, witness.durable).witnessed(Some(witness)))
     }
@@ -96,11 +96,11 @@ impl Catalog {
         for (_, damage) in listing.contradictions {
             refuse_overlap(damage)?;
         }
-        let Listing { mut candidates, junk, temporaries, foreign, highest_id, .. } = listing;
+        let Listing { mut candidates, recyclable, temporaries, foreign, highest_id, .. } = listing;
         let mut catalog = Catalog {
             members: Vec::new(),
             strays: Vec::new(),
-            junk,
+            recyclable,
             replaced: Vec::new(),
             temporaries,
             foreign,
@@ -114,7 +114,7 @@ impl Catalog {
     }
 
     /// The sealed segments, each with its end as recorded by its successor.
-    pub(crate) fn ended(&self) -> impl Iterator<Item = (&ChainSegment, Predecessor)> {
+    pub(crate) fn sealed(&self) -> impl Iterator<Item = (&ChainSegment, Predecessor)> {
         let pairs = self.members.iter().zip(self.members.iter().skip(1));
         pairs.filter_map(|(member, next)| Some((member, next.header.predecessor?)))
     }
@@ -128,28 +128,28 @@ impl Catalog {
         mmap: bool,
     ) -> Result<()> {
         let newest = candidates.iter().rev().find(|(_, c)| c.header.is_ok()).map(|(id, _)| *id);
-        let promised = sb.newest.filter(|id| newest.is_none_or(|n| n < *id));
-        let mut wanted = promised.or(newest).map(|id| Promise::of_superblock(disk, sb, id));
-        while let Some(promise) = wanted.take() {
-            let Some(candidate) = candidates.remove(&promise.id) else {
-                promise.broken()?;
+        let referenced = sb.newest.filter(|id| newest.is_none_or(|n| n < *id));
+        let mut wanted = referenced.or(newest).map(|id| Reference::of_superblock(disk, sb, id));
+        while let Some(reference) = wanted.take() {
+            let Some(candidate) = candidates.remove(&reference.id) else {
+                reference.broken()?;
                 break;
             };
-            let Some(member) = candidate.into_member(disk, promise.witness, mmap)? else { break };
+            let Some(member) = candidate.into_member(disk, reference.witness, mmap)? else { break };
             if let Some(later) = self.members.last() {
                 check_neighbours(&member, later)?;
             }
-            wanted = Promise::of_successor(&member).filter(|promise| promise.id >= sb.oldest);
+            wanted = Reference::of_successor(&member).filter(|reference| reference.id >= sb.oldest);
             self.members.push(member);
         }
         // The superblock's newest segment has a durable block and is not released, so the chain
         // must include it.
         let is_member = |id: &SegmentId| self.members.iter().any(|m| m.segment.id() == *id);
         if let Some(id) = sb.newest.filter(|id| !is_member(id)) {
-            Promise::of_superblock(disk, sb, id).broken()?;
+            Reference::of_superblock(disk, sb, id).broken()?;
         }
         self.members.reverse();
-        self.ended().for_each(|(member, end)| member.segment.set_end(end.end));
+        self.sealed().for_each(|(member, end)| member.segment.set_end(end.end));
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl Catalog {
             if let (Ok(generation), true) = (candidate.generation, newest.is_none_or(|n| id > n)) {
                 self.strays.extend(find_stray(disk, generation, candidate, mmap)?);
             }
-            self.junk.push(name);
+            self.recyclable.push(name);
         }
         Ok(())
     }
@@ -202,16 +202,17 @@ fn check_ready(
 ) -> Result<()> {
     let headed = candidates.iter().rev().find(|(_, c)| c.header.is_ok()).map(|(id, _)| *id);
     let known = headed.max(sb.newest);
-    let mut wanted = sb.ready.map(|(id, _)| Promise::of_superblock(disk, sb, id));
-    while let Some(promise) = wanted.take().filter(|p| Some(p.id) > known && p.id >= sb.oldest) {
-        let Some(candidate) = candidates.get(&promise.id) else { return promise.broken() };
+    let mut wanted = sb.ready.map(|(id, _)| Reference::of_superblock(disk, sb, id));
+    while let Some(reference) = wanted.take().filter(|p| Some(p.id) > known && p.id >= sb.oldest) {
+        let Some(candidate) = candidates.get(&reference.id) else { return reference.broken() };
         let path = disk.path_of(&candidate.name);
         let Ok(generation) = candidate.generation else {
             let lsns = candidate.first_lsn..candidate.first_lsn;
             let damaged = Corruption::new(path, 0, lsns, CorruptionReason::GenerationPage);
-            return decide(Facts::of_files(Found::Torn)).refuse(|| damaged.witnessed(Some(promise.witness)));
+            return decide(Facts::of_files(Found::Torn))
+                .refuse(|| damaged.witnessed(Some(reference.witness)));
         };
-        wanted = generation.before.map(|id| Promise { id, by: path, at: 0, witness: promise.witness });
+        wanted = generation.before.map(|id| Reference { id, by: path, at: 0, witness: reference.witness });
     }
     Ok(())
 }
@@ -231,7 +232,7 @@ impl Candidate {
                 let damage = Corruption::new(&path, offset, lsns, reason).witnessed(Some(witness));
                 // A segment named as a predecessor has a durable block.
                 let facts = match witness.source {
-                    WitnessSource::Successor => Facts::of_ended(Found::Torn),
+                    WitnessSource::Successor => Facts::of_sealed(Found::Torn),
                     _ => Facts { proof: Some(Proof::Below), ..Facts::of_files(Found::Torn) },
                 };
                 decide(facts).refuse(|| damage)?;
@@ -281,15 +282,15 @@ fn find_stray(
         return Ok(None);
     }
     let (mut first, mut witness) = (None, None::<Witness>);
-    look_around(&*candidate.file, &generation, generation.first_lsn, |sighting| {
-        let heard = match sighting {
-            Sighting::Block(h) => {
+    search_from(&*candidate.file, &generation, generation.first_lsn, |landmark| {
+        let evidence = match landmark {
+            Landmark::Block(h) => {
                 first.get_or_insert((h.lsn, h.lsn.plus(h.padded_len(generation.block_align))));
                 Witness { source: WitnessSource::Block(h.lsn), durable: h.durable }
             }
-            Sighting::Footer(end) => Witness { source: WitnessSource::Footer, durable: end },
+            Landmark::Footer(end) => Witness { source: WitnessSource::Footer, durable: end },
         };
-        witness = Some(heard.better(witness));
+        witness = Some(evidence.better(witness));
     })
     .map_err(io)?;
     let Some(witness) = witness else { return Ok(None) };

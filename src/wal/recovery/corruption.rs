@@ -10,7 +10,8 @@ use crate::format::record::{RecordHeader, count_records};
 use crate::lsn::{Lsn, StreamRange};
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{
-    BlockDamage, GoodBlocks, Segment, Window, examine_block, packed_in, stored_in, unpack_block,
+    BlockCorruption, GoodBlocks, Segment, Window, compressed_pieces, decompress_block, examine_block,
+    stored_in,
 };
 
 use super::scan::scan;
@@ -83,9 +84,9 @@ impl Walker<'_> {
     /// Checks the records of a block that ends at `end`. A file that ends earlier is reported once.
     fn block(&mut self, bytes: &[u8], header: &BlockHeader, end: Lsn) -> Result<()> {
         let (start, segment) = (header.lsn, self.segment);
-        let unpacked = match packed_in(bytes, header, &segment.identity) {
+        let decompressed = match compressed_pieces(bytes, header, &segment.identity) {
             Some(Ok(pieces)) => {
-                let Ok(block) = unpack_block(bytes.to_vec(), header, &segment.identity) else {
+                let Ok(block) = decompress_block(bytes.to_vec(), header, &segment.identity) else {
                     self.pieces(bytes, header, &pieces);
                     return Ok(());
                 };
@@ -93,7 +94,7 @@ impl Walker<'_> {
             }
             _ => None,
         };
-        let bytes = unpacked.as_deref().unwrap_or(bytes);
+        let bytes = decompressed.as_deref().unwrap_or(bytes);
         let behind = examine_block(bytes, header, &segment.identity, |at, record, damage| {
             match damage {
                 Some(damage) => {
@@ -106,7 +107,7 @@ impl Walker<'_> {
         let read = start.plus(bytes.len() as u64);
         match behind {
             _ if read < end => self.stretch(read, end, CorruptionReason::ShortFile),
-            Err(BlockDamage { at, reason }) => self.stretch(start.plus(at), end, reason),
+            Err(BlockCorruption { at, reason }) => self.stretch(start.plus(at), end, reason),
             Ok(()) => Ok(()),
         }
     }
@@ -116,7 +117,7 @@ impl Walker<'_> {
     fn pieces(&mut self, bytes: &[u8], header: &BlockHeader, pieces: &[Piece]) {
         for piece in pieces {
             let stored = stored_in(bytes, piece).ok();
-            match stored.and_then(|stored| piece.unpack(stored, &self.segment.identity)) {
+            match stored.and_then(|stored| piece.decompress(stored, &self.segment.identity)) {
                 Some(records) => self.found.records += count_records(&records),
                 None => {
                     let mut damage = self.segment.damage(piece.lsn, piece.end(), CorruptionReason::Payload);

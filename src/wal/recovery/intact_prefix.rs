@@ -22,11 +22,11 @@ use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::parallel::Cores;
-use crate::wal::segment::{Segment, load_footer, look_around};
+use crate::wal::segment::{Segment, load_footer, search_from};
 
 /// The state of a kept segment's footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Footing {
+pub(crate) enum FooterState {
     /// The footer is valid and matches the segment.
     Good,
     /// It has no footer.
@@ -40,7 +40,7 @@ pub(crate) enum Footing {
 pub(crate) struct KeptSegment {
     pub(crate) member: ChainSegment,
     pub(crate) end: Lsn,
-    pub(crate) footing: Footing,
+    pub(crate) footer_state: FooterState,
 }
 
 /// A file after the corruption that claims to be part of the log.
@@ -73,11 +73,11 @@ impl Prefix {
             let previous = member.header.previous_digest();
             let found = scan(&member.segment, previous, successor.map(|(_, p)| p.end), Cores::ONE)?;
             let whole = successor.filter(|(_, p)| found.end == p.end && found.digest == p.digest);
-            let footing = match whole {
-                Some((_, p)) => footing(&member, p.end, (found.blocks, found.records))?,
-                None => Footing::Missing,
+            let footer_state = match whole {
+                Some((_, p)) => footer_state(&member, p.end, (found.blocks, found.records))?,
+                None => FooterState::Missing,
             };
-            kept.push(KeptSegment { member, end: found.end, footing });
+            kept.push(KeptSegment { member, end: found.end, footer_state });
             next = whole.and_then(|(id, _)| candidates.take(id));
         }
         // A segment may have been sealed before its first block. Do not end the prefix with such an
@@ -96,11 +96,11 @@ impl Prefix {
     }
 }
 
-fn footing(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<Footing> {
+fn footer_state(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<FooterState> {
     Ok(match load_footer(&member.segment, end, false)? {
-        Some(footer) if footer.agrees_with(counted.0, counted.1) => Footing::Good,
-        Some(_) => Footing::Damaged,
-        None => Footing::Missing,
+        Some(footer) if footer.agrees_with(counted.0, counted.1) => FooterState::Good,
+        Some(_) => FooterState::Damaged,
+        None => FooterState::Missing,
     })
 }
 
@@ -134,7 +134,7 @@ impl Candidates {
         match header {
             Ok(header) => self.members.push(ChainSegment { segment, header }),
             // An unused spare claims nothing.
-            Err(_) if !holds_something(&segment)? => {}
+            Err(_) if !has_blocks(&segment)? => {}
             Err(_) => self.rest.push(Beyond { name, segment: Some(segment) }),
         }
         Ok(())
@@ -172,9 +172,9 @@ impl Candidates {
 }
 
 /// Whether a file without a valid header holds a block or a footer of this generation.
-pub(super) fn holds_something(segment: &Segment) -> Result<bool> {
+pub(super) fn has_blocks(segment: &Segment) -> Result<bool> {
     let mut found = false;
-    look_around(&*segment.file, &segment.generation, segment.first_lsn(), |_| found = true)
+    search_from(&*segment.file, &segment.generation, segment.first_lsn(), |_| found = true)
         .map_err(Error::at("read", &segment.path))?;
     Ok(found)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ownership::{First, is_foreign, is_given, is_temporary, open_named};
+use super::ownership::{First, is_foreign, is_log_name, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::Superblock;
@@ -32,7 +32,7 @@ pub(super) struct Listing {
     /// Files of the log that claim another segment's id or LSNs.
     pub(super) contradictions: Vec<(String, Corruption)>,
     /// Files of released segments, which can be reused.
-    pub(super) junk: Vec<String>,
+    pub(super) recyclable: Vec<String>,
     /// Unfinished files of an interrupted open.
     pub(super) temporaries: Vec<String>,
     /// Files that do not belong to the log, whatever their names.
@@ -57,7 +57,7 @@ impl Listing {
             let Some((id, first_lsn)) = parse_file_name(&name) else {
                 match is_temporary(&name) {
                     true => listing.temporaries.push(name),
-                    false if is_given(&name) => {}
+                    false if is_log_name(&name) => {}
                     false => listing.foreign.push(name),
                 }
                 continue;
@@ -78,7 +78,7 @@ impl Listing {
 
     fn add_released(&mut self, disk: &Arc<dyn Disk>, sb: &Superblock, name: String) {
         match is_foreign(disk, &name, sb.uuid) {
-            Ok(false) => self.junk.push(name),
+            Ok(false) => self.recyclable.push(name),
             // A concurrent writer has removed it.
             Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
             // An unreadable file may belong to someone else, so leave it alone.

@@ -62,9 +62,9 @@ use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve
 
 pub(crate) use catalog::{Catalog, ChainSegment};
 pub(crate) use corruption::{proven_by, walk};
-pub(crate) use intact_prefix::{Beyond, Footing, KeptSegment, Prefix};
+pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
-pub(crate) use ownership::{LOCK, is_foreign, is_given, is_temporary};
+pub(crate) use ownership::{LOCK, is_foreign, is_log_name, is_temporary};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
@@ -72,8 +72,8 @@ use standby::Home;
 pub(crate) use standby::{clear_standby, take_lock, with_standby};
 pub use standby::{forget_standby, open_log, standby_of};
 use tail::Tail;
-pub(crate) use tail::{Look, scan_ended, survey};
-pub(crate) use unchained::{Loose, LooseSegment, witness};
+pub(crate) use tail::{ScanOptions, scan_sealed, scan_tail};
+pub(crate) use unchained::{Unchained, UnchainedSegment, witness};
 
 /// A recovered log. Its directory is unchanged until [`Opened::settle`].
 #[derive(Debug)]
@@ -126,12 +126,14 @@ impl Opened {
         self.make_ready_for_changes(dirs)?;
         let version = version_of(dirs, options, self.superblock.content());
         // Raise the format version before writing anything that the old version cannot express.
-        with_room(dirs, &mut self.superblock, |superblock| superblock.update(|sb| sb.version = version))?;
+        with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
+            superblock.update(|sb| sb.version = version)
+        })?;
         match dirs.pair() {
-            Some(pair) => with_room(dirs, &mut self.superblock, |superblock| {
+            Some(pair) => with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
                 superblock.join(&pair.at(Side::Primary), &pair.at(Side::Standby))
             })?,
-            None if options.gives_up_standby => {
+            None if options.detach_standby => {
                 self.superblock.part()?;
                 self.left_standby.take().map_or(Ok(()), clear_standby)?;
             }
@@ -153,7 +155,7 @@ impl Opened {
             sb.codec = options.encoder.id().filter(|_| version > 1);
             sb.ready = None;
         };
-        with_room(dirs, &mut self.superblock, |superblock| superblock.update(change))?;
+        with_reserve_fallback(dirs, &mut self.superblock, |superblock| superblock.update(change))?;
         let excluded = std::mem::take(&mut self.excluded);
         if !excluded.is_empty() {
             remove_files(dirs.disk(), &excluded)?;
@@ -164,7 +166,7 @@ impl Opened {
 
     /// Must be called before the first change.
     fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
-        with_room(dirs, &mut self.superblock, SuperblockFile::settle)?;
+        with_reserve_fallback(dirs, &mut self.superblock, SuperblockFile::settle)?;
         remove_temporaries(dirs.disk(), &std::mem::take(&mut self.temporaries))?;
         self.superblock.move_in_place(dirs)
     }
@@ -192,35 +194,36 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let since = Instant::now();
     let disk = dirs.disk();
     ownership::check_reserve(disk)?;
-    let home = if options.gives_up_standby { standby::bring_home(disk)? } else { Home::default() };
+    let home = if options.detach_standby { standby::bring_home(disk)? } else { Home::default() };
     let (superblock, created) = find_superblock(dirs, options, random)?;
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;
     check_codec(disk, options, &sb)?;
     let cores = Cores::available(options.threads);
-    let look = Look { policy: options.tail_policy, mmap: options.mmap, cores, newest_only: false };
+    let scan_options =
+        ScanOptions { policy: options.tail_policy, mmap: options.mmap, cores, newest_only: false };
     let catalog = Catalog::read(disk, &sb, Access::ReadWrite, options.mmap)?;
-    let survey = survey(&catalog, &sb, look)?;
-    let is_lost = options.gives_up_standby && !home.is_there;
+    let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
+    let is_lost = options.detach_standby && !home.is_there;
     let lost = sb.other.filter(|other| is_lost && other.is_standby && !other.is_unused);
     let lost_standby = lost.map(|other| other.path.path().to_owned());
     let mut report = Recovery { created, lost_standby, ..Recovery::default() };
     // Stay at or above the oldest retained id: the next open treats lower ids as released.
     let next_id = catalog.highest_id.next().max(sb.oldest);
-    if !has_room(next_id.next(), survey.tip.end, 0) {
-        return Err(Error::Exhausted { dir: disk.path().to_owned(), lsn: survey.tip.end, id: next_id });
+    if !has_room(next_id.next(), tail_scan.tip.end, 0) {
+        return Err(Error::Exhausted { dir: disk.path().to_owned(), lsn: tail_scan.tip.end, id: next_id });
     }
-    survey.fill(&mut report, &catalog);
+    tail_scan.fill(&mut report, &catalog);
 
     let mut opened = Opened {
         superblock,
         segments: catalog.members.iter().map(|m| Arc::clone(&m.segment)).collect(),
-        tip: survey.tip,
+        tip: tail_scan.tip,
         current: None,
         next_id,
         report,
-        ends: catalog.ended().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
-        leftovers: Leftovers { spare: catalog.junk, replaced: catalog.replaced },
+        ends: catalog.sealed().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
+        leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
         excluded: Vec::new(),
         temporaries: catalog.temporaries,
         left_standby: home.left,
@@ -232,15 +235,15 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         // on them.
         sync_names(&**disk)?;
     }
-    if mutant!(!survey.dropped.is_empty(), ExcludedLast => false) {
+    if mutant!(!tail_scan.dropped.is_empty(), ExcludedLast => false) {
         opened.excluded = std::mem::take(&mut opened.leftovers.replaced);
     }
-    for name in survey.dropped {
+    for name in tail_scan.dropped {
         opened.segments.pop();
         opened.ends.pop();
         opened.leftovers.replaced.push(name);
     }
-    if let Some(tail) = survey.tail {
+    if let Some(tail) = tail_scan.tail {
         tail.copy(dirs, options, random, &mut opened)?;
     }
     opened.report.leftovers = opened.leftovers.all();
@@ -249,7 +252,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
 
 /// Updates the superblock, freeing the reserve if the disk is full. An update needs new space if a
 /// reflink copy shares the file. Both slots are then rewritten, so that later updates need none.
-fn with_room(
+fn with_reserve_fallback(
     dirs: &Dirs,
     superblock: &mut SuperblockFile,
     change: impl Fn(&mut SuperblockFile) -> Result<()>,
@@ -268,7 +271,7 @@ fn with_room(
 fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<(SuperblockFile, bool)> {
     let disk = dirs.disk();
     let mut found = SuperblockFile::find(dirs, Access::ReadWrite)?;
-    if options.gives_up_standby {
+    if options.detach_standby {
         found.without_standby();
     }
     if let Some(file) = found.in_directory(disk)? {
@@ -347,7 +350,7 @@ impl Tail {
                 opened.make_ready_for_changes(dirs)?;
                 // The preallocated segment is among them. Clear it from the superblock first, or
                 // the next open would report it missing.
-                with_room(dirs, &mut opened.superblock, |superblock| {
+                with_reserve_fallback(dirs, &mut opened.superblock, |superblock| {
                     superblock.update(|sb| sb.ready = None)
                 })?;
                 remove_files(disk, &std::mem::take(&mut opened.excluded))?;

@@ -44,7 +44,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 
 /// Whether the log uses such names. Foreign files may have segment names too: see
 /// [`First::is_ours`].
-pub(crate) fn is_given(name: &str) -> bool {
+pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE].contains(&name) || parse_file_name(name).is_some() || is_temporary(name)
 }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use super::catalog::Catalog;
 use super::corruption::proven_by;
-use super::intact_prefix::holds_something;
+use super::intact_prefix::has_blocks;
 use super::listing::{Candidate, Listing, identity};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::Predecessor;
@@ -129,7 +129,7 @@ fn no_older(disk: &Arc<dyn Disk>, files: BTreeMap<SegmentId, Candidate>, first: 
             (_, true) => true,
             (Err(_), _) => false,
             (Ok(generation), _) => {
-                holds_something(&Segment::new(generation, candidate.file, name.clone(), path, false)?)?
+                has_blocks(&Segment::new(generation, candidate.file, name.clone(), path, false)?)?
             }
         };
         if holds {

@@ -21,7 +21,7 @@ use crate::io::{
 };
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::in_memory;
-use crate::wal::segment::{RESERVE_FILE, Segment, SpacePool, check_block, move_block, unpack_block};
+use crate::wal::segment::{RESERVE_FILE, Segment, SpacePool, check_block, decompress_block, move_block};
 
 /// The source range and the target segment of a tail rewrite.
 pub(crate) struct Rewrite<'a> {
@@ -175,7 +175,7 @@ impl Rewrite<'_> {
         let identity = &self.from.identity;
         let checked = check_block(&bytes, &header, identity);
         // Decompress the block, because the copy's checksums must be masked anew.
-        match checked.and_then(|()| unpack_block(bytes, &header, identity)) {
+        match checked.and_then(|()| decompress_block(bytes, &header, identity)) {
             Ok(bytes) => Ok((bytes, header)),
             Err(damage) => Err(self.from.damage(at, at.plus(damage.at), damage.reason).into()),
         }

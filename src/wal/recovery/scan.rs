@@ -9,7 +9,7 @@ use crate::format::block::{BlockHeader, BlockKind};
 use crate::lsn::Lsn;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{
-    BlockDamage, Segment, Sighting, Window, check_block, look_within, records_end, room_behind,
+    BlockCorruption, Landmark, Segment, Window, capacity_after, check_block, records_end, search_range,
 };
 
 /// The reason why a scan stopped.
@@ -20,7 +20,7 @@ pub(crate) enum Stop {
     /// Bytes never written in this generation.
     Unwritten,
     /// Invalid data. Its position is relative to the end of the scan.
-    Torn(BlockDamage),
+    Torn(BlockCorruption),
 }
 
 /// The result of a scan.
@@ -75,7 +75,7 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
     }
     scan.written = scan.end;
     if end.is_none() && scan.stop != Stop::End {
-        look_beyond(&mut scan, segment, cores)?;
+        search_past_stop(&mut scan, segment, cores)?;
     }
     if end.is_none() && file_end < segment.offset(segment.limit()) {
         // A file is synced at its full length before it joins the log, and keeps that length until
@@ -91,13 +91,13 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
 impl Scan {
     /// Marks the tail as torn, with data written up to `written`.
     fn tear(&mut self, written: Lsn, reason: CorruptionReason) {
-        self.stop = Stop::Torn(BlockDamage { at: 0, reason });
+        self.stop = Stop::Torn(BlockCorruption { at: 0, reason });
         self.written = self.written.max(written);
     }
 
     fn accept(&mut self, header: &BlockHeader, digest: u32, align: u32) {
         self.unproven.push_back((self.end, self.digest));
-        self.testify(header);
+        self.add_evidence(header);
         self.end = self.end.plus(header.padded_len(align));
         self.digest = digest;
         self.blocks += 1;
@@ -106,9 +106,9 @@ impl Scan {
     }
 
     /// Records the durability evidence in a valid block header.
-    fn testify(&mut self, header: &BlockHeader) {
-        let heard = Witness { source: WitnessSource::Block(header.lsn), durable: header.durable };
-        self.witness = Some(heard.better(self.witness));
+    fn add_evidence(&mut self, header: &BlockHeader) {
+        let evidence = Witness { source: WitnessSource::Block(header.lsn), durable: header.durable };
+        self.witness = Some(evidence.better(self.witness));
         while self.unproven.front().is_some_and(|(lsn, _)| *lsn < header.durable) {
             self.unproven.pop_front();
         }
@@ -118,7 +118,7 @@ impl Scan {
 type Next = std::result::Result<(BlockHeader, u32), Stop>;
 
 fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32) -> std::io::Result<Next> {
-    let torn = |at, reason| Ok(Err(Stop::Torn(BlockDamage { at, reason })));
+    let torn = |at, reason| Ok(Err(Stop::Torn(BlockCorruption { at, reason })));
     let (header, digest, bytes) = match window.block(at, &segment.generation)? {
         Some(Ok(block)) => block,
         None => return Ok(Err(Stop::End)),
@@ -142,31 +142,31 @@ fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32
 
 /// Searches everything after the stop for blocks and a footer that are evidence, and for the end of
 /// what was written.
-fn look_beyond(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
+fn search_past_stop(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
     let align = segment.generation.block_align;
     let mut written = None;
     // The block at the stop itself may have a valid header: it is evidence too, and gives its
     // length.
-    for (sightings, last) in
+    for (landmarks, last) in
         cores.map(&stretches(segment, scan.end, cores), |lsns| seen_within(segment, lsns))?
     {
         written = written.max(last);
-        for sighting in sightings {
-            match sighting {
-                Sighting::Block(header) => {
-                    scan.testify(&header);
+        for landmark in landmarks {
+            match landmark {
+                Landmark::Block(header) => {
+                    scan.add_evidence(&header);
                     scan.written = scan.written.max(header.lsn.plus(header.padded_len(align)));
                 }
-                Sighting::Footer(end) => {
-                    let heard = Witness { source: WitnessSource::Footer, durable: end };
-                    scan.witness = Some(heard.better(scan.witness));
+                Landmark::Footer(end) => {
+                    let evidence = Witness { source: WitnessSource::Footer, durable: end };
+                    scan.witness = Some(evidence.better(scan.witness));
                     scan.written = scan.written.max(end);
                 }
             }
         }
     }
     if segment.generation.recycled {
-        scan.written = scan.written.max(records_behind(scan.end, segment)?.unwrap_or(scan.written));
+        scan.written = scan.written.max(records_after(scan.end, segment)?.unwrap_or(scan.written));
     } else {
         scan.written = scan.written.max(written.unwrap_or(scan.written));
     }
@@ -179,7 +179,7 @@ fn look_beyond(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
 /// Divides the segment after `at` into one range per core, unless there is little to search.
 fn stretches(segment: &Segment, at: Lsn, cores: Cores) -> Vec<Range<Lsn>> {
     const LEAST: u64 = 2 << 20;
-    let room = room_behind(&segment.generation, at);
+    let room = capacity_after(&segment.generation, at);
     let per = room.div_ceil(cores.get() as u64).max(LEAST);
     let starts = (0..cores.get() as u64).map(|n| n * per).take_while(|start| *start <= room);
     let mut stretches: Vec<_> =
@@ -190,19 +190,19 @@ fn stretches(segment: &Segment, at: Lsn, cores: Cores) -> Vec<Range<Lsn>> {
     stretches
 }
 
-type Seen = (Vec<Sighting>, Option<Lsn>);
+type Seen = (Vec<Landmark>, Option<Lsn>);
 
 fn seen_within(segment: &Segment, lsns: &Range<Lsn>) -> Result<Seen> {
-    let mut sightings = Vec::new();
-    let last = look_within(&*segment.file, &segment.generation, lsns.clone(), |seen| sightings.push(seen))
+    let mut landmarks = Vec::new();
+    let last = search_range(&*segment.file, &segment.generation, lsns.clone(), |seen| landmarks.push(seen))
         .map_err(Error::at("read", &segment.path))?;
-    Ok((sightings, last))
+    Ok((landmarks, last))
 }
 
 /// The end of any valid records shortly after `at`. In a recycled file, a corrupt block header
 /// looks like a remnant of an earlier generation, but valid records after it show that it was
 /// written in this one. The search is bounded.
-fn records_behind(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
+fn records_after(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
     const MOST: usize = 256 << 10;
     let io = |e| Error::io("read", &segment.path, e);
     let mut window = Window::new(&*segment.file, segment.file.len().map_err(io)?);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn several_cores_see_behind_the_end_what_one_sees() {
+    fn a_parallel_search_finds_the_same_as_a_serial_one() {
         let dir = tempfile::tempdir().unwrap();
         let blocks = written(&dir);
         let segment = newest(&dir);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_go_from_the_end_to_the_segments_and_adjoin() {
+    fn search_ranges_cover_the_rest_of_the_segment() {
         let dir = tempfile::tempdir().unwrap();
         let blocks = written(&dir);
         let segment = newest(&dir);

@@ -15,7 +15,7 @@ use crate::io::{
 use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
-use super::ownership::{LOCK, is_given, not_locked};
+use super::ownership::{LOCK, is_log_name, not_locked};
 
 /// Opens the directory of a log, and its standby if it has one, for reading.
 ///
@@ -187,7 +187,7 @@ pub(super) fn bring_home(first: &Arc<dyn Disk>) -> Result<Home> {
         copy_durably(&standby, first, name)?;
     }
     sync_names(&**first)?;
-    SuperblockFile::bring_to_first(&pair)?;
+    SuperblockFile::write_to_primary(&pair)?;
     Ok(Home { is_there: true, left: is_ours.then(|| StandbyDir::left(standby, lock)) })
 }
 
@@ -213,7 +213,7 @@ pub(crate) fn clear_standby(mut left: StandbyDir) -> Result<()> {
     let (disk, lock) = (Arc::clone(left.disk()), left.lock.take());
     let (last, segments): (Vec<_>, Vec<_>) = names(&*disk)?
         .into_iter()
-        .filter(|name| is_given(name) && name != LOCK)
+        .filter(|name| is_log_name(name) && name != LOCK)
         .partition(|name| name == FILE_NAME);
     let highest = segments.iter().filter_map(|name| parse_file_name(name)).map(|(id, _)| id).max();
     if let (Some(highest), FoundSuperblock::Some(mut superblock)) =

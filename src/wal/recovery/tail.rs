@@ -19,13 +19,13 @@ use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, Tip, find_streams, load_footer};
 
 /// The result of the tail scan. Nothing has been changed on disk yet.
-pub(crate) struct Survey {
+pub(crate) struct TailScan {
     pub(super) tip: Tip,
     pub(super) tail: Option<Tail>,
     /// The newest files, newest first, that hold nothing proven or usable.
     pub(super) dropped: Vec<String>,
     /// The evidence that the dropped files give for earlier segments.
-    told: Option<Witness>,
+    dropped_evidence: Option<Witness>,
     cuts: Vec<Cut>,
     clean: bool,
     scanned: u64,
@@ -46,13 +46,13 @@ pub(super) struct Tail {
     pub(super) replaces: Option<SegmentHeader>,
 }
 
-impl Survey {
+impl TailScan {
     fn nothing() -> Self {
-        Survey {
+        TailScan {
             tip: Tip { segment: None, end: Lsn::ZERO, digest: 0 },
             tail: None,
             dropped: Vec::new(),
-            told: None,
+            dropped_evidence: None,
             cuts: Vec::new(),
             clean: true,
             scanned: 0,
@@ -82,7 +82,7 @@ impl Survey {
         let proven = header_is_proven(newest, before, witness.durable);
         if end == newest.segment.first_lsn() && !proven {
             self.drop_newest(newest, witness)?;
-            return before.map_or(Ok(false), |before| goes_on_behind(&before.segment, self.tip.end));
+            return before.map_or(Ok(false), |before| has_block_at(&before.segment, self.tip.end));
         }
         let unproven = scan.unproven.iter().find(|(lsn, _)| *lsn >= witness.durable && *lsn < end).copied();
         self.tip = Tip { segment: Some(newest.segment.id()), end, digest };
@@ -94,7 +94,7 @@ impl Survey {
     /// Drops the newest segment, so that the log ends where its predecessor does.
     fn drop_newest(&mut self, newest: &ChainSegment, witness: Witness) -> Result<()> {
         self.dropped.push(newest.segment.name.clone());
-        self.told = Some(witness);
+        self.dropped_evidence = Some(witness);
         self.tip = match newest.header.predecessor {
             Some(p) => Tip { segment: Some(p.id), end: p.end, digest: p.digest },
             None => Tip { segment: None, end: newest.segment.first_lsn(), digest: 0 },
@@ -149,7 +149,7 @@ impl Survey {
 
 /// The options of a tail scan.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Look {
+pub(crate) struct ScanOptions {
     pub(crate) policy: TailPolicy,
     pub(crate) mmap: bool,
     pub(crate) cores: Cores,
@@ -159,20 +159,20 @@ pub(crate) struct Look {
 
 /// Reads the footer of each sealed segment, or scans it, and decides where the newest segment ends.
 /// Changes nothing on disk.
-pub(crate) fn survey(catalog: &Catalog, sb: &Superblock, look: Look) -> Result<Survey> {
-    let mut survey = Survey::nothing();
+pub(crate) fn scan_tail(catalog: &Catalog, sb: &Superblock, scan_options: ScanOptions) -> Result<TailScan> {
+    let mut tail_scan = TailScan::nothing();
     let mut members = &catalog.members[..];
     if members.is_empty() {
-        no_segment(catalog, sb, look.policy, &mut survey)?;
-        survey.clean = survey.cuts.is_empty() && !awaits_records(sb);
-        return Ok(survey);
+        no_segment(catalog, sb, scan_options.policy, &mut tail_scan)?;
+        tail_scan.clean = tail_scan.cuts.is_empty() && !awaits_records(sb);
+        return Ok(tail_scan);
     }
-    if !look.newest_only {
-        read_ended(catalog, look, &mut survey)?;
+    if !scan_options.newest_only {
+        read_sealed(catalog, scan_options, &mut tail_scan)?;
     }
     check_empty(catalog, sb)?;
     while let Some((newest, earlier)) = members.split_last() {
-        if !look_at_newest(catalog, newest, earlier.last(), sb, look, &mut survey)? {
+        if !check_newest_segment(catalog, newest, earlier.last(), sb, scan_options, &mut tail_scan)? {
             break;
         }
         members = earlier;
@@ -180,7 +180,7 @@ pub(crate) fn survey(catalog: &Catalog, sb: &Superblock, look: Look) -> Result<S
             newest.segment.set_end(Lsn::MAX);
         }
     }
-    Ok(survey)
+    Ok(tail_scan)
 }
 
 /// Whether the superblock records an unused preallocated segment. It does before any write, and not
@@ -191,33 +191,33 @@ fn awaits_records(sb: &Superblock) -> bool {
 
 /// Decides where the newest segment ends. Returns `true` if it is dropped and the previous segment
 /// must be examined instead.
-fn look_at_newest(
+fn check_newest_segment(
     catalog: &Catalog,
     newest: &ChainSegment,
     before: Option<&ChainSegment>,
     sb: &Superblock,
-    look: Look,
-    survey: &mut Survey,
+    scan_options: ScanOptions,
+    tail_scan: &mut TailScan,
 ) -> Result<bool> {
-    let scan = scan(&newest.segment, newest.header.previous_digest(), None, look.cores)?;
-    let witness = best_witness(newest, before, &scan, sb).better(survey.told);
-    if let Some(promised) = load_footer(&newest.segment, scan.end, false)? {
-        successor_missing(&newest.segment, promised.footer.end)?;
+    let scan = scan(&newest.segment, newest.header.previous_digest(), None, scan_options.cores)?;
+    let witness = best_witness(newest, before, &scan, sb).better(tail_scan.dropped_evidence);
+    if let Some(referenced) = load_footer(&newest.segment, scan.end, false)? {
+        successor_missing(&newest.segment, referenced.footer.end)?;
     }
-    judge(newest, &scan, witness, look.policy, survey)?;
-    if survey.dropped.is_empty() {
-        check_strays(catalog, scan.end, witness.durable, look.policy, survey)?;
+    judge(newest, &scan, witness, scan_options.policy, tail_scan)?;
+    if tail_scan.dropped.is_empty() {
+        check_strays(catalog, scan.end, witness.durable, scan_options.policy, tail_scan)?;
     }
-    survey.count_newest(&scan);
+    tail_scan.count_newest(&scan);
     // An open and a close bring the superblock's durable LSN to the end of the log.
-    survey.clean = survey.cuts.is_empty() && sb.durable == scan.end && !awaits_records(sb);
-    survey.settle_end(newest, before, &scan, witness)
+    tail_scan.clean = tail_scan.cuts.is_empty() && sb.durable == scan.end && !awaits_records(sb);
+    tail_scan.settle_end(newest, before, &scan, witness)
 }
 
 /// Whether a segment has a valid block at the end that its successor records. That happens when a
 /// write stalled or failed and the log failed over. If nothing became durable after the failover,
 /// that block is part of the log again.
-fn goes_on_behind(segment: &Segment, end: Lsn) -> Result<bool> {
+fn has_block_at(segment: &Segment, end: Lsn) -> Result<bool> {
     if end >= segment.limit() {
         return Ok(false);
     }
@@ -229,14 +229,19 @@ fn goes_on_behind(segment: &Segment, end: Lsn) -> Result<bool> {
 }
 
 /// Checks a log without segments. It is valid only if nothing was ever durable.
-fn no_segment(catalog: &Catalog, sb: &Superblock, policy: TailPolicy, survey: &mut Survey) -> Result<()> {
+fn no_segment(
+    catalog: &Catalog,
+    sb: &Superblock,
+    policy: TailPolicy,
+    tail_scan: &mut TailScan,
+) -> Result<()> {
     let witness = of_superblock(sb);
     decide(Facts::of_newest(Lsn::ZERO, sb.durable, Found::Unwritten, policy)).refuse(|| {
         let reason = CorruptionReason::MissingTail;
         let file = catalog.dir.join(superblock::FILE_NAME);
         Corruption::new(file, 0, Lsn::ZERO..sb.durable, reason).witnessed(Some(witness))
     })?;
-    check_strays(catalog, Lsn::ZERO, Lsn::ZERO, policy, survey)
+    check_strays(catalog, Lsn::ZERO, Lsn::ZERO, policy, tail_scan)
 }
 
 fn of_superblock(sb: &Superblock) -> Witness {
@@ -271,7 +276,7 @@ fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superb
     let durable = member.segment.first_lsn().plus(1);
     let source = if sb.newest == Some(member.segment.id()) {
         WitnessSource::Superblock
-    } else if before.is_some_and(|member| was_sealed(&member.segment)) {
+    } else if before.is_some_and(|member| had_footer(&member.segment)) {
         WitnessSource::Footer
     } else {
         return None;
@@ -281,7 +286,7 @@ fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superb
 
 /// Whether a segment has a footer or was about to get one: before that, a file keeps its full
 /// length.
-fn was_sealed(segment: &Segment) -> bool {
+fn had_footer(segment: &Segment) -> bool {
     segment.footer().is_some() || segment.file_bytes() < segment.offset(segment.limit())
 }
 
@@ -290,7 +295,7 @@ fn was_sealed(segment: &Segment) -> bool {
 /// look corrupt.
 fn check_empty(catalog: &Catalog, sb: &Superblock) -> Result<()> {
     let mut before = None;
-    for (member, end) in catalog.ended() {
+    for (member, end) in catalog.sealed() {
         let first = member.segment.first_lsn();
         if end.end == first
             && let Some(witness) = first_block(member, before, sb)
@@ -321,35 +326,35 @@ fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> (Lsn, u32) {
 }
 
 /// Loads the footers of the sealed segments, and scans those that have none.
-fn read_ended(catalog: &Catalog, look: Look, survey: &mut Survey) -> Result<()> {
+fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut TailScan) -> Result<()> {
     let mut without = Vec::new();
-    for (member, end) in catalog.ended() {
-        match load_footer(&member.segment, end.end, look.mmap)? {
+    for (member, end) in catalog.sealed() {
+        match load_footer(&member.segment, end.end, scan_options.mmap)? {
             Some(footer) if footer.footer.digest == end.digest => {
-                survey.blocks += footer.footer.blocks;
-                survey.records += footer.footer.records;
+                tail_scan.blocks += footer.footer.blocks;
+                tail_scan.records += footer.footer.records;
                 member.segment.set_footer(footer);
             }
             // The footer and the successor's header are both valid, but disagree about the
             // segment's last block.
             Some(_) => {
                 let contradiction = member.segment.damage(end.end, end.end, CorruptionReason::Footer);
-                decide(Facts::of_ended(Found::Torn)).refuse(|| contradiction)?;
+                decide(Facts::of_sealed(Found::Torn)).refuse(|| contradiction)?;
             }
             None => without.push((member, end)),
         }
     }
-    for (blocks, records) in look.cores.map(&without, |(member, end)| scan_ended(member, end))? {
-        survey.scanned += 1;
-        survey.blocks += blocks;
-        survey.records += records;
+    for (blocks, records) in scan_options.cores.map(&without, |(member, end)| scan_sealed(member, end))? {
+        tail_scan.scanned += 1;
+        tail_scan.blocks += blocks;
+        tail_scan.records += records;
     }
     Ok(())
 }
 
 /// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
 /// records.
-pub(crate) fn scan_ended(member: &ChainSegment, end: &Predecessor) -> Result<(u64, u64)> {
+pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<(u64, u64)> {
     let segment = &member.segment;
     let scan = scan(segment, member.header.previous_digest(), Some(end.end), Cores::ONE)?;
     let (found, reason) = match scan.stop {
@@ -361,7 +366,7 @@ pub(crate) fn scan_ended(member: &ChainSegment, end: &Predecessor) -> Result<(u6
     };
     let witness = Witness { source: WitnessSource::Successor, durable: end.end };
     let damage = damaged(segment, &scan, reason, end.end, Some(witness))?;
-    decide(Facts::of_ended(found)).refuse(|| damage)?;
+    decide(Facts::of_sealed(found)).refuse(|| damage)?;
     Ok((scan.blocks, scan.records))
 }
 
@@ -371,7 +376,7 @@ fn judge(
     scan: &Scan,
     witness: Witness,
     policy: TailPolicy,
-    survey: &mut Survey,
+    tail_scan: &mut TailScan,
 ) -> Result<()> {
     let (found, reason) = match scan.stop {
         Stop::Torn(damage) if damage.reason == CorruptionReason::ShortFile => (Found::Short, damage.reason),
@@ -382,8 +387,8 @@ fn judge(
     match decide(Facts::of_newest(scan.end, witness.durable, found, policy)) {
         Verdict::CleanEnd => Ok(()),
         Verdict::Cut => {
-            survey.clean = false;
-            survey.cuts.push(cut(segment, scan, reason, witness.durable)?);
+            tail_scan.clean = false;
+            tail_scan.cuts.push(cut(segment, scan, reason, witness.durable)?);
             Ok(())
         }
         Verdict::Refuse => Err(damaged(segment, scan, reason, witness.durable, Some(witness))?.into()),
@@ -441,7 +446,7 @@ fn check_strays(
     end: Lsn,
     proven: Lsn,
     policy: TailPolicy,
-    survey: &mut Survey,
+    tail_scan: &mut TailScan,
 ) -> Result<()> {
     for stray in &catalog.strays {
         let (start, block_end) = stray.block;
@@ -459,7 +464,7 @@ fn check_strays(
                 .into());
         }
         let bytes = block_end.since(start);
-        survey.cuts.push(Cut { file, offset, bytes, lsns: start..block_end, reason, proven, streams });
+        tail_scan.cuts.push(Cut { file, offset, bytes, lsns: start..block_end, reason, proven, streams });
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::wal::segment::{Segment, last_block_end};
 
 /// A segment with a valid generation page.
 #[derive(Debug)]
-pub(crate) struct LooseSegment {
+pub(crate) struct UnchainedSegment {
     pub(crate) segment: Arc<Segment>,
     /// `None` if its header page is corrupt.
     pub(crate) header: Option<SegmentHeader>,
@@ -31,37 +31,37 @@ pub(crate) struct LooseSegment {
 
 /// See the module's documentation.
 #[derive(Debug)]
-pub(crate) struct Loose {
+pub(crate) struct Unchained {
     /// In ascending order of id.
-    pub(crate) segments: Vec<LooseSegment>,
+    pub(crate) segments: Vec<UnchainedSegment>,
     /// Corrupt header pages and missing files. Blocks are not examined.
     pub(crate) damage: Vec<Corruption>,
     /// Files that do not belong to the log, whatever their names.
     pub(crate) foreign: Vec<String>,
 }
 
-impl Loose {
+impl Unchained {
     /// Examines the files. Changes nothing.
-    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Loose> {
+    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Unchained> {
         let Listing { candidates, contradictions, foreign, .. } = Listing::read(disk, sb, Access::Read)?;
         let damage = contradictions.into_iter().map(|(_, damage)| damage).collect();
-        let mut loose = Loose { segments: Vec::new(), damage, foreign };
-        let promised = promises(sb, &candidates);
-        loose.add_missing(disk, &promised, &candidates);
+        let mut unchained = Unchained { segments: Vec::new(), damage, foreign };
+        let referenced = referenced_segments(sb, &candidates);
+        unchained.add_missing(disk, &referenced, &candidates);
         for (id, candidate) in candidates {
-            loose.sort(disk, candidate, promised.get(&id))?;
+            unchained.sort(disk, candidate, referenced.get(&id))?;
         }
-        Ok(loose)
+        Ok(unchained)
     }
 
     /// Reports the segments that other files refer to and that do not exist.
     fn add_missing(
         &mut self,
         disk: &Arc<dyn Disk>,
-        promised: &BTreeMap<SegmentId, Promised>,
+        referenced: &BTreeMap<SegmentId, ReferencedSegment>,
         candidates: &BTreeMap<SegmentId, Candidate>,
     ) {
-        for (id, Promised { by, at, ended }) in promised {
+        for (id, ReferencedSegment { by, at, ended }) in referenced {
             if candidates.contains_key(id) {
                 continue;
             }
@@ -75,10 +75,10 @@ impl Loose {
         &mut self,
         disk: &Arc<dyn Disk>,
         candidate: Candidate,
-        promised: Option<&Promised>,
+        referenced: Option<&ReferencedSegment>,
     ) -> Result<()> {
         let (path, first_lsn) = (disk.path_of(&candidate.name), candidate.first_lsn);
-        let ended = promised.and_then(|p| p.ended);
+        let ended = referenced.and_then(|p| p.ended);
         let header = candidate.header.ok();
         let mut damaged = |offset, reason| {
             let end = ended.map_or(first_lsn, |p| p.end.max(first_lsn));
@@ -90,7 +90,7 @@ impl Loose {
             // is foreign.
             if header.is_some() || ended.is_some() {
                 damaged(0, CorruptionReason::GenerationPage);
-            } else if promised.is_none() && !candidate.ours {
+            } else if referenced.is_none() && !candidate.ours {
                 self.foreign.push(candidate.name);
             }
             return Ok(());
@@ -107,12 +107,12 @@ impl Loose {
             Some(p) => p.end,
             None => last_block_end(&segment)?,
         };
-        self.segments.push(LooseSegment { segment, header, ended, end });
+        self.segments.push(UnchainedSegment { segment, header, ended, end });
         Ok(())
     }
 }
 
-impl LooseSegment {
+impl UnchainedSegment {
     /// The digest of the block before the first one, if known.
     pub(crate) fn previous(&self) -> Option<u32> {
         self.header.map(|h| h.previous_digest())
@@ -125,7 +125,7 @@ pub(crate) fn witness(ended: Predecessor) -> Witness {
 
 /// Evidence that a segment must exist. It is the counterpart of the catalog's type for files that
 /// may be corrupt, so it holds a file name instead of an open segment.
-struct Promised {
+struct ReferencedSegment {
     /// The file that refers to the segment, and the offset of the reference.
     by: String,
     at: u64,
@@ -135,15 +135,21 @@ struct Promised {
 
 /// The segments that must exist. Of two files with the same predecessor, the one with the higher id
 /// replaced the other.
-fn promises(sb: &Superblock, candidates: &BTreeMap<SegmentId, Candidate>) -> BTreeMap<SegmentId, Promised> {
-    let mut promised = BTreeMap::new();
+fn referenced_segments(
+    sb: &Superblock,
+    candidates: &BTreeMap<SegmentId, Candidate>,
+) -> BTreeMap<SegmentId, ReferencedSegment> {
+    let mut referenced = BTreeMap::new();
     let by = superblock::FILE_NAME.to_owned();
-    promised.extend(sb.newest.map(|id| (id, Promised { by, at: 0, ended: None })));
+    referenced.extend(sb.newest.map(|id| (id, ReferencedSegment { by, at: 0, ended: None })));
     for candidate in candidates.values() {
         let named = candidate.header.as_ref().ok().and_then(|h| h.predecessor);
         if let Some(p) = named.filter(|p| p.id >= sb.oldest) {
-            promised.insert(p.id, Promised { by: candidate.name.clone(), at: PAGE as u64, ended: Some(p) });
+            referenced.insert(
+                p.id,
+                ReferencedSegment { by: candidate.name.clone(), at: PAGE as u64, ended: Some(p) },
+            );
         }
     }
-    promised
+    referenced
 }

@@ -17,7 +17,7 @@ use crate::wal::options::TailPolicy;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Within {
     /// A sealed segment, before the end that its successor records.
-    Ended,
+    Sealed,
     /// The newest segment.
     Newest,
 }
@@ -63,8 +63,8 @@ impl Facts {
     }
 
     /// A finding in a sealed segment, before its end.
-    pub(crate) const fn of_ended(found: Found) -> Self {
-        Facts { within: Some(Within::Ended), proof: Some(Proof::Below), found, policy: None }
+    pub(crate) const fn of_sealed(found: Found) -> Self {
+        Facts { within: Some(Within::Sealed), proof: Some(Proof::Below), found, policy: None }
     }
 
     /// Something found at X in the newest segment.
@@ -113,7 +113,7 @@ const TABLE: &[Row] = &[
     Row { found: Some(Found::Missing), verdict: Verdict::Refuse, ..ANY },
     Row { found: Some(Found::Overlap), verdict: Verdict::Refuse, ..ANY },
     Row { found: Some(Found::Short), verdict: Verdict::Refuse, ..ANY },
-    Row { within: Some(Within::Ended), verdict: Verdict::Refuse, ..ANY },
+    Row { within: Some(Within::Sealed), verdict: Verdict::Refuse, ..ANY },
     Row { proof: Some(Proof::Below), verdict: Verdict::Refuse, ..ANY },
     Row { within: Some(Within::Newest), proof: Some(Proof::Beyond), found: Some(Found::Unwritten), verdict: Verdict::CleanEnd, ..ANY },
     Row { within: Some(Within::Newest), proof: Some(Proof::Beyond), found: Some(Found::Torn), policy: Some(TailPolicy::Truncate), verdict: Verdict::Cut },
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn all_combinations() {
         let mut seen = 0;
-        for within in [None, Some(Within::Ended), Some(Within::Newest)] {
+        for within in [None, Some(Within::Sealed), Some(Within::Newest)] {
             for proof in [None, Some(Proof::Below), Some(Proof::Beyond)] {
                 for found in FOUND {
                     for policy in [None, Some(TailPolicy::Truncate), Some(TailPolicy::Refuse)] {
@@ -154,7 +154,7 @@ mod tests {
                             // A promised segment is missing, two claim the same LSNs, or a file was
                             // cut short.
                             Verdict::Refuse
-                        } else if within == Some(Within::Ended) {
+                        } else if within == Some(Within::Sealed) {
                             // A bad byte in a sealed segment.
                             Verdict::Refuse
                         } else if proof == Some(Proof::Below) {
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn every_row_is_reached() {
         let mut asked = FOUND.map(Facts::of_files).to_vec();
-        asked.extend(FOUND.map(Facts::of_ended));
+        asked.extend(FOUND.map(Facts::of_sealed));
         for (x, proven) in [(Lsn::ZERO, Lsn::new(8)), (Lsn::new(8), Lsn::new(8))] {
             for policy in [TailPolicy::Truncate, TailPolicy::Refuse] {
                 asked.extend(FOUND.map(|found| Facts::of_newest(x, proven, found, policy)));

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use std::ops::Range;
 
-use super::locate::{Around, MOST_UNREADABLE};
+use super::locate::{Located, MAX_UNREADABLE};
 use super::{Segment, SegmentReader, StoredRecord};
 use crate::error::Result;
 use crate::format::WITH_TIMES;
@@ -52,9 +52,9 @@ impl SegmentReader {
     pub fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
         if record.date.is_none() && !last.lsns.contains(&record.lsn) {
             // The record is intact, so a corrupt block header only makes its time unknown.
-            (last.lsns, last.time) = match self.segment.block_around(record.lsn) {
-                Ok(Around::Block(block)) => (block.lsn..block.end(self.block_align()), block.time),
-                Ok(Around::Unknown(_)) | Err(_) => Default::default(),
+            (last.lsns, last.time) = match self.segment.locate_block(record.lsn) {
+                Ok(Located::Block(block)) => (block.lsn..block.end(self.block_align()), block.time),
+                Ok(Located::Unknown(_)) | Err(_) => Default::default(),
             };
             if last.time != 0 {
                 last.time = last.time.max(last.earliest);
@@ -96,9 +96,9 @@ impl Segment {
 
     /// The timestamp of the block that contains `lsn`; 0 if its header is corrupt.
     pub(crate) fn time_at(&self, lsn: Lsn) -> Result<u32> {
-        Ok(match self.block_around(lsn)? {
-            Around::Block(block) => block.time,
-            Around::Unknown(_) => 0,
+        Ok(match self.locate_block(lsn)? {
+            Located::Block(block) => block.time,
+            Located::Unknown(_) => 0,
         })
     }
 
@@ -132,7 +132,7 @@ impl Segment {
             from = match self.any_block_header(from) {
                 Ok(Some(block)) => return Ok(Some(block)),
                 Ok(None) => from.plus(u64::from(self.generation.block_align)),
-                Err(e) if unreadable == MOST_UNREADABLE => return Err(e),
+                Err(e) if unreadable == MAX_UNREADABLE => return Err(e),
                 Err(_) => {
                     unreadable += 1;
                     self.next_page(from)

@@ -9,8 +9,8 @@ use crate::error::CorruptionReason;
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::compressed::{self, Piece};
 use crate::format::footer::{FOOTER_HEADER, Footer};
-use crate::format::partial_block::{TALLY, Tally};
-use crate::format::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, RecordHeader, reseal};
+use crate::format::partial_block::{TRAILER, Trailer};
+use crate::format::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, RecordHeader, remask};
 use crate::format::segment::Generation;
 use crate::format::{DATA_START, Identity, Invalid, align_up, crc32, is_zero, trim_zeros};
 use crate::io::{File, read_full_at};
@@ -73,9 +73,9 @@ impl<'a> Window<'a> {
     ) -> std::io::Result<BlockHeader> {
         let mut at = BLOCK_HEADER + header.body_len as usize;
         loop {
-            let behind = self.get(offset + at as u64, TALLY.max(LABELLED_HEADER))?;
-            if let Some(tally) = Tally::decode(behind, identity, header.lsn, at) {
-                (header.body_len, header.records) = (tally.body_len, tally.records);
+            let behind = self.get(offset + at as u64, TRAILER.max(LABELLED_HEADER))?;
+            if let Some(trailer) = Trailer::decode(behind, identity, header.lsn, at) {
+                (header.body_len, header.records) = (trailer.body_len, trailer.records);
                 return Ok(header);
             }
             // Records that no trailer follows belong to a write that a process crash interrupted.
@@ -95,13 +95,13 @@ impl<'a> Window<'a> {
                 return Ok((!head.is_empty()).then_some(Err(Invalid::Unwritten)));
             };
             let header = match BlockHeader::decode(&head, identity, lsn) {
-                Ok(header) if header.kind == BlockKind::Growing => self.grown(header, identity, offset)?,
+                Ok(header) if header.kind == BlockKind::Partial => self.grown(header, identity, offset)?,
                 Ok(header) => header,
                 Err(invalid) => return Ok(Some(Err(invalid))),
             };
             // Between our two reads, the writer may have moved the block's length from the trailer
             // into the header. Retry if the header has changed.
-            if header.kind != BlockKind::Growing || self.is_still(offset, &head)? {
+            if header.kind != BlockKind::Partial || self.is_still(offset, &head)? {
                 return Ok(Some(Ok((header, BlockHeader::digest(&head)))));
             }
             self.buf.clear();
@@ -123,7 +123,7 @@ impl<'a> Window<'a> {
 
 /// The position of the first corrupt byte in a block, and the failed check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BlockDamage {
+pub(crate) struct BlockCorruption {
     /// Relative to the block's first byte.
     pub(crate) at: u64,
     pub(crate) reason: CorruptionReason,
@@ -135,15 +135,15 @@ pub(crate) fn check_block(
     bytes: &[u8],
     header: &BlockHeader,
     identity: &Identity,
-) -> std::result::Result<(), BlockDamage> {
+) -> std::result::Result<(), BlockCorruption> {
     if bytes.len() < BLOCK_HEADER + header.body_len as usize {
-        return Err(BlockDamage { at: bytes.len() as u64, reason: CorruptionReason::ShortFile });
+        return Err(BlockCorruption { at: bytes.len() as u64, reason: CorruptionReason::ShortFile });
     }
-    let unpacked;
-    let bytes = if packed_in(bytes, header, identity).is_some() {
+    let decompressed;
+    let bytes = if compressed_pieces(bytes, header, identity).is_some() {
         // Record checksums cover the uncompressed records.
-        unpacked = unpack_block(bytes.to_vec(), header, identity)?;
-        &unpacked
+        decompressed = decompress_block(bytes.to_vec(), header, identity)?;
+        &decompressed
     } else {
         bytes
     };
@@ -156,41 +156,44 @@ pub(crate) fn check_block(
 }
 
 /// The pieces of a block, if it is compressed.
-pub(crate) fn packed_in(
+pub(crate) fn compressed_pieces(
     bytes: &[u8],
     header: &BlockHeader,
     identity: &Identity,
-) -> Option<std::result::Result<Vec<Piece>, BlockDamage>> {
+) -> Option<std::result::Result<Vec<Piece>, BlockCorruption>> {
     if header.kind != BlockKind::Data {
         return None;
     }
     let pieces = compressed::pieces(bytes, identity, header.lsn, header.body_len)?;
-    Some(pieces.ok_or(BlockDamage { at: BLOCK_HEADER as u64, reason: CorruptionReason::RecordHeader }))
+    Some(pieces.ok_or(BlockCorruption { at: BLOCK_HEADER as u64, reason: CorruptionReason::RecordHeader }))
 }
 
 /// The stored bytes of a piece, verified.
-pub(crate) fn stored_in<'a>(bytes: &'a [u8], piece: &Piece) -> std::result::Result<&'a [u8], BlockDamage> {
+pub(crate) fn stored_in<'a>(
+    bytes: &'a [u8],
+    piece: &Piece,
+) -> std::result::Result<&'a [u8], BlockCorruption> {
     let stored = bytes.get(piece.at..).and_then(|rest| rest.get(..piece.stored));
     stored.filter(|stored| piece.verifies(stored)).ok_or(damage_of(piece))
 }
 
 /// Reports a corrupt piece at its stored offset, which differs from the uncompressed offset of its
 /// records.
-fn damage_of(piece: &Piece) -> BlockDamage {
-    BlockDamage { at: piece.at as u64, reason: CorruptionReason::Payload }
+fn damage_of(piece: &Piece) -> BlockCorruption {
+    BlockCorruption { at: piece.at as u64, reason: CorruptionReason::Payload }
 }
 
 /// Returns a block in its uncompressed form.
-pub(crate) fn unpack_block(
+pub(crate) fn decompress_block(
     bytes: Vec<u8>,
     header: &BlockHeader,
     identity: &Identity,
-) -> std::result::Result<Vec<u8>, BlockDamage> {
-    let Some(pieces) = packed_in(&bytes, header, identity) else { return Ok(bytes) };
+) -> std::result::Result<Vec<u8>, BlockCorruption> {
+    let Some(pieces) = compressed_pieces(&bytes, header, identity) else { return Ok(bytes) };
     let mut block = Vec::with_capacity(bytes.len());
     block.extend_from_slice(bytes.split_at(BLOCK_HEADER).0);
     for piece in pieces? {
-        let records = piece.unpack(stored_in(&bytes, &piece)?, identity);
+        let records = piece.decompress(stored_in(&bytes, &piece)?, identity);
         let at = block.len();
         block.extend_from_slice(&records.ok_or(damage_of(&piece))?);
         compressed::add_checksums(block.split_at_mut(at).1);
@@ -207,9 +210,9 @@ pub(crate) fn examine_block(
     bytes: &[u8],
     header: &BlockHeader,
     identity: &Identity,
-    mut see: impl FnMut(usize, &RecordHeader, Option<BlockDamage>) -> bool,
-) -> std::result::Result<(), BlockDamage> {
-    let damage = |at: usize, reason| BlockDamage { at: at as u64, reason };
+    mut see: impl FnMut(usize, &RecordHeader, Option<BlockCorruption>) -> bool,
+) -> std::result::Result<(), BlockCorruption> {
+    let damage = |at: usize, reason| BlockCorruption { at: at as u64, reason };
     let body_end = BLOCK_HEADER + header.body_len as usize;
     let block = bytes.get(..body_end).unwrap_or(bytes);
     let mut at = BLOCK_HEADER;
@@ -238,7 +241,7 @@ pub(crate) fn examine_block(
     if at != body_end {
         return Err(damage(at, CorruptionReason::RecordHeader));
     }
-    if header.kind == BlockKind::Growing || bytes.get(body_end..).is_some_and(is_zero) {
+    if header.kind == BlockKind::Partial || bytes.get(body_end..).is_some_and(is_zero) {
         Ok(())
     } else {
         Err(damage(body_end, CorruptionReason::Padding))
@@ -257,13 +260,13 @@ pub(crate) fn move_block(
     let body_end = BLOCK_HEADER + header.body_len as usize;
     // `check_block` verified that all of it is there.
     let (block, behind) = bytes.split_at_mut(body_end);
-    if header.kind == BlockKind::Growing {
+    if header.kind == BlockKind::Partial {
         header.kind = BlockKind::Data;
         behind.fill(0);
     }
     let encoded = header.encode(new);
     let (start, body) = block.split_at_mut(BLOCK_HEADER);
-    let records = reseal(body, header.lsn.plus(BLOCK_HEADER as u64), |lsn| old.seal(lsn) ^ new.seal(lsn));
+    let records = remask(body, header.lsn.plus(BLOCK_HEADER as u64), |lsn| old.mask(lsn) ^ new.mask(lsn));
     assert!(records == header.records, "{records} of {} records were moved", header.records);
     start.copy_from_slice(&encoded);
     BlockHeader::digest(&encoded)
@@ -271,7 +274,7 @@ pub(crate) fn move_block(
 
 /// A valid structure found by searching past the point where sequential reading stopped.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Sighting {
+pub(crate) enum Landmark {
     /// A block header.
     Block(BlockHeader),
     /// A footer of a segment that ends here. If that is after the last good block, blocks are
@@ -280,28 +283,28 @@ pub(crate) enum Sighting {
 }
 
 /// The segment's remaining capacity after `from`.
-pub(crate) fn room_behind(generation: &Generation, from: Lsn) -> u64 {
+pub(crate) fn capacity_after(generation: &Generation, from: Lsn) -> u64 {
     generation.capacity.saturating_sub(from.since(generation.first_lsn))
 }
 
 /// Searches every aligned position at or after `from` for block headers and footers, and passes the
 /// valid ones to `see`. Returns the LSN after the last non-zero byte.
-pub(crate) fn look_around(
+pub(crate) fn search_from(
     file: &dyn File,
     generation: &Generation,
     from: Lsn,
-    see: impl FnMut(Sighting),
+    see: impl FnMut(Landmark),
 ) -> std::io::Result<Option<Lsn>> {
-    look_within(file, generation, from..Lsn::MAX, see)
+    search_range(file, generation, from..Lsn::MAX, see)
 }
 
-/// Like [`look_around`], but only at positions in `lsns`. What begins there is examined even if it
+/// Like [`search_from`], but only at positions in `lsns`. What begins there is examined even if it
 /// ends beyond.
-pub(crate) fn look_within(
+pub(crate) fn search_range(
     file: &dyn File,
     generation: &Generation,
     lsns: Range<Lsn>,
-    mut see: impl FnMut(Sighting),
+    mut see: impl FnMut(Landmark),
 ) -> std::io::Result<Option<Lsn>> {
     let identity = generation.identity();
     let mut window = Window::new(file, file.len()?);
@@ -323,7 +326,7 @@ pub(crate) fn look_within(
             let lsn = generation.first_lsn.plus(position);
             last = Some(lsn.plus(used as u64));
             let first = align_up(position, u64::from(generation.block_align)) - position;
-            look_at(
+            search_chunk(
                 bytes,
                 in_memory(first),
                 at_most(seen, lsns.end.since(lsn)),
@@ -339,14 +342,14 @@ pub(crate) fn look_within(
 }
 
 /// Searches the offsets `first..end` of one chunk, which begins at `lsn`.
-fn look_at(
+fn search_chunk(
     bytes: &[u8],
     first: usize,
     end: usize,
     generation: &Generation,
     identity: &Identity,
     lsn: Lsn,
-    see: &mut impl FnMut(Sighting),
+    see: &mut impl FnMut(Landmark),
 ) {
     for at in (first..end).step_by(generation.block_align as usize) {
         let here = lsn.plus(at as u64);
@@ -354,11 +357,11 @@ fn look_at(
         if let Some(b) = rest.first_chunk::<BLOCK_HEADER>()
             && let Ok(header) = BlockHeader::decode(b, identity, here)
         {
-            see(Sighting::Block(header));
+            see(Landmark::Block(header));
         } else if let Some(b) = rest.first_chunk::<FOOTER_HEADER>()
             && Footer::decode(b, identity, generation.id, here).is_ok()
         {
-            see(Sighting::Footer(here));
+            see(Landmark::Footer(here));
         }
     }
 }
@@ -407,6 +410,6 @@ pub(crate) fn find_streams(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Vec<S
         }
     };
     add(bytes, lsn);
-    compressed::unpacked_in(bytes, identity, lsn).for_each(|(lsn, records)| add(&records, lsn));
+    compressed::decompressed_in(bytes, identity, lsn).for_each(|(lsn, records)| add(&records, lsn));
     found.into_values().collect()
 }

@@ -15,14 +15,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::locate::Around;
+use super::locate::Located;
 use super::record::is_intact;
 use super::{RecordHead, Segment, StoredRecord, blocks};
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::compressed::{Piece, TABLE, TableHead, add_checksum};
 use crate::format::record::{LABELLED_HEADER, RecordHeader};
-use crate::format::{WITH_PACKED, align_up};
+use crate::format::{WITH_COMPRESSION, align_up};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::size::in_memory;
@@ -39,7 +39,7 @@ struct Last {
 }
 
 /// The largest piece that a thread caches.
-const REMEMBERED: usize = 64 << 10;
+const MAX_CACHED: usize = 64 << 10;
 
 thread_local! {
     static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
@@ -64,8 +64,8 @@ impl Last {
 impl Segment {
     /// The record at `lsn`, if it is in a compressed block.
     #[inline(never)]
-    pub(super) fn read_packed(&self, lsn: Lsn, limit: Lsn) -> Result<Option<StoredRecord>> {
-        let Some((header, mut record)) = self.packed_record(lsn, limit)? else { return Ok(None) };
+    pub(super) fn read_compressed(&self, lsn: Lsn, limit: Lsn) -> Result<Option<StoredRecord>> {
+        let Some((header, mut record)) = self.compressed_record(lsn, limit)? else { return Ok(None) };
         let start = header.header_len();
         let payload = record.get(start..start + header.payload_len as usize);
         if payload.is_none_or(|payload| !is_intact(payload, &header)) {
@@ -79,21 +79,21 @@ impl Segment {
 
     /// The header of the record at `lsn` and the LSN after the record, if it is in a compressed
     /// block.
-    pub(super) fn read_packed_head(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHead, Lsn)>> {
-        let found = self.packed_record(lsn, limit)?;
+    pub(super) fn read_compressed_head(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHead, Lsn)>> {
+        let found = self.compressed_record(lsn, limit)?;
         Ok(found.map(|(h, _)| (RecordHead::of(lsn, &h), lsn.plus(h.padded_len()))))
     }
 
     /// The header of the record at `lsn`, and the decompressed bytes from that header to the end of
     /// its piece.
-    fn packed_record(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHeader, Bytes)>> {
-        if self.generation.version < WITH_PACKED || lsn >= limit {
+    fn compressed_record(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHeader, Bytes)>> {
+        if self.generation.version < WITH_COMPRESSION || lsn >= limit {
             return Ok(None);
         }
         let last = LAST.try_with(|last| last.borrow().as_ref()?.from(self, lsn));
         let bytes = match last.ok().flatten() {
             Some(bytes) => bytes,
-            None => self.unpack_around(lsn, limit)?,
+            None => self.decompress_at(lsn, limit)?,
         };
         let Some(bytes) = bytes else { return Ok(None) };
         let mut header = [0; LABELLED_HEADER];
@@ -109,35 +109,35 @@ impl Segment {
 
     /// The decompressed bytes from `lsn` to the end of its piece; `None` if the block is not
     /// compressed.
-    fn unpack_around(&self, lsn: Lsn, limit: Lsn) -> Result<Option<Bytes>> {
+    fn decompress_at(&self, lsn: Lsn, limit: Lsn) -> Result<Option<Bytes>> {
         let not_found = || Error::NotFound { lsn, next: limit };
-        let Some((block, pieces)) = self.pieces_around(lsn)? else { return Ok(None) };
-        self.has_packed.store(true, Ordering::Relaxed);
+        let Some((block, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
+        self.has_compressed.store(true, Ordering::Relaxed);
         let next = pieces.partition_point(|piece| piece.lsn <= lsn);
         // No piece covers the block header or the padding after the last record.
         let piece = next.checked_sub(1).and_then(|n| pieces.get(n)).filter(|piece| lsn < piece.end());
         let piece = piece.ok_or_else(not_found)?;
         let stored = self.fetch(block.plus(piece.at as u64), piece.stored)?;
         let is_intact = mutant!(piece.verifies(&stored), Piece => true);
-        let Some(records) = is_intact.then(|| piece.unpack(&stored, &self.identity)).flatten() else {
+        let Some(records) = is_intact.then(|| piece.decompress(&stored, &self.identity)).flatten() else {
             let mut damage = self.damage(piece.lsn, piece.end(), CorruptionReason::Payload);
             damage.offset = self.offset(block) + piece.at as u64;
             return Err(damage.into());
         };
-        let unpacked =
+        let decompressed =
             Last { segment: self.number, lsns: piece.lsn..piece.end(), records: Some(records.into()) };
-        let bytes = unpacked.from(self, lsn).flatten();
+        let bytes = decompressed.from(self, lsn).flatten();
         // A large piece holds a single record, so caching it would not help.
-        if piece.len as usize <= REMEMBERED {
-            unpacked.remember();
+        if piece.len as usize <= MAX_CACHED {
+            decompressed.remember();
         }
         Ok(bytes)
     }
 
     /// The LSN and pieces of the compressed block that contains `lsn`.
-    fn pieces_around(&self, lsn: Lsn) -> Result<Option<(Lsn, Vec<Piece>)>> {
-        let mut block = match self.around(lsn)? {
-            Around::Block(header) => {
+    fn pieces_at(&self, lsn: Lsn) -> Result<Option<(Lsn, Vec<Piece>)>> {
+        let mut block = match self.locate(lsn)? {
+            Located::Block(header) => {
                 let pieces = self.pieces_of(header.lsn, Some(&header))?;
                 if pieces.is_none() && self.has_plain_records(&header) {
                     let lsns = header.lsn..header.end(self.generation.block_align);
@@ -145,7 +145,7 @@ impl Segment {
                 }
                 return Ok(pieces.map(|pieces| (header.lsn, pieces)));
             }
-            Around::Unknown(start) => start,
+            Located::Unknown(start) => start,
         };
         // The block header is corrupt, but the table is enough: uncompressed records are readable
         // without their block header too. The table also gives the start of the next block.
@@ -195,7 +195,7 @@ impl Segment {
     /// hold data of an earlier generation.
     pub(crate) fn gaps(&self, from: Lsn, end: Lsn) -> Result<Vec<Range<u64>>> {
         let (mut gaps, mut at) = (Vec::new(), from);
-        while at < end && self.generation.version >= WITH_PACKED {
+        while at < end && self.generation.version >= WITH_COMPRESSION {
             let header = self.read_block_header(at, end)?;
             let next = header.end(self.generation.block_align);
             if header.kind == BlockKind::Data

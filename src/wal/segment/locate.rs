@@ -23,7 +23,7 @@ use crate::util::size::in_memory;
 
 /// The result of a block lookup.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Around {
+pub(super) enum Located {
     /// The block with this header.
     Block(BlockHeader),
     /// No valid header covers the LSN. The last known block ends here.
@@ -31,34 +31,34 @@ pub(super) enum Around {
 }
 
 /// The largest read. The start of a range is cached if the search covered more than this.
-const AT_ONCE: u64 = 64 << 10;
+const MAX_READ: u64 = 64 << 10;
 
 /// A search stops after this many unreadable pages.
-pub(super) const MOST_UNREADABLE: usize = 16;
+pub(super) const MAX_UNREADABLE: usize = 16;
 
 /// A cache of long ranges that contain no further block header.
 #[derive(Debug, Default)]
-pub(super) struct Stretches(RwLock<BTreeMap<Lsn, Stretch>>);
+pub(super) struct SpanCache(RwLock<BTreeMap<Lsn, Span>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Stretch {
+struct Span {
     start: Lsn,
     end: Lsn,
     /// Two searches found no header for this range, which extends to the next valid header.
     is_damaged: bool,
 }
 
-impl Stretches {
+impl SpanCache {
     /// The last cached range that begins at or before `lsn`.
-    fn before(&self, lsn: Lsn) -> Option<Stretch> {
+    fn before(&self, lsn: Lsn) -> Option<Span> {
         self.0.read().range(..=lsn).next_back().map(|(_, stretch)| *stretch)
     }
 
-    fn remember(&self, stretch: Stretch) {
+    fn remember(&self, stretch: Span) {
         self.0.write().insert(stretch.start, stretch);
     }
 
-    fn forget(&self, stretch: Stretch) {
+    fn forget(&self, stretch: Span) {
         self.0.write().remove(&stretch.start);
     }
 }
@@ -66,78 +66,80 @@ impl Stretches {
 impl Segment {
     /// Finds the block that contains `lsn`. For a partial block, the header is as stored and may
     /// not cover all records.
-    pub(super) fn around(&self, lsn: Lsn) -> Result<Around> {
+    pub(super) fn locate(&self, lsn: Lsn) -> Result<Located> {
         let (align, first, lsn) = (self.generation.block_align, self.first_lsn(), lsn.max(self.first_lsn()));
         let known = self.stretches.before(lsn);
-        let known = known.unwrap_or(Stretch { start: first, end: first, is_damaged: false });
+        let known = known.unwrap_or(Span { start: first, end: first, is_damaged: false });
         let is_known = lsn < known.end;
         let found = if is_known { None } else { self.last_header(known.end, lsn)? };
         let header = match found {
             Some(header) => Some(header),
             None => self.header_at(known.start).ok().flatten(),
         };
-        let (around, start, end) = match header {
+        let (locate, start, end) = match header {
             // A partial block extends to the end of the written data.
-            Some(header) if header.kind == BlockKind::Growing => {
-                (Around::Block(header), header.lsn, lsn.plus(1))
+            Some(header) if header.kind == BlockKind::Partial => {
+                (Located::Block(header), header.lsn, lsn.plus(1))
             }
-            Some(header) if lsn < header.end(align) => (Around::Block(header), header.lsn, header.end(align)),
+            Some(header) if lsn < header.end(align) => {
+                (Located::Block(header), header.lsn, header.end(align))
+            }
             Some(header) if header.end(align) < known.end => {
                 // The header failed its checksum earlier, but is valid now.
                 self.stretches.forget(known);
-                return self.around(lsn);
+                return self.locate(lsn);
             }
-            Some(header) => (Around::Unknown(header.end(align)), header.end(align), lsn.plus(1)),
-            None => (Around::Unknown(known.start), known.start, lsn.plus(1)),
+            Some(header) => (Located::Unknown(header.end(align)), header.end(align), lsn.plus(1)),
+            None => (Located::Unknown(known.start), known.start, lsn.plus(1)),
         };
         let len = end.since(start).next_multiple_of(align.into());
-        if !is_known && len > AT_ONCE {
-            self.stretches.remember(Stretch { start, end: start.plus(len), is_damaged: false });
+        if !is_known && len > MAX_READ {
+            self.stretches.remember(Span { start, end: start.plus(len), is_damaged: false });
         }
-        Ok(around)
+        Ok(locate)
     }
 
-    /// Like [`Segment::around`], but a partial block's header is extended to all its records, and
+    /// Like [`Segment::locate`], but a partial block's header is extended to all its records, and
     /// an unreadable header is an error.
-    pub(super) fn block_around(&self, lsn: Lsn) -> Result<Around> {
-        let start = match self.around(lsn)? {
-            Around::Block(header) if header.kind != BlockKind::Growing => return Ok(Around::Block(header)),
-            Around::Block(header) => header.lsn,
-            Around::Unknown(start) => start,
+    pub(super) fn locate_block(&self, lsn: Lsn) -> Result<Located> {
+        let start = match self.locate(lsn)? {
+            Located::Block(header) if header.kind != BlockKind::Partial => return Ok(Located::Block(header)),
+            Located::Block(header) => header.lsn,
+            Located::Unknown(start) => start,
         };
         let align = self.generation.block_align;
         Ok(match self.header_at(start)? {
-            Some(header) if header.kind == BlockKind::Growing => match self.any_block_header(start)? {
-                Some(grown) if lsn < grown.end(align) => Around::Block(grown),
-                Some(grown) => Around::Unknown(grown.end(align)),
-                None => Around::Unknown(start),
+            Some(header) if header.kind == BlockKind::Partial => match self.any_block_header(start)? {
+                Some(grown) if lsn < grown.end(align) => Located::Block(grown),
+                Some(grown) => Located::Unknown(grown.end(align)),
+                None => Located::Unknown(start),
             },
-            Some(header) if lsn < header.end(align) => Around::Block(header),
-            Some(header) => Around::Unknown(header.end(align)),
-            None => Around::Unknown(start),
+            Some(header) if lsn < header.end(align) => Located::Block(header),
+            Some(header) => Located::Unknown(header.end(align)),
+            None => Located::Unknown(start),
         })
     }
 
     /// The block that contains `lsn`, or the corrupt range around it, up to the next block or
     /// `limit`.
-    pub(super) fn block_or_damage(
+    pub(super) fn block_or_corruption(
         &self,
         lsn: Lsn,
         limit: Lsn,
     ) -> Result<std::result::Result<BlockHeader, Corruption>> {
-        let mut around = self.block_around(lsn)?;
+        let mut locate = self.locate_block(lsn)?;
         let known = self.stretches.before(lsn).filter(|stretch| lsn < stretch.end);
-        if let (Around::Unknown(_), Some(stretch)) = (around, known) {
+        if let (Located::Unknown(_), Some(stretch)) = (locate, known) {
             if stretch.is_damaged {
                 return Ok(Err(self.damage(stretch.start, stretch.end, CorruptionReason::BlockHeader)));
             }
             // The cached range may come from a bad read, so search again.
             self.stretches.forget(stretch);
-            around = self.block_around(lsn)?;
+            locate = self.locate_block(lsn)?;
         }
-        let start = match around {
-            Around::Block(block) => return Ok(Ok(block)),
-            Around::Unknown(start) => start,
+        let start = match locate {
+            Located::Block(block) => return Ok(Ok(block)),
+            Located::Unknown(start) => start,
         };
         let align = u64::from(self.generation.block_align);
         let (mut end, mut unreadable) = (start.plus(align), 0);
@@ -149,7 +151,7 @@ impl Segment {
                     unreadable += 1;
                     // The next block may begin in this unreadable page, unless that is before
                     // `lsn`.
-                    if end > lsn || unreadable > MOST_UNREADABLE {
+                    if end > lsn || unreadable > MAX_UNREADABLE {
                         break;
                     }
                     self.next_page(end)
@@ -158,7 +160,7 @@ impl Segment {
         }
         // Do not cache after a read error, which may be transient.
         if unreadable == 0 {
-            self.stretches.remember(Stretch { start, end, is_damaged: true });
+            self.stretches.remember(Span { start, end, is_damaged: true });
         }
         Ok(Err(self.damage(start, end, CorruptionReason::BlockHeader)))
     }
@@ -190,11 +192,11 @@ impl Segment {
                     if found.is_some() {
                         return Ok(found);
                     }
-                    (end, len) = (start, (4 * len).min(AT_ONCE));
+                    (end, len) = (start, (4 * len).min(MAX_READ));
                 }
                 // Retry page by page, so that one unreadable page does not hide its neighbours.
                 Err(_) if len > page => len = page,
-                Err(e) if unreadable == MOST_UNREADABLE => return Err(Error::at("read", &self.path)(e)),
+                Err(e) if unreadable == MAX_UNREADABLE => return Err(Error::at("read", &self.path)(e)),
                 Err(_) => (end, unreadable) = (start, unreadable + 1),
             }
         }

@@ -58,12 +58,12 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::{at_most, in_header, in_memory};
 use crate::util::trace::event;
 use crate::wal::codec::{Decoder, Refused};
-use locate::Stretches;
+use locate::SpanCache;
 
 pub use block_times::LastBlock;
 pub(crate) use blocks::{
-    BlockDamage, Sighting, Window, check_block, examine_block, find_streams, look_around, look_within,
-    move_block, packed_in, records_end, room_behind, stored_in, unpack_block,
+    BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
+    examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
 };
 pub(crate) use commit_progress::Progress;
 pub(crate) use prepare::{Plan, Unprepared, prepare, size_of};
@@ -152,13 +152,13 @@ pub(crate) struct Segment {
     newest_time: AtomicU32,
     /// A process-wide unique number for this `Segment` value.
     number: u64,
-    stretches: Stretches,
+    stretches: SpanCache,
     /// Whether a compressed block has been seen. If so, each read first looks for a compressed
     /// block, because the file offset of a compressed record's LSN may hold anything.
-    has_packed: AtomicBool,
+    has_compressed: AtomicBool,
 }
 
-fn tell_unmapped(path: &Path, e: &std::io::Error) {
+fn warn_unmapped(path: &Path, e: &std::io::Error) {
     event!(
         warn,
         file = path.display().to_string(),
@@ -184,7 +184,7 @@ impl Segment {
             Mapping::new(std, 0, in_memory(len), &uses)
         });
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let map = mapped.and_then(|mapped| mapped.inspect_err(|e| tell_unmapped(&path, e)).ok());
+        let map = mapped.and_then(|mapped| mapped.inspect_err(|e| warn_unmapped(&path, e)).ok());
         Ok(Segment {
             file_len: AtomicU64::new(file_len),
             identity: generation.identity(),
@@ -200,8 +200,8 @@ impl Segment {
             footer: OnceLock::new(),
             newest_time: AtomicU32::new(0),
             number: NEXT.fetch_add(1, Ordering::Relaxed),
-            stretches: Stretches::default(),
-            has_packed: AtomicBool::new(false),
+            stretches: SpanCache::default(),
+            has_compressed: AtomicBool::new(false),
         })
     }
 
@@ -241,7 +241,7 @@ impl Segment {
 
     /// Records the extent of the last block at the time it was read.
     pub(crate) fn note_seen(&self, last: &BlockHeader) {
-        let seen = if last.kind == BlockKind::Growing { last.records_end() } else { Lsn::MAX };
+        let seen = if last.kind == BlockKind::Partial { last.records_end() } else { Lsn::MAX };
         self.seen.store(seen.get(), Ordering::Relaxed);
     }
 
@@ -388,7 +388,7 @@ impl Segment {
     /// compressed nor dated.
     #[inline(always)]
     fn read_mapped(&self, lsn: Lsn, limit: Lsn) -> Option<Record> {
-        let map = self.map.as_ref().filter(|_| !self.has_packed.load(Ordering::Relaxed))?;
+        let map = self.map.as_ref().filter(|_| !self.has_compressed.load(Ordering::Relaxed))?;
         let start = in_memory(self.offset(lsn));
         let bytes = map.get(start, start.saturating_add(in_memory(limit.distance_from(lsn)?)))?;
         let header = RecordHeader::decode(bytes, &self.identity, lsn).ok()?;
@@ -403,8 +403,8 @@ impl Segment {
 
     /// Like [`Segment::read_record`], but not decoded.
     pub(crate) fn read_stored(&self, lsn: Lsn, limit: Lsn) -> Result<StoredRecord> {
-        if self.has_packed.load(Ordering::Relaxed)
-            && let Some(record) = self.read_packed(lsn, limit)?
+        if self.has_compressed.load(Ordering::Relaxed)
+            && let Some(record) = self.read_compressed(lsn, limit)?
         {
             return Ok(record);
         }
@@ -412,22 +412,22 @@ impl Segment {
             // A failed uncompressed write may have left a valid header here, in a block that was
             // then rewritten compressed.
             Ok(header) => {
-                self.read_payload(lsn, limit, &header).or_else(|e| self.read_packed(lsn, limit)?.ok_or(e))
+                self.read_payload(lsn, limit, &header).or_else(|e| self.read_compressed(lsn, limit)?.ok_or(e))
             }
-            Err(_) => self.read_packed(lsn, limit)?.ok_or_else(|| self.explain(lsn, limit)),
+            Err(_) => self.read_compressed(lsn, limit)?.ok_or_else(|| self.explain(lsn, limit)),
         }
     }
 
     /// Only the header of the record at `lsn`.
     pub(crate) fn read_head(&self, lsn: Lsn, limit: Lsn) -> Result<(RecordHead, Lsn)> {
-        if self.has_packed.load(Ordering::Relaxed)
-            && let Some(found) = self.read_packed_head(lsn, limit)?
+        if self.has_compressed.load(Ordering::Relaxed)
+            && let Some(found) = self.read_compressed_head(lsn, limit)?
         {
             return Ok(found);
         }
         match self.record_header(lsn, limit)? {
             Ok(h) => Ok((RecordHead::of(lsn, &h), lsn.plus(h.padded_len()))),
-            Err(_) => self.read_packed_head(lsn, limit)?.ok_or_else(|| self.explain(lsn, limit)),
+            Err(_) => self.read_compressed_head(lsn, limit)?.ok_or_else(|| self.explain(lsn, limit)),
         }
     }
 
@@ -484,7 +484,7 @@ impl Segment {
     fn any_block_header(&self, lsn: Lsn) -> Result<Option<BlockHeader>> {
         let bytes = self.fetch(lsn, BLOCK_HEADER)?;
         let header = bytes.first_chunk().and_then(|b| BlockHeader::decode(b, &self.identity, lsn).ok());
-        if header.is_none_or(|header| header.kind != BlockKind::Growing) {
+        if header.is_none_or(|header| header.kind != BlockKind::Partial) {
             return Ok(header);
         }
         let mut window = Window::new(&*self.file, self.offset(self.limit()));
@@ -514,7 +514,7 @@ impl Segment {
         if lsn < self.first_lsn() || lsn >= limit {
             return not_found;
         }
-        match self.block_or_damage(lsn, limit) {
+        match self.block_or_corruption(lsn, limit) {
             Ok(Ok(block)) => self.explain_in_block(&block, lsn).unwrap_or(not_found),
             Ok(Err(damage)) => damage.into(),
             Err(e) => e,

@@ -3,7 +3,7 @@
 //! The next valid block after a corrupt one can be found by searching, because each block header
 //! has its own checksum, masked with its LSN.
 
-use super::blocks::{Sighting, look_around};
+use super::blocks::{Landmark, search_from};
 use super::{RecordHead, Segment};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
@@ -78,8 +78,8 @@ impl GoodBlocks {
 /// not cover all records.
 fn good_blocks(segment: &Segment, from: Lsn) -> Result<Vec<BlockHeader>> {
     let mut good = Vec::new();
-    look_around(&*segment.file, &segment.generation, from, |seen| {
-        if let Sighting::Block(header) = seen {
+    search_from(&*segment.file, &segment.generation, from, |seen| {
+        if let Landmark::Block(header) = seen {
             good.push(header);
         }
     })

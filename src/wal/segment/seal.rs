@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{LoadedFooter, Segment, Summary, tell_unmapped};
+use super::{LoadedFooter, Segment, Summary, warn_unmapped};
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::footer::{FOOTER_HEADER, Footer};
 use crate::format::{align_up, crc32};
@@ -128,7 +128,7 @@ fn footer_bytes(segment: &Segment, footer: &Footer, at: u64, mmap: bool) -> Resu
     if let (true, Some(std)) = (mmap, segment.file.as_std()) {
         match Mapping::new(std, at, len, &segment.uses) {
             Ok(map) => return Ok(Some(map.all())),
-            Err(e) => tell_unmapped(&segment.path, &e),
+            Err(e) => warn_unmapped(&segment.path, &e),
         }
     }
     let mut buf = vec![0; len];

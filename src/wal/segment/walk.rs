@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::locate::Around;
+use super::locate::Located;
 use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::wal::codec::Decoder;
 
 /// A reader for one segment, up to a fixed end.
@@ -122,9 +122,9 @@ impl SegmentReader {
 
     /// Like [`SegmentReader::heads`], starting with the block that contains this LSN.
     pub fn heads_from(&self, block: Lsn) -> impl Iterator<Item = Result<RecordHead>> {
-        let start = match self.segment.around(block) {
-            Ok(Around::Block(block)) => block.lsn,
-            Ok(Around::Unknown(damaged)) => damaged,
+        let start = match self.segment.locate(block) {
+            Ok(Located::Block(block)) => block.lsn,
+            Ok(Located::Unknown(damaged)) => damaged,
             // The iterator's first item reports the error.
             Err(_) => block,
         };
@@ -218,7 +218,7 @@ impl SegmentReader {
     /// [`Error::Corruption`](crate::Error::Corruption) when a block header fails its checksum.
     pub fn count(&self) -> Result<(u64, u64)> {
         let mut total = (0, 0);
-        for block in giving_way(Blocks::new(&self.segment, self.segment.first_lsn(), self.limit)) {
+        for block in yielding(Blocks::new(&self.segment, self.segment.first_lsn(), self.limit)) {
             total = (total.0 + 1, total.1 + u64::from(block?.records));
         }
         Ok(total)

@@ -23,7 +23,7 @@ use crate::error::Result;
 use crate::format::segment::Generation;
 use crate::io::{File, write_all_at};
 use crate::util::size::at_most;
-use crate::util::yielding::giving_way;
+use crate::util::yielding::yielding;
 use crate::wal::stall_detector::CallTracker;
 
 /// The bytes written and synced at a time. A whole segment would occupy the device for tens of
@@ -42,14 +42,14 @@ const SAVED: Duration = Duration::from_micros(200);
 const WRITE: usize = 64 << 10;
 
 /// The most bytes of a segment that are read into the page cache before it is used.
-const MOST_TOUCHED: u64 = 64 << 20;
+const MAX_PREFAULTED: u64 = 64 << 20;
 
 /// The length of a pause, as a multiple of the time that the last chunk took.
-const REST: u32 = 3;
+const PAUSE_FACTOR: u32 = 3;
 
 /// The longest pause. After the device stalled for a second, pausing for three more would only add
 /// to the delay.
-const LONGEST_REST: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(5);
 
 /// The part of a file, from `from` to its end, that was never written.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ pub(super) fn fill(
             return touch(file, path, at..full, progress, caller);
         }
         if ahead {
-            rest((begun.elapsed() * REST).min(LONGEST_REST));
+            rest((begun.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
         }
     }
     Ok(())
@@ -114,9 +114,9 @@ fn touch(
     progress: &Progress,
     caller: &CallTracker,
 ) -> Result<()> {
-    let end = range.end.min(range.start.saturating_add(MOST_TOUCHED));
+    let end = range.end.min(range.start.saturating_add(MAX_PREFAULTED));
     let mut pages = vec![0; WRITE];
-    for at in giving_way((range.start..end).step_by(WRITE)) {
+    for at in yielding((range.start..end).step_by(WRITE)) {
         if progress.is_in_a_hurry() {
             break;
         }
@@ -185,7 +185,7 @@ mod tests {
         progress.set_hurry(hurry);
         let mut rests = 0;
         let rest = |time| {
-            assert!(Duration::ZERO < time && time <= LONGEST_REST);
+            assert!(Duration::ZERO < time && time <= MAX_PAUSE);
             rests += 1;
         };
         fill(
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_its_space_is_not_filled_when_somebody_waits() {
+    fn a_reserved_file_is_not_filled_while_a_commit_waits() {
         for (is_awaited, filled) in [(false, DATA_START + CAPACITY), (true, 0)] {
             let disk = SimDisk::new();
             let file = disk.create("next").unwrap();
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_worth_filling_is_brought_into_memory() {
+    fn the_unfilled_part_is_read_into_the_page_cache() {
         let (file, generation) = (Noting::default(), generation(Lsn::new(10 * CAPACITY)));
         let progress = Progress::new(Lsn::ZERO, true);
         // No device is fast enough for blocks of this size.
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn when_somebody_waits_nothing_is_synced_in_between() {
+    fn filling_does_not_sync_while_a_commit_waits() {
         assert_eq!(filled(CAPACITY, 0, true), (vec![CAPACITY], 0, 0));
     }
 }

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_file_has_can_be_asked_for_on_a_full_disk_and_with_a_full_quota() {
+    fn existing_extents_can_be_reallocated_on_a_full_disk_or_quota() {
         for full in [Errno::NOSPC, Errno::DQUOT] {
             let xfs = |_, len| if len > PIECE { Err(full) } else { Ok(()) };
             assert_eq!(perhaps_in_pieces(1 << 20, || Ok(1 << 20), xfs), Ok(()));

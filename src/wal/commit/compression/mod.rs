@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::buffer::{Buffer, MOST_KEPT};
-use crate::format::WITH_PACKED;
+use crate::format::WITH_COMPRESSION;
 use crate::format::block::BLOCK_HEADER;
-use crate::format::compressed::{Packer, Press, halves};
+use crate::format::compressed::{CompressedBlockBuilder, Compressor, halves};
 use crate::lsn::Lsn;
 use crate::util::sync::Mutex;
 use crate::wal::options::Compression;
@@ -56,8 +56,8 @@ pub(super) struct Packing {
 
 #[derive(Debug)]
 struct Judge {
-    press: Press,
-    packer: Packer,
+    press: Compressor,
+    packer: CompressedBlockBuilder,
     /// The way that blocks go.
     packs: bool,
     /// Whether they go the other way just now.
@@ -113,7 +113,7 @@ impl Packing {
     #[inline]
     pub(super) fn begin(&self, segment: &Segment, bytes: &Buffer, when: Compression) -> Option<Packed<'_>> {
         let len = bytes.block().len();
-        let is_possible = segment.generation.version >= WITH_PACKED && bytes.end() > BLOCK_HEADER;
+        let is_possible = segment.generation.version >= WITH_COMPRESSION && bytes.end() > BLOCK_HEADER;
         let judged = match when {
             Compression::Never => return None,
             _ if !is_possible => return None,
@@ -145,19 +145,19 @@ impl Packed<'_> {
         let place = |at: usize| (lsn.plus(at as u64), segment.identity);
         let ((start, identity), mut half) = (place(BLOCK_HEADER), None);
         if records.len() < 2 * LARGE || !assistant.is_there(|| Cores::available(threads)) {
-            press.press(records, start, &identity)?;
+            press.compress(records, start, &identity)?;
         } else {
             let (first, _) = halves(records);
             let begin = BLOCK_HEADER + first.len();
             assistant.ask(Work { block: Arc::clone(block), begin, place: place(begin) });
-            let pressed = press.press(first, start, &identity);
+            let pressed = press.compress(first, start, &identity);
             half = Some((assistant.result(), place(begin)));
             pressed?;
         }
         let Some((mut half, place)) = half else {
-            return packer.pack(block.block(), lsn, &[press], &identity, align);
+            return packer.build(block.block(), lsn, &[press], &identity, align);
         };
-        let packed = packer.pack(block.block(), lsn, &[press, half.of(place)?], &identity, align);
+        let packed = packer.build(block.block(), lsn, &[press, half.of(place)?], &identity, align);
         half.shrink();
         packed
     }
@@ -169,7 +169,7 @@ impl Packed<'_> {
             judge.hear(bytes, at.duration_since(self.begun));
         }
         if judge.press.capacity() + judge.packer.capacity() > MOST_KEPT {
-            (judge.press, judge.packer) = (Press::default(), Packer::default());
+            (judge.press, judge.packer) = (Compressor::default(), CompressedBlockBuilder::default());
         }
         *self.packing.judge.lock() = Some(judge);
     }
@@ -179,8 +179,8 @@ impl Default for Judge {
     fn default() -> Self {
         let pace = Pace::default();
         Judge {
-            press: Press::default(),
-            packer: Packer::default(),
+            press: Compressor::default(),
+            packer: CompressedBlockBuilder::default(),
             packs: false,
             tries: false,
             left: TRIAL,

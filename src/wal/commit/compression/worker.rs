@@ -11,7 +11,7 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::format::Identity;
-use crate::format::compressed::Press;
+use crate::format::compressed::Compressor;
 use crate::lsn::Lsn;
 use crate::util::sync::thread::{Builder, JoinHandle};
 use crate::util::sync::{Condvar, Mutex, MutexGuard};
@@ -36,7 +36,7 @@ pub(in crate::wal::commit) struct Half {
     work: Option<Work>,
     /// Whose records `press` has.
     done: Option<Place>,
-    press: Press,
+    press: Compressor,
     ends: bool,
 }
 
@@ -46,19 +46,19 @@ impl Half {
         let Some(work) = self.work.take() else { return };
         let (lsn, identity) = work.place;
         let records = work.block.used().get(work.begin..);
-        let pressed = records.and_then(|records| self.press.press(records, lsn, &identity));
+        let pressed = records.and_then(|records| self.press.compress(records, lsn, &identity));
         self.done = pressed.map(|()| work.place);
     }
 
     /// Gives back memory that only a very large block needed.
     pub(in crate::wal::commit) fn shrink(&mut self) {
         if self.press.capacity() > MOST_KEPT {
-            (self.press, self.done) = (Press::default(), None);
+            (self.press, self.done) = (Compressor::default(), None);
         }
     }
 
     /// The compressed records from this place on, unless one of them is damaged.
-    pub(in crate::wal::commit) fn of(&self, place: Place) -> Option<&Press> {
+    pub(in crate::wal::commit) fn of(&self, place: Place) -> Option<&Compressor> {
         (self.done == Some(place)).then_some(&self.press)
     }
 }
@@ -123,7 +123,7 @@ impl Assistant {
 mod tests {
     use super::*;
     use crate::error::LogUuid;
-    use crate::format::record::{encode_unsealed, reseal};
+    use crate::format::record::{encode_unmasked, remask};
 
     #[test]
     fn the_half_is_done_with_and_without_a_thread() {
@@ -134,8 +134,8 @@ mod tests {
             for n in 1..200 {
                 let place = (Lsn::new(4096 * n), identity);
                 let mut records = Vec::new();
-                encode_unsealed(&mut records, None, None, &[&[7; 5000]], 5000);
-                reseal(&mut records, place.0, |lsn| identity.seal(lsn));
+                encode_unmasked(&mut records, None, None, &[&[7; 5000]], 5000);
+                remask(&mut records, place.0, |lsn| identity.mask(lsn));
                 let mut block = Buffer::default();
                 block.begin();
                 let begin = block.end();

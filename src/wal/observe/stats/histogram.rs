@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_recorded_is_nothing_found() {
+    fn an_empty_histogram_reports_zeros() {
         let none = Recorder::default().read();
         assert_eq!(none, Histogram::default());
         assert_eq!((none.count(), none.percentile(99.0), none.max()), (0, 0, 0));

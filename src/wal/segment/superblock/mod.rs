@@ -33,12 +33,12 @@ use crate::wal::stall_detector::CallTracker;
 #[derive(Debug)]
 pub(crate) struct SuperblockFile {
     /// The file that updates are written to.
-    here: SlotFile,
+    active: SlotFile,
     /// The peer directory's file, if the log has a standby.
-    there: Option<SlotFile>,
+    peer: Option<SlotFile>,
     content: Superblock,
     /// The log is being opened with its standby detached.
-    is_alone: bool,
+    standby_detached: bool,
     /// The highest sequence number of any attempted write, including failed ones.
     attempted: u64,
     /// Reports each I/O call to the stall detector.
@@ -122,7 +122,7 @@ impl FoundSuperblock {
     /// Allows the log to be opened without its standby, even if that holds segments.
     pub(crate) fn without_standby(&mut self) {
         if let FoundSuperblock::Some(file) = self {
-            file.is_alone = true;
+            file.standby_detached = true;
         }
     }
 
@@ -223,7 +223,7 @@ impl SuperblockFile {
         let newest = slots.iter().flatten().max_by_key(|s| s.sequence).copied();
         // The other slot may have been written by a process that was killed before it synced.
         let durable = slots.iter().flatten().map(|s| s.sequence).min().unwrap_or(0);
-        let pending = mutant!(doubtful(&slots), SuperblockSlot => &[]);
+        let pending = mutant!(possibly_unsynced(&slots), SuperblockSlot => &[]);
         let newer = slots.iter().find_map(|s| match s {
             Err(Invalid::Version(found)) => Some(*found),
             _ => None,
@@ -233,17 +233,24 @@ impl SuperblockFile {
             (Some(content), None) => {
                 let [_, second] = &slots;
                 let is_half = second.as_ref().map_or(true, |second| second.sequence < content.sequence);
-                let here = SlotFile { file, path, side, content, durable, pending, is_half };
-                Ok(FoundSuperblock::Some(Self::of(here, content)))
+                let active = SlotFile { file, path, side, content, durable, pending, is_half };
+                Ok(FoundSuperblock::Some(Self::of(active, content)))
             }
             (None, None) if slots.iter().all(|s| *s == Err(Invalid::Unwritten)) => Ok(FoundSuperblock::None),
             (None, None) => Ok(FoundSuperblock::Damaged(damaged(path))),
         }
     }
 
-    fn of(here: SlotFile, content: Superblock) -> Self {
+    fn of(active: SlotFile, content: Superblock) -> Self {
         let attempted = content.sequence;
-        SuperblockFile { here, there: None, content, is_alone: false, attempted, caller: Arc::default() }
+        SuperblockFile {
+            active,
+            peer: None,
+            content,
+            standby_detached: false,
+            attempted,
+            caller: Arc::default(),
+        }
     }
 
     /// Reads the superblocks of both directories, checks that they belong together, and returns the
@@ -286,24 +293,24 @@ impl SuperblockFile {
         if !knows(&first, &second) || !knows(&second, &first) {
             return Err(pair.refuse(StandbyProblem::Outdated));
         }
-        first.here.rely_on(second.content.other);
-        second.here.rely_on(first.content.other);
+        first.active.rely_on(second.content.other);
+        second.active.rely_on(first.content.other);
         let (mut newest, other) =
             if first.content.sequence >= second.content.sequence { (first, second) } else { (second, first) };
-        newest.there = Some(other.here);
+        newest.peer = Some(other.active);
         Ok(FoundSuperblock::Some(newest))
     }
 
     /// Refuses to open one directory alone if the log may have records in its peer.
     fn check_other_directory(&self) -> Result<()> {
-        let Some(other) = self.content.other.filter(|_| self.there.is_none()) else { return Ok(()) };
-        let (here, there) = (self.here.directory().to_owned(), other.path.path().to_owned());
+        let Some(other) = self.content.other.filter(|_| self.peer.is_none()) else { return Ok(()) };
+        let (active, peer) = (self.active.directory().to_owned(), other.path.path().to_owned());
         match (other.is_standby, other.is_unused) {
             (false, _) => {
-                Err(Error::Standby { dir: there, standby: here, problem: StandbyProblem::OpenedAlone })
+                Err(Error::Standby { dir: peer, standby: active, problem: StandbyProblem::OpenedAlone })
             }
-            (true, false) if mutant!(!self.is_alone, StandbyMissing => false) => {
-                Err(Error::Standby { dir: here, standby: there, problem: StandbyProblem::Missing })
+            (true, false) if mutant!(!self.standby_detached, StandbyMissing => false) => {
+                Err(Error::Standby { dir: active, standby: peer, problem: StandbyProblem::Missing })
             }
             (true, _) => Ok(()),
         }
@@ -340,9 +347,9 @@ impl SuperblockFile {
             }
         }
         let durable = content.sequence;
-        let here =
+        let active =
             SlotFile { file, path, side: Side::Primary, content, durable, pending: &[], is_half: false };
-        let this = Self::of(here, content);
+        let this = Self::of(active, content);
         sync_names(&**disk)?;
         // The creator of the log's directory may not have synced its entry.
         mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))?, DirectoryPath => ());
@@ -358,10 +365,10 @@ impl SuperblockFile {
             Ok::<_, Error>(OtherDirectory { is_standby, is_unused: false, sequence: 0, path })
         };
         // Recreate the file: a process killed during an earlier attempt may have left it unsynced.
-        if self.there.is_none() || self.content.other.is_none() {
+        if self.peer.is_none() || self.content.other.is_none() {
             let content = Superblock { other: Some(of(first, false)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
-            self.there = Some(SlotFile { side: Side::Standby, ..joined.here });
+            self.peer = Some(SlotFile { side: Side::Standby, ..joined.active });
         }
         let other = of(second, true)?;
         self.update(|sb| {
@@ -371,9 +378,9 @@ impl SuperblockFile {
         // may still mark the standby as unused.
         for side in [Side::Standby, Side::Primary] {
             self.go_to(side);
-            let there = self.there.as_ref().and_then(|there| PathText::of(there.directory()));
-            let known = self.here.content.other;
-            if known.map(|other| other.path) != there || known.is_some_and(|other| other.is_unused) {
+            let peer = self.peer.as_ref().and_then(|peer| PathText::of(peer.directory()));
+            let known = self.active.content.other;
+            if known.map(|other| other.path) != peer || known.is_some_and(|other| other.is_unused) {
                 self.write_newer(self.content)?;
             }
         }
@@ -384,11 +391,11 @@ impl SuperblockFile {
     /// records it until the next update.
     pub(crate) fn part(&mut self) -> Result<()> {
         self.go_to(Side::Primary);
-        self.there = None;
+        self.peer = None;
         // The newest content may come from the standby, where `other` refers to the primary.
         self.content.other = None;
         // Skip the write only if no half-written update can still record the standby.
-        if self.here.content.other.is_none() && self.here.pending.is_empty() && self.is_certain() {
+        if self.active.content.other.is_none() && self.active.pending.is_empty() && self.is_certain() {
             return Ok(());
         }
         self.write_newer(self.content)
@@ -396,7 +403,7 @@ impl SuperblockFile {
 
     /// Writes the newest content to the primary's superblock, which is the file that a repair
     /// saves.
-    pub(crate) fn bring_to_first(dirs: &Dirs) -> Result<()> {
+    pub(crate) fn write_to_primary(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         match Self::find_in_both(pair, Access::ReadWrite)? {
             FoundSuperblock::Some(mut newest) if newest.side() == Side::Standby => {
@@ -408,7 +415,7 @@ impl SuperblockFile {
     }
 
     /// Makes the primary's superblock win over the standby's, after an undo has restored it.
-    pub(crate) fn believe_first(dirs: &Dirs) -> Result<()> {
+    pub(crate) fn prefer_primary(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         let find = |side| Self::find_in(&*pair.at(side), side, Access::ReadWrite);
         let (FoundSuperblock::Some(mut first), FoundSuperblock::Some(second)) =
@@ -427,8 +434,8 @@ impl SuperblockFile {
 
     /// The primary's open superblock file.
     pub(crate) fn file(&self) -> &Arc<dyn File> {
-        let first = self.there.as_ref().filter(|there| there.side == Side::Primary);
-        &first.unwrap_or(&self.here).file
+        let first = self.peer.as_ref().filter(|peer| peer.side == Side::Primary);
+        &first.unwrap_or(&self.active).file
     }
 
     /// The content as last read or written.
@@ -438,18 +445,18 @@ impl SuperblockFile {
 
     /// Whether both the primary and the standby have a superblock.
     pub(crate) fn has_both(&self) -> bool {
-        self.there.is_some()
+        self.peer.is_some()
     }
 
     /// The directory that updates are written to.
     pub(crate) fn side(&self) -> Side {
-        self.here.side
+        self.active.side
     }
 
     /// Directs later updates to the directory `side`.
     pub(crate) fn go_to(&mut self, side: Side) {
-        if let Some(there) = self.there.as_mut().filter(|there| there.side == side) {
-            std::mem::swap(&mut self.here, there);
+        if let Some(peer) = self.peer.as_mut().filter(|peer| peer.side == side) {
+            std::mem::swap(&mut self.active, peer);
         }
     }
 
@@ -467,10 +474,10 @@ impl SuperblockFile {
     /// Records this directory's sequence number in the peer's superblock. Until then, a stale copy
     /// of this directory would go undetected.
     pub(crate) fn tell_other(&mut self) -> Result<()> {
-        let here = self.side();
-        self.go_to(here.other());
-        let told = if self.side() == here { Ok(()) } else { self.write_newer(self.content) };
-        self.go_to(here);
+        let active = self.side();
+        self.go_to(active.other());
+        let told = if self.side() == active { Ok(()) } else { self.write_newer(self.content) };
+        self.go_to(active);
         told
     }
 
@@ -479,25 +486,25 @@ impl SuperblockFile {
     fn is_certain(&self) -> bool {
         let is_durable = |file: &SlotFile| file.durable == self.content.sequence;
         self.attempted == self.content.sequence
-            && std::iter::once(&self.here).chain(&self.there).any(is_durable)
+            && std::iter::once(&self.active).chain(&self.peer).any(is_durable)
     }
 
     /// Makes both slots durable with the current content. Call this before acting on the content:
     /// until then a torn write may expose the previous content, so the files that it refers to must
     /// still exist.
     pub(crate) fn settle(&mut self) -> Result<()> {
-        self.here.finish(&self.caller)?;
-        if self.here.is_half { self.write_newer(self.content) } else { Ok(()) }
+        self.active.finish(&self.caller)?;
+        if self.active.is_half { self.write_newer(self.content) } else { Ok(()) }
     }
 
     /// Replaces a copy-on-write superblock file by one that is overwritten in place, if the file
     /// system allows it. Otherwise each update would need new disk space. Older logs may have such
     /// a file.
     pub(crate) fn move_in_place(&mut self, dirs: &Dirs) -> Result<()> {
-        if self.here.file.write_in_place().unwrap_or(true) {
+        if self.active.file.write_in_place().unwrap_or(true) {
             return Ok(());
         }
-        let disk = &dirs.at(self.here.side);
+        let disk = &dirs.at(self.active.side);
         // If this is interrupted, the next open removes the temporary file.
         let temporary = format!("{FILE_NAME}{UNDO}{TEMPORARY}");
         let path = disk.path().join(&temporary);
@@ -506,12 +513,12 @@ impl SuperblockFile {
             Err(e) if e.is_full() => return Ok(()),
             made => made?,
         };
-        if !made.here.file.write_in_place().unwrap_or(false) {
+        if !made.active.file.write_in_place().unwrap_or(false) {
             return disk.remove(&temporary).map_err(Error::at("remove", path));
         }
         disk.rename(&temporary, FILE_NAME).map_err(Error::at("rename", path))?;
         sync_names(&**disk)?;
-        self.here.file = made.here.file;
+        self.active.file = made.active.file;
         Ok(())
     }
 
@@ -522,24 +529,24 @@ impl SuperblockFile {
     }
 
     fn write(&mut self, content: Superblock) -> Result<()> {
-        self.here.finish(&self.caller)?;
-        self.here.pending = ORDER;
-        let content = self.of_here(content);
-        let written = self.here.settle(content, &self.caller);
-        self.here.is_half = self.here.pending == ORDER;
-        if self.here.content.sequence == content.sequence {
-            self.content = self.here.content;
+        self.active.finish(&self.caller)?;
+        self.active.pending = ORDER;
+        let content = self.with_peer(content);
+        let written = self.active.settle(content, &self.caller);
+        self.active.is_half = self.active.pending == ORDER;
+        if self.active.content.sequence == content.sequence {
+            self.content = self.active.content;
         }
         written
     }
 
     /// Fills in this directory's record of its peer.
-    fn of_here(&self, mut content: Superblock) -> Superblock {
-        if let (Some(there), Some(other)) = (&self.there, &mut content.other) {
-            let path = PathText::of(there.directory()).unwrap_or(other.path);
+    fn with_peer(&self, mut content: Superblock) -> Superblock {
+        if let (Some(peer), Some(other)) = (&self.peer, &mut content.other) {
+            let path = PathText::of(peer.directory()).unwrap_or(other.path);
             *other = OtherDirectory {
-                is_standby: there.side == Side::Standby,
-                sequence: there.durable,
+                is_standby: peer.side == Side::Standby,
+                sequence: peer.durable,
                 path,
                 ..*other
             };
@@ -564,7 +571,7 @@ impl SlotFile {
 
 fn too_long(path: &Path) -> String {
     format!(
-        "the log cannot name the directory {}: its path must be UTF-8, and at most {LONGEST_PATH} bytes long",
+        "the superblock cannot record the directory {}: its path must be UTF-8, and at most {LONGEST_PATH} bytes long",
         path.display()
     )
 }
@@ -573,7 +580,7 @@ fn too_long(path: &Path) -> String {
 const ORDER: &[Slot] = &[Slot::Second, Slot::First];
 
 /// The slots that may be only in the page cache, in the order in which they must be rewritten.
-fn doubtful(slots: &Slots) -> &'static [Slot] {
+fn possibly_unsynced(slots: &Slots) -> &'static [Slot] {
     match slots {
         // The second slot was written last; the older first slot is durable.
         [Ok(first), Ok(second)] if first.sequence < second.sequence => ORDER,

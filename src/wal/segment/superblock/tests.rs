@@ -30,7 +30,7 @@ fn new_log(disk: &SimDisk) -> SuperblockFile {
 }
 
 #[test]
-fn a_half_written_change_is_written_whole_when_it_is_made_again() {
+fn retrying_a_half_written_update_writes_both_slots() {
     let disk = SimDisk::new();
     let mut superblock = new_log(&disk);
     half_written(&mut superblock, &disk);
@@ -39,7 +39,7 @@ fn a_half_written_change_is_written_whole_when_it_is_made_again() {
 }
 
 #[test]
-fn a_half_written_change_is_written_whole_in_the_other_directory() {
+fn a_half_written_update_is_completed_on_the_standby() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
@@ -75,7 +75,7 @@ fn a_repaired_slot_is_not_relied_on_before_its_sync() {
 
 /// The same hazard, when the update is retried after a full disk.
 #[test]
-fn a_change_that_came_to_nothing_is_not_made_undone_in_the_second_slot() {
+fn a_failed_update_does_not_copy_the_first_slot_to_the_second() {
     let disk = SimDisk::new();
     let mut superblock = new_log(&disk);
     let full = Fault::Error(std::io::ErrorKind::StorageFull);
@@ -92,7 +92,7 @@ fn a_change_that_came_to_nothing_is_not_made_undone_in_the_second_slot() {
 /// The peer directory records that the newest slot is durable. If that slot were rewritten, a power
 /// failure could leave an older state than the peer has recorded.
 #[test]
-fn what_the_other_directory_relies_on_is_not_written_over() {
+fn the_slot_that_the_peer_relies_on_is_not_overwritten() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
     let disks: [Arc<dyn Disk>; 2] = [Arc::new(first.clone()), Arc::new(second.clone())];
     let mut superblock = new_log(&first);
@@ -122,7 +122,7 @@ fn what_the_other_directory_relies_on_is_not_written_over() {
 /// The newest content was on the standby because the primary was full, and the next write to the
 /// primary fails too.
 #[test]
-fn a_directory_whose_standby_could_not_be_given_up_is_no_standby() {
+fn a_failed_detach_does_not_mark_the_primary_as_a_standby() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
@@ -137,7 +137,7 @@ fn a_directory_whose_standby_could_not_be_given_up_is_no_standby() {
 }
 
 #[test]
-fn a_standby_that_could_not_be_added_is_not_in_the_way_of_another() {
+fn a_failed_attach_does_not_block_another_standby() {
     let [first, second, third] = [(); 3].map(|()| SimDisk::new());
     let mut superblock = new_log(&first);
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 1), Fault::Os(5)));

@@ -5,7 +5,7 @@
 use seawall::error::LogUuid;
 use seawall::format::block::{BLOCK_HEADER, BlockHeader};
 use seawall::format::footer::{FOOTER_HEADER, Footer};
-use seawall::format::record::{DATE, PLAIN_HEADER, RecordHeader, encode_dated, encode_unsealed, reseal};
+use seawall::format::record::{DATE, PLAIN_HEADER, RecordHeader, encode_dated, encode_unmasked, remask};
 use seawall::format::segment::{Generation, SegmentHeader, file_name, parse_file_name};
 use seawall::format::superblock::Superblock;
 use seawall::format::{Identity, PAGE, VERSION, crc32};
@@ -53,7 +53,7 @@ fn block(input: &mut Cursor<'_>, signed: bool) {
     if signed {
         b[4..6].copy_from_slice(b"SB");
         b[8..16].copy_from_slice(&lsn.get().to_le_bytes());
-        sign(&mut b, BLOCK_HEADER, identity.seal(lsn));
+        sign(&mut b, BLOCK_HEADER, identity.mask(lsn));
     }
     if let Ok(header) = BlockHeader::decode(&b, &identity, lsn) {
         assert_eq!(header.encode(&identity), b);
@@ -69,7 +69,7 @@ fn record(input: &mut Cursor<'_>, signed: bool) {
     let mut raw = input.take(64).to_vec();
     let covered = if matches!(raw.get(12), Some(2 | 3)) { 40 } else { PLAIN_HEADER };
     if signed && raw.len() >= covered {
-        sign(&mut raw, covered, identity.seal(lsn));
+        sign(&mut raw, covered, identity.mask(lsn));
     }
     let Ok(header) = RecordHeader::decode(&raw, &identity, lsn) else { return };
     assert!(header.padded_len() >= u64::from(header.payload_len));
@@ -77,9 +77,9 @@ fn record(input: &mut Cursor<'_>, signed: bool) {
     let mut again = Vec::new();
     match header.label.filter(|_| header.dated && payload.len() >= DATE) {
         Some(label) => encode_dated(&mut again, label, header.codec, &[payload], payload.len() as u32),
-        None => encode_unsealed(&mut again, header.label, header.codec, &[payload], payload.len() as u32),
+        None => encode_unmasked(&mut again, header.label, header.codec, &[payload], payload.len() as u32),
     }
-    assert_eq!(reseal(&mut again, lsn, |l| identity.seal(l)), 1);
+    assert_eq!(remask(&mut again, lsn, |l| identity.mask(l)), 1);
     let read = RecordHeader::decode(&again, &identity, lsn).expect("an encoded record decodes");
     assert_eq!((read.label, read.payload_len as usize), (header.label, payload.len()));
     assert_eq!(read.padded_len(), again.len() as u64);
@@ -113,7 +113,7 @@ fn segment_header(input: &mut Cursor<'_>, signed: bool) {
     let mut page: [u8; PAGE] = bytes(input);
     if signed {
         page[4..8].copy_from_slice(b"SWSH");
-        let seal = Identity::new(UUID, u64_at(&page, 24)).seal(Lsn::new(u64_at(&page, 16)));
+        let seal = Identity::new(UUID, u64_at(&page, 24)).mask(Lsn::new(u64_at(&page, 16)));
         sign(&mut page, 64, seal);
     }
     if let Ok(header) = SegmentHeader::decode(&page, UUID) {
@@ -128,7 +128,7 @@ fn footer(input: &mut Cursor<'_>, signed: bool) {
     let (id, end) = (SegmentId::new(u64_at(&b, 8)), Lsn::new(u64_at(&b, 16)));
     if signed {
         b[4..8].copy_from_slice(b"SWFT");
-        sign(&mut b, FOOTER_HEADER, identity.seal(end));
+        sign(&mut b, FOOTER_HEADER, identity.mask(end));
     }
     if let Ok(footer) = Footer::decode(&b, &identity, id, end) {
         assert_eq!(footer.encode(&identity), b);

@@ -6,8 +6,8 @@
 use seawall::error::LogUuid;
 use seawall::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use seawall::format::footer::Footer;
-use seawall::format::partial_block::{TALLY, Tally};
-use seawall::format::record::{encode_dated, encode_unsealed, reseal};
+use seawall::format::partial_block::{TRAILER, Trailer};
+use seawall::format::record::{encode_dated, encode_unmasked, remask};
 use seawall::format::segment::{Generation, Predecessor, SegmentHeader, file_name};
 use seawall::format::superblock::{FILE_NAME, Superblock};
 use seawall::format::{Identity, PAGE, VERSION, crc32};
@@ -162,11 +162,11 @@ impl Open {
         let grown = count > 1 && self.blocks % 4 == 1;
         let (kind, len, counted) = match count {
             0 => (BlockKind::Marker, 0, 0),
-            _ if grown => (BlockKind::Growing, first_record, 1),
+            _ if grown => (BlockKind::Partial, first_record, 1),
             _ => (BlockKind::Data, body.len(), count),
         };
         let first = self.end.plus(BLOCK_HEADER as u64);
-        reseal(&mut body, first, |lsn| self.identity.seal(lsn));
+        remask(&mut body, first, |lsn| self.identity.mask(lsn));
         let header = BlockHeader {
             kind,
             lsn: input.or_any(self.end, |i| Lsn::new(i.u64())),
@@ -182,8 +182,8 @@ impl Open {
         self.data.extend_from_slice(&body);
         let align = self.generation.block_align.clamp(8, 4096) as usize;
         let end = self.data.len().next_multiple_of(align);
-        if grown && self.data.len() + TALLY <= end {
-            let tally = Tally { body_len: body.len() as u32, records: count };
+        if grown && self.data.len() + TRAILER <= end {
+            let tally = Trailer { body_len: body.len() as u32, records: count };
             self.data.extend_from_slice(&tally.encode(&self.identity, header.lsn));
         }
         self.data.resize(end, 0);
@@ -211,7 +211,7 @@ impl Open {
         match label {
             // The last four bytes are a date.
             Some(label) if len % 8 == 4 => encode_dated(body, label, None, &[&payload], payload.len() as u32),
-            label => encode_unsealed(body, label, None, &[&payload], payload.len() as u32),
+            label => encode_unmasked(body, label, None, &[&payload], payload.len() as u32),
         }
     }
 
