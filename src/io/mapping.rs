@@ -88,7 +88,7 @@ impl Drop for Counted {
     }
 }
 
-/// Three quarters of the system's limit per process. Only Linux has one.
+/// Three quarters of the OS limit per process. Only Linux has one.
 fn most() -> usize {
     const USUAL: usize = if cfg!(target_os = "linux") { 65_530 } else { usize::MAX };
     static MOST: OnceLock<usize> = OnceLock::new();

@@ -337,7 +337,7 @@ fn too_much() -> io::Error {
 /// Writes all of `buf` at `offset`, continuing after short and interrupted writes.
 ///
 /// # Errors
-/// [`io::ErrorKind::WriteZero`] when the system accepts no more bytes; any OS error.
+/// [`io::ErrorKind::WriteZero`] when the OS accepts no more bytes; any OS error.
 #[doc(hidden)]
 pub fn write_all_at(file: &dyn File, buf: &[u8], offset: u64) -> io::Result<()> {
     let mut done = 0;

@@ -1,4 +1,4 @@
-//! [`OfflineLog`]: locking, saving and reopening a log, for a higher layer that repairs its own data.
+//! [`OfflineLog`] locks, saves and reopens a log, for a higher layer that repairs its own data.
 //!
 //! ```text
 //!  lock ── read the log again ── save ── open, with the lock held ── append the repair ── close

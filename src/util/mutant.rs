@@ -23,8 +23,8 @@
 //! In an ordinary build this expands to nothing, so skip such a line when you read the code.
 //!
 //! `cargo run -p seawall-checks --bin mutations` builds the tests with `--cfg mutation`, runs the
-//! tests that should detect each mutant, and prints a table of the results. That binary lists all
-//! mutants.
+//! tests that should detect each mutant, and prints a table of the results.
+//! `tests/checks/src/mutants.rs` lists all mutants.
 
 /// Expands to the correct code, or to a mutant's code if that mutant is selected.
 #[cfg(not(mutation))]

@@ -110,7 +110,7 @@ fn names(error: &Error, file: &Path, deed: &str) {
         "{deed}: {text}"
     );
     assert!(
-        text.contains("while the log was open") && text.contains("copy what is needed"),
+        text.contains("while the log was open") && text.contains("copy them before you stop"),
         "{deed}: {text}"
     );
 }

@@ -1,4 +1,4 @@
-//! [`RealDisk`]: the [`Disk`](super::Disk) and [`File`](super::File) traits on the OS's file system, with one submodule per platform.
+//! [`RealDisk`], the real file system, with one submodule per platform.
 
 #[cfg(unix)]
 mod unix;

@@ -1,4 +1,4 @@
-//! [`Progress`]: lock-free state that the commit path shares with readers and with segment preallocation.
+//! [`Progress`], the state that the commit path shares with readers and segment preallocation.
 
 use crate::lsn::Lsn;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};

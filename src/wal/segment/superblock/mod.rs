@@ -1,4 +1,4 @@
-//! [`SuperblockFile`]: crash-safe updates of the superblock, whose two slots are written and synced in turn.
+//! [`SuperblockFile`], which updates the superblock crash-safely by writing two slots in turn.
 //!
 //! ```text
 //!  second slot written ── synced ── first slot written ── synced
