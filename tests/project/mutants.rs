@@ -1,31 +1,27 @@
-//! The table of deliberate faults and the places in the code match: no fault without a row, no row without a fault.
+//! The table of mutants matches the code: every mutant has a row, and every row a mutant.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use crate::root;
+use crate::sources::sources_in;
 use seawall_checks::mutants::{FIELDS, IN_THE_CODE, ON_THE_DISK, Suite};
 use seawall_test_support::common::forgetful::Forgotten;
 
 fn names(table: &[(&str, &str, Suite)]) -> BTreeSet<String> {
     let names: BTreeSet<String> = table.iter().map(|(name, ..)| (*name).to_owned()).collect();
-    assert_eq!(names.len(), table.len(), "a name stands there twice");
+    assert_eq!(names.len(), table.len(), "a name is listed twice");
     names
 }
 
-/// The sources of the library, in one.
-fn sources(dir: &Path, into: &mut String) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, into);
-        } else if !path.ends_with("mutation.rs") {
-            into.push_str(&std::fs::read_to_string(&path).unwrap());
-        }
-    }
+/// The concatenated sources below `directory`, without the definition of `mutant!`.
+fn code_in(directory: &str) -> String {
+    sources_in(directory)
+        .into_iter()
+        .filter(|(path, _)| !path.ends_with("mutant.rs"))
+        .map(|(_, text)| text)
+        .collect()
 }
 
-/// What is between the parenthesis that `text` begins behind and the one that closes it.
+/// The text up to the parenthesis that closes the one just before `text`.
 fn inside(text: &str) -> &str {
     let mut depth = 1;
     let end = text.find(|c| {
@@ -46,26 +42,24 @@ fn names_in(call: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn each_fault_in_the_code_has_a_row() {
-    let mut code = String::new();
-    sources(&root().join("src"), &mut code);
+fn each_code_mutant_has_a_row() {
+    let code = code_in("src");
     let calls = code.split("mutant!(").skip(1);
     let found: BTreeSet<String> = calls.flat_map(|rest| names_in(inside(rest))).collect();
     assert_eq!(found, names(IN_THE_CODE));
 }
 
 #[test]
-fn each_fault_of_the_disk_has_a_row() {
+fn each_disk_mutant_has_a_row() {
     let found: BTreeSet<String> = Forgotten::ALL.iter().map(|forgotten| format!("{forgotten:?}")).collect();
     assert_eq!(found, names(ON_THE_DISK));
     assert!(found.is_disjoint(&names(IN_THE_CODE)));
 }
 
-/// A checksum leaves a field out only if its codec asks for that by this name.
+/// A checksum mutant takes effect only if the codec passes this name to the hook.
 #[test]
-fn each_codec_with_fields_in_the_table_can_leave_them_out() {
-    let mut code = String::new();
-    sources(&root().join("src/format"), &mut code);
+fn each_checksum_mutant_has_a_hook() {
+    let code = code_in("src/format");
     for (codec, ..) in FIELDS {
         assert!(code.contains(&format!("\"{codec}\"")), "{codec}");
     }

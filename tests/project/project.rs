@@ -1,11 +1,13 @@
-//! The project itself: sources, documents, and what others are compiled against. Each file says what it shows.
+//! Checks of the project itself: its sources, its documents and its public API.
 
-mod circles;
 mod copies;
-mod deliberate_faults;
 mod documents;
 mod house_rules;
+mod layers;
+mod mutants;
 mod public_api;
+mod sources;
+mod style;
 
 use std::path::Path;
 

@@ -1,0 +1,119 @@
+//! Imports between the library's modules go one way, as docs/ARCHITECTURE.md describes.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::root;
+use crate::sources::{sources_in, without_tests};
+
+/// The layers, lowest first. A module may import only from itself and from lower layers.
+const LAYERS: &[&[&str]] = &[
+    &["util", "lsn"],
+    &["error"],
+    &["format", "io"],
+    &["wal::parallel", "wal::observe", "wal::codec"],
+    &["wal::options"],
+    &["wal::reentrancy"],
+    &["wal::stall_detector"],
+    &["wal::segment"],
+    &["wal::commit", "wal::recovery", "wal::manager"],
+    &["wal::inner"],
+    &["wal::reader"],
+    &["wal"],
+    &["inspect"],
+    &["repair"],
+    &["groups"],
+    &["raft", "streams", "guide"],
+];
+
+/// Files that only add methods to `Wal`, and so count as the module `wal` itself.
+const PARTS_OF_WAL: &[&str] = &["mod", "open", "backup", "by_time"];
+
+/// The entry of `LAYERS` that a path from the crate root belongs to, and its level.
+fn layer_of(path: &str) -> Option<(&'static str, usize)> {
+    let levels =
+        LAYERS.iter().enumerate().flat_map(|(level, names)| names.iter().map(move |name| (*name, level)));
+    let contains =
+        |name: &str| path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
+    levels.filter(|(name, _)| contains(name)).max_by_key(|(name, _)| name.len())
+}
+
+/// The paths that `text` starts with: one, or those of a list such as `a::{b, c}`.
+fn leading_paths(text: &str) -> Vec<String> {
+    let in_path = |c: &char| c.is_alphanumeric() || matches!(c, '_' | ':');
+    let prefix: String = text.chars().take_while(in_path).collect();
+    match text[prefix.len()..].strip_prefix('{') {
+        Some(list) => {
+            let items = list.split(';').next().unwrap().split(',');
+            items
+                .map(|item| prefix.clone() + &item.trim().chars().take_while(in_path).collect::<String>())
+                .collect()
+        }
+        None => vec![prefix],
+    }
+}
+
+/// The paths, from the crate root, that a module's code names through `crate::` or `super::`.
+fn imports(module: &str, text: &str) -> Vec<String> {
+    let lines = without_tests(text).lines().filter(|line| !line.trim_start().starts_with("//"));
+    let code = lines.collect::<Vec<_>>().join("\n").replace("pub(in crate::", "");
+    let parent = module.rsplit_once("::").map_or(String::new(), |(parent, _)| format!("{parent}::"));
+    let after = |word: &str| code.split(word).skip(1).flat_map(leading_paths).collect::<Vec<_>>();
+    after("crate::")
+        .into_iter()
+        .chain(after("super::").iter().map(|path| format!("{parent}{path}")))
+        .collect()
+}
+
+/// The imports of a module that go up or sideways.
+fn violations(module: &str, text: &str, exports: &[String]) -> Vec<String> {
+    let (own, level) = layer_of(module).unwrap_or_else(|| panic!("{module} has no layer"));
+    let defined_in = |path: &str| {
+        let name = path.split("::").next().unwrap();
+        layer_of(path)
+            .or_else(|| layer_of(exports.iter().find(|export| export.ends_with(&format!("::{name}")))?))
+    };
+    let wrong =
+        |path: &String| defined_in(path).is_some_and(|(other, theirs)| other != own && theirs >= level);
+    imports(module, text).into_iter().filter(wrong).map(|path| format!("{module} imports {path}")).collect()
+}
+
+fn module_of(file: &Path) -> String {
+    let below = file.strip_prefix(root().join("src")).unwrap().with_extension("");
+    let parts: Vec<&str> = below.iter().map(|part| part.to_str().unwrap()).collect();
+    if let ["wal", file] = parts[..] {
+        let has_layer = layer_of(&format!("wal::{file}")).is_some_and(|(name, _)| name != "wal");
+        assert!(has_layer || PARTS_OF_WAL.contains(&file), "wal::{file} has no layer");
+    }
+    parts.join("::").trim_end_matches("::mod").to_owned()
+}
+
+fn root_exports() -> Vec<String> {
+    let lib = std::fs::read_to_string(root().join("src/lib.rs")).unwrap();
+    lib.split("\npub use ").skip(1).flat_map(leading_paths).collect()
+}
+
+#[test]
+fn imports_go_one_way() {
+    let exports = root_exports();
+    let is_library = |file: &Path| !file.ends_with("src/lib.rs") && !file.ends_with("tests.rs");
+    // The model checker's scenarios are tests, and assemble whole logs.
+    let is_model = |file: &Path| file.iter().any(|part| part == "model" || part == "model.rs");
+    let files = sources_in("src").into_iter().filter(|(file, _)| is_library(file) && !is_model(file));
+    let wrong: BTreeSet<String> =
+        files.flat_map(|(file, text)| violations(&module_of(&file), &text, &exports)).collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn upward_and_sideways_imports_are_detected() {
+    for (module, code, expected) in [
+        ("io::real", "use crate::format::block::Header;", 1),
+        ("wal::commit::flush", "use crate::wal::{manager::Hold, segment::Segment};", 1),
+        ("wal::options", "use super::commit::Batch;", 1),
+        ("wal::segment", "use crate::{Lsn, Wal};", 1),
+        ("groups::log", "use crate::{Lsn, Wal};", 0),
+    ] {
+        assert_eq!(violations(module, code, &root_exports()).len(), expected, "{module}: {code}");
+    }
+}
