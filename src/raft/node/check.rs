@@ -15,7 +15,7 @@ use crate::raft::start::check_conf_state;
 
 /// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
 /// cannot overflow.
-const HIGHEST: u64 = 1 << 62;
+const MAX_INDEX_OR_TERM: u64 = 1 << 62;
 
 impl Node {
     /// Returns an error if the message must not be passed to raft.
@@ -97,7 +97,7 @@ impl Node {
     fn check_numbers(&self, m: &Message) -> NodeResult<()> {
         let numbers =
             [m.term, m.index, m.log_term, m.commit, m.commit_term, m.reject_hint, m.request_snapshot];
-        if numbers.iter().any(|n| *n > HIGHEST) {
+        if numbers.iter().any(|n| *n > MAX_INDEX_OR_TERM) {
             return self.refuse(m, "a term or index is out of range");
         }
         let size = |e: &::raft::eraftpb::Entry| (e.data.len() + e.context.len()) as u64;
@@ -130,7 +130,7 @@ impl Node {
     /// Guards `Raft::restore` and `RawNode::ready`.
     fn check_snapshot(&self, m: &Message) -> NodeResult<()> {
         let meta = m.get_snapshot().get_metadata();
-        if meta.index == 0 || meta.term == 0 || meta.index > HIGHEST || meta.term > m.term {
+        if meta.index == 0 || meta.term == 0 || meta.index > MAX_INDEX_OR_TERM || meta.term > m.term {
             return self.refuse(m, "the snapshot's index or term is out of range");
         }
         let log = &self.raft.raft_log;

@@ -10,13 +10,13 @@ use crate::Wal;
 
 /// Bytes that a batch needs in addition to one entry: the entry's record header, and the records
 /// for a HardState, an applied index and a ConfState with a hundred members.
-const BESIDE_AN_ENTRY: u64 = 1024;
+const BATCH_OVERHEAD: u64 = 1024;
 
 /// Bytes before an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;
 
 /// Upper bound for `max_inflight_messages`. Raft preallocates 8 bytes per slot for each peer.
-const MOST_INFLIGHT: usize = 1 << 24;
+const MAX_INFLIGHT: usize = 1 << 24;
 
 /// Configuration of a [`Node`](super::Node).
 ///
@@ -46,7 +46,7 @@ pub struct NodeConfig {
     pub(super) max_unwritten_size: u64,
     pub(super) max_unapplied_size: u64,
     /// Maximum encoded size of the entries that are waiting to be written.
-    pub(super) room: u64,
+    pub(super) max_unwritten_encoded: u64,
 }
 
 /// Timeouts and retention limits for outgoing snapshots.
@@ -89,7 +89,7 @@ impl NodeConfig {
             max_entry_size: 8 << 20,
             max_unwritten_size: 32 << 20,
             max_unapplied_size: 64 << 20,
-            room: u64::MAX,
+            max_unwritten_encoded: u64::MAX,
         }
     }
 
@@ -251,11 +251,11 @@ impl NodeConfig {
 
     /// Lowers the limits to what the log can hold: a larger entry would make the node fail when it
     /// is written.
-    pub(super) fn fitting(mut self, log: &Wal) -> Self {
-        let record = log.max_record_size().min(log.max_batch_size().saturating_sub(BESIDE_AN_ENTRY));
+    pub(super) fn clamp_to_log(mut self, log: &Wal) -> Self {
+        let record = log.max_record_size().min(log.max_batch_size().saturating_sub(BATCH_OVERHEAD));
         self.max_entry_size = self.max_entry_size.min(record.saturating_sub(CONTEXT_LENGTH));
-        self.room = log.max_batch_size() / 2;
-        self.max_message_size = self.max_message_size.min(self.room);
+        self.max_unwritten_encoded = log.max_batch_size() / 2;
+        self.max_message_size = self.max_message_size.min(self.max_unwritten_encoded);
         self
     }
 
@@ -320,9 +320,9 @@ impl NodeConfig {
                 "{name} is 0, so the group would make no progress; leave it out for the default"
             ));
         }
-        if self.max_inflight_messages > MOST_INFLIGHT {
+        if self.max_inflight_messages > MAX_INFLIGHT {
             return refuse(format!(
-                "max_inflight_messages {} is above {MOST_INFLIGHT}: raft makes room for as many, for each member",
+                "max_inflight_messages {} is above {MAX_INFLIGHT}: raft makes room for as many, for each member",
                 self.max_inflight_messages
             ));
         }

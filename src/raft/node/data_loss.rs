@@ -72,17 +72,17 @@ use crate::util::mutant::mutant;
 
 /// The data-loss state of this member: the current value, and the value last written to the log.
 #[derive(Debug)]
-pub(super) struct Lost {
+pub(super) struct DataLoss {
     known: Option<Forgotten>,
     stored: Option<Forgotten>,
     /// The term and previous index of the highest append seen.
     began: (u64, u64),
 }
 
-impl Lost {
+impl DataLoss {
     pub(super) fn of(storage: &GroupStorage) -> Self {
         let known = storage.recovered().forgotten;
-        Lost { known, stored: known, began: (0, 0) }
+        DataLoss { known, stored: known, began: (0, 0) }
     }
 
     pub(super) fn known(&self) -> Option<Forgotten> {
@@ -144,7 +144,7 @@ pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
 
 impl Node {
     /// Checks a validated message for proof of data loss. The returned error describes the proof.
-    pub(super) fn look_for_proof(&mut self, m: &Message) -> NodeResult<()> {
+    pub(super) fn detect_data_loss(&mut self, m: &Message) -> NodeResult<()> {
         let (group, from, term) = (self.group, m.from, self.raft.term);
         let last = self.raft.raft_log.last_index();
         let unknown_term = |told: u64| NodeError::LostTerm { group, from, told, term };
@@ -197,7 +197,7 @@ impl Node {
     }
 
     /// Filters a message for a node that has lost data. Returns the part that raft may process.
-    pub(super) fn only_following(&mut self, mut m: Message) -> NodeResult<Option<Message>> {
+    pub(super) fn filter_after_data_loss(&mut self, mut m: Message) -> NodeResult<Option<Message>> {
         if m.get_msg_type() == MessageType::MsgAppend && m.term >= self.raft.term {
             self.lost.learn_from(&m);
         }
@@ -252,7 +252,7 @@ impl Node {
 
     /// After a message from the leader: sends the rejections that make it probe for the end of the
     /// local log, and records a vote for it.
-    pub(super) fn after_leader(
+    pub(super) fn help_leader_probe(
         &mut self,
         from: u64,
         term: u64,
@@ -274,7 +274,7 @@ impl Node {
     }
 
     /// Clears the data-loss state once the node has caught up.
-    pub(super) fn recall(&mut self) {
+    pub(super) fn clear_data_loss_if_recovered(&mut self) {
         let Some(Forgotten { index, term, is_final: true }) = self.lost.known() else { return };
         let log = &self.raft.raft_log;
         let has = log.committed.min(log.persisted);

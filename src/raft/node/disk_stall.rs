@@ -32,7 +32,7 @@ use crate::Lsn;
 
 /// Counts the ticks for which the log has made no progress.
 #[derive(Debug, Default)]
-pub(super) struct Stuck {
+pub(super) struct DiskStall {
     /// The durable LSN at the previous tick.
     durable: Lsn,
     ticks: usize,
@@ -61,18 +61,18 @@ impl Node {
     }
 
     /// Advances the stall counter by one tick, and hands over leadership if the log is stalled.
-    pub(super) fn tick_writes(&mut self) -> NodeResult<()> {
+    pub(super) fn tick_disk_stall(&mut self) -> NodeResult<()> {
         self.stuck.ticks = if self.is_without_progress() { self.stuck.ticks.saturating_add(1) } else { 0 };
         self.stuck.durable = self.wal().durable_lsn();
         if !self.is_stuck() {
             self.stuck.handed_over = false;
         } else if self.raft.state == StateRole::Leader && !self.is_only_voter() {
-            self.give_up_leadership()?;
+            self.hand_over_leadership()?;
         }
         Ok(())
     }
 
-    fn give_up_leadership(&mut self) -> NodeResult<()> {
+    fn hand_over_leadership(&mut self) -> NodeResult<()> {
         if self.raft.lead_transferee.is_some() {
             return Ok(());
         }

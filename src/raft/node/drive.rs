@@ -57,15 +57,15 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
             }
         });
         let mut ahead = 0;
-        let mut turns: Vec<Turn<'_>> =
-            running.iter_mut().filter_map(|node| Turn::take(node, &mut ahead)).collect();
-        if turns.is_empty() {
+        let mut writes: Vec<PendingWrite<'_>> =
+            running.iter_mut().filter_map(|node| PendingWrite::take(node, &mut ahead)).collect();
+        if writes.is_empty() {
             break;
         }
-        while !turns.is_empty() {
-            let rest = turns.split_off(share_of_one_batch(&turns));
-            write(turns);
-            turns = rest;
+        while !writes.is_empty() {
+            let rest = writes.split_off(count_fitting_one_batch(&writes));
+            write(writes);
+            writes = rest;
         }
     }
     for node in running {
@@ -78,99 +78,99 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
     driven
 }
 
-/// The number of leading `turns` that fit into one batch: they must share a log and stay within the
+/// The number of leading `writes` that fit into one batch: they must share a log and stay within the
 /// target size.
-fn share_of_one_batch(turns: &[Turn<'_>]) -> usize {
-    let log = turns.first().map(|turn| turn.node.wal().uuid());
+fn count_fitting_one_batch(writes: &[PendingWrite<'_>]) -> usize {
+    let log = writes.first().map(|pending| pending.node.wal().uuid());
     let mut bytes = 0;
-    let fits = |turn: &&Turn<'_>| {
-        bytes += turn.bytes;
-        Some(turn.node.wal().uuid()) == log && bytes <= BATCH_TARGET
+    let fits = |pending: &&PendingWrite<'_>| {
+        bytes += pending.bytes;
+        Some(pending.node.wal().uuid()) == log && bytes <= BATCH_TARGET
     };
-    turns.iter().take_while(fits).count().max(1)
+    writes.iter().take_while(fits).count().max(1)
 }
 
 /// A node and the data it is about to write. The node stays mutably borrowed from taking the Ready
 /// to submitting it, so nothing can intervene.
-struct Turn<'a> {
+struct PendingWrite<'a> {
     node: &'a mut Node,
     /// If this is `Nothing`, only the node's own bookkeeping is written.
     taken: Taken,
     bytes: u64,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> PendingWrite<'a> {
     /// Takes the node's Ready, if it has one and the log has buffer space for it in addition to the
     /// `ahead` bytes of other nodes.
     fn take(node: &'a mut Node, ahead: &mut u64) -> Option<Self> {
         // A node that fails here is skipped; the caller reports its failure.
         node.answer_heartbeats().ok()?;
-        if !node.has_room(ahead) {
-            node.with_raft(Raw::thin_answers).ok()?;
+        if !node.has_buffer_space(ahead) {
+            node.with_raft(Raw::coalesce_heartbeat_responses).ok()?;
             return None;
         }
         let taken = node.take_ready().ok()?;
-        node.recall();
+        node.clear_data_loss_if_recovered();
         let bytes = match &taken {
             Taken::Ready(ready) => {
                 let entries: usize = ready.entries().iter().map(|e| e.data.len() + e.context.len()).sum();
                 (entries + ready.snapshot().get_data().len()) as u64
             }
-            Taken::Nothing if !node.owes_bookkeeping() => return None,
-            Taken::Nothing | Taken::Notice(_) => 0,
+            Taken::Nothing if !node.has_unstored_bookkeeping() => return None,
+            Taken::Nothing | Taken::Announcement(_) => 0,
         };
-        Some(Turn { node, taken, bytes })
+        Some(PendingWrite { node, taken, bytes })
     }
 
     fn stage(&self, batch: &mut WriteBatch) -> Result<(), Error> {
         match &self.taken {
-            Taken::Notice(metadata) => batch.announce_snapshot(self.node.group, metadata),
+            Taken::Announcement(metadata) => batch.announce_snapshot(self.node.group, metadata),
             Taken::Ready(ready) => self.node.stage(batch, Some(ready)),
             Taken::Nothing => self.node.stage(batch, None),
         }
     }
 }
 
-/// Submits one batch for `turns` and advances each node. A node whose data cannot be written is
+/// Submits one batch for `writes` and advances each node. A node whose data cannot be written is
 /// marked as failed, and returns the error from its next call.
-fn write(mut turns: Vec<Turn<'_>>) {
+fn write(mut writes: Vec<PendingWrite<'_>>) {
     for _ in 0..CONFLICT_ATTEMPTS {
-        let Some(first) = turns.first() else { return };
+        let Some(first) = writes.first() else { return };
         let log = first.node.storage.log();
         let mut batch = log.batch();
-        turns.retain_mut(|turn| match turn.stage(&mut batch) {
+        writes.retain_mut(|pending| match pending.stage(&mut batch) {
             Ok(()) => true,
             Err(e) => {
-                turn.node.fail(e.into());
+                pending.node.fail(e.into());
                 false
             }
         });
         if batch.is_empty() {
-            return settle(turns, None);
+            return advance_submitted(writes, None);
         }
         match log.submit(batch) {
-            Ok(ticket) => return settle(turns, Some(&SharedTicket::new(ticket))),
+            Ok(ticket) => return advance_submitted(writes, Some(&SharedTicket::new(ticket))),
             Err(Error::BatchConflict { .. }) => {}
             // A single group's Ready may be the cause; it must not affect the others.
-            Err(_) if turns.len() > 1 => {
-                return turns.into_iter().for_each(|turn| write(vec![turn]));
+            Err(_) if writes.len() > 1 => {
+                return writes.into_iter().for_each(|pending| write(vec![pending]));
             }
             Err(e) => {
-                return turns.into_iter().for_each(|turn| drop(turn.node.fail(e.clone().into())));
+                return writes.into_iter().for_each(|pending| drop(pending.node.fail(e.clone().into())));
             }
         }
     }
-    for turn in turns {
-        let group = turn.node.group;
-        turn.node.fail(Error::BatchConflict { group }.into());
+    for pending in writes {
+        let group = pending.node.group;
+        pending.node.fail(Error::BatchConflict { group }.into());
     }
 }
 
-fn settle(turns: Vec<Turn<'_>>, ticket: Option<&Arc<SharedTicket>>) {
-    for Turn { node, taken, bytes } in turns {
+fn advance_submitted(writes: Vec<PendingWrite<'_>>, ticket: Option<&Arc<SharedTicket>>) {
+    for PendingWrite { node, taken, bytes } in writes {
         let done = match taken {
-            Taken::Notice(_) => {
-                node.persists.push(InFlight { notice: true, ..InFlight::of(0, ticket) });
+            Taken::Announcement(_) => {
+                node.persists.push(InFlight { is_announcement: true, ..InFlight::of(0, ticket) });
                 Ok(())
             }
             Taken::Ready(ready) => node.submitted(Some(ready), bytes, ticket),
@@ -232,16 +232,16 @@ impl Node {
     }
 
     /// Whether there is something to write without a Ready.
-    fn owes_bookkeeping(&self) -> bool {
+    fn has_unstored_bookkeeping(&self) -> bool {
         let conf_is_unstored = !self.is_installing() && self.configurations.unstored().is_some();
-        conf_is_unstored || self.lost.is_unstored() || self.owes_durable()
+        conf_is_unstored || self.lost.is_unstored() || self.must_store_durable_index()
     }
 
     /// Puts a Ready, and other pending writes, into a batch.
     fn stage(&self, batch: &mut WriteBatch, ready: Option<&Ready>) -> Result<(), Error> {
         // The data-loss state survives a snapshot in the same batch.
         self.lost.stage(self.group, batch)?;
-        let mut writes = self.configurations.unstored().is_some() || self.owes_durable();
+        let mut writes = self.configurations.unstored().is_some() || self.must_store_durable_index();
         if let Some(ready) = ready {
             if ready.hs().is_some() || !ready.entries().is_empty() || !ready.snapshot().is_empty() {
                 match self.incoming.received(ready.snapshot()) {
@@ -264,7 +264,7 @@ impl Node {
         // While a snapshot is pending, configuration changes below it are skipped, so the applied
         // index must not be stored. (Raft considers those entries gone, and reports term 0 for
         // them.)
-        if self.coming_snapshot().is_none()
+        if self.pending_snapshot_index().is_none()
             && applied > self.storage.applied().0
             && let Ok(term) = self.storage.term(applied)
         {
@@ -317,13 +317,13 @@ impl Node {
         let mut item = InFlight::of(bytes, ticket);
         self.outgoing.note_written(bytes);
         if let Some(ready) = ready {
-            self.take_apart(ready, &mut item)?;
+            self.dispatch_ready(ready, &mut item)?;
         }
         self.persists.push(item);
         Ok(())
     }
 
-    fn take_apart(&mut self, mut ready: Ready, item: &mut InFlight) -> NodeResult<()> {
+    fn dispatch_ready(&mut self, mut ready: Ready, item: &mut InFlight) -> NodeResult<()> {
         let snapshot: Snapshot = ready.snapshot().clone();
         item.number = Some(ready.number());
         item.changes_log = !ready.entries().is_empty() || !snapshot.is_empty();
@@ -343,7 +343,7 @@ impl Node {
         // every role, because they assert durability.
         let hold_all = item.changes_vote || self.persists.any_vote_change();
         for message in ready.take_messages() {
-            if hold_all || !may_go_now(&message) {
+            if hold_all || !may_send_before_durable(&message) {
                 item.messages.push(message);
             } else {
                 self.send(message)?;
@@ -371,7 +371,7 @@ impl Node {
                 mutant!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);
             item.snapshot = Some(Installed {
                 index: meta.index,
-                for_program: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),
+                for_state_machine: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),
             });
         }
         if !committed.is_empty() {
@@ -429,11 +429,11 @@ impl Node {
         for message in item.messages {
             self.send(message)?;
         }
-        if item.notice {
+        if item.is_announcement {
             self.announced();
         }
-        if let Some(Installed { index, for_program }) = item.snapshot {
-            if let Some(snapshot) = for_program {
+        if let Some(Installed { index, for_state_machine }) = item.snapshot {
+            if let Some(snapshot) = for_state_machine {
                 self.proposals.passed(self.applying.handed_out, index);
                 self.hand_out(Apply::Snapshot(snapshot));
             }
@@ -474,7 +474,7 @@ impl Node {
 
 /// Whether a leader may send this message before its own write is durable (Raft thesis, 10.2.1).
 /// These types assert nothing about the sender's disk.
-fn may_go_now(message: &Message) -> bool {
+fn may_send_before_durable(message: &Message) -> bool {
     matches!(
         message.get_msg_type(),
         MessageType::MsgAppend

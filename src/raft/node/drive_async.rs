@@ -16,10 +16,10 @@ use std::task::{Context, Poll, Waker};
 use super::drive::{Driven, drive_all};
 use super::error::NodeResult;
 use super::output::Output;
-use super::{Node, RECORD};
+use super::{Node, RECORD_OVERHEAD};
 
 /// Buffer space reserved for the HardState, ConfState and applied index.
-const BESIDE_ENTRIES: u64 = 4 << 10;
+const METADATA_SPACE: u64 = 4 << 10;
 
 impl Node {
     /// Registers a waker that is woken whenever [`Node::drive`] has new work: a batch of this node
@@ -43,16 +43,16 @@ impl Node {
     /// Whether the log has buffer space for raft's pending writes, in addition to the `ahead` bytes
     /// claimed by other nodes. On success, adds this node's bytes to `ahead`. Always true for a
     /// node without a waker, which may block.
-    pub(super) fn has_room(&mut self, ahead: &mut u64) -> bool {
-        if !self.raft.wants_written() && self.configurations.unstored().is_none() {
+    pub(super) fn has_buffer_space(&mut self, ahead: &mut u64) -> bool {
+        if !self.raft.has_unwritten_state() && self.configurations.unstored().is_none() {
             // Messages alone, such as heartbeats or a leadership transfer, need no buffer space.
-            self.persists.leave_room();
+            self.persists.leave_wait_queue();
             return true;
         }
         let entries = self.raft.raft_log.unstable_entries().iter();
-        let entries: u64 = entries.map(|e| (e.data.len() + e.context.len()) as u64 + RECORD).sum();
-        let bytes = *ahead + entries + BESIDE_ENTRIES;
-        let is_there = self.persists.has_room(self.storage.shared().wal(), bytes);
+        let entries: u64 = entries.map(|e| (e.data.len() + e.context.len()) as u64 + RECORD_OVERHEAD).sum();
+        let bytes = *ahead + entries + METADATA_SPACE;
+        let is_there = self.persists.has_buffer_space(self.storage.shared().wal(), bytes);
         if is_there {
             *ahead = bytes;
         }

@@ -84,8 +84,8 @@ use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{SnapshotStatus, StateRole};
 
 use self::apply::{Applying, Configurations};
-use self::data_loss::Lost;
-use self::disk_stall::Stuck;
+use self::data_loss::DataLoss;
+use self::disk_stall::DiskStall;
 use self::persist::Persists;
 use self::proposal::Proposals;
 use self::raw_node::Raw;
@@ -112,7 +112,7 @@ pub use self::status::{Membership, NodeStatus, PeerState, PeerStatus, Role};
 
 /// Maximum overhead of an entry's record beyond its data and context: header, context length and
 /// padding.
-const RECORD: u64 = 40 + 4 + 7;
+const RECORD_OVERHEAD: u64 = 40 + 4 + 7;
 
 /// One member of one group. See the [module](self).
 pub struct Node {
@@ -141,8 +141,8 @@ pub struct Node {
 
     /// Conditions that bar the node from voting or leading: lost acknowledged data, and a stalled
     /// disk.
-    lost: Lost,
-    stuck: Stuck,
+    lost: DataLoss,
+    stuck: DiskStall,
 
     /// The output for the next `drive`, and the cause of failure. A failed node produces no output.
     out: Output,
@@ -170,7 +170,7 @@ impl Node {
         let group = storage.id();
         config.validate(group)?;
         let log = storage.log();
-        let config = config.fitting(log.wal());
+        let config = config.clamp_to_log(log.wal());
         if log.node_id() != Some(config.id) {
             return Err(NodeError::WrongDirectory { group, configured: config.id, log: log.node_id() });
         }
@@ -195,8 +195,8 @@ impl Node {
             reads: Reads::default(),
             incoming: Incoming::default(),
             outgoing: Outgoing::default(),
-            lost: Lost::of(&storage),
-            stuck: Stuck::default(),
+            lost: DataLoss::of(&storage),
+            stuck: DiskStall::default(),
             out: Output::of(group),
             failed: None,
             config,
@@ -247,7 +247,7 @@ impl Node {
         self.proposals.expire();
         self.reads.expire(self.group, &mut self.out.failed_reads);
         self.watch_snapshots()?;
-        self.tick_writes()?;
+        self.tick_disk_stall()?;
         // A leader must keep ticking to send heartbeats. A follower's ticks can start an election,
         // in which raft 0.7.0 panics if the log is not fully durable, so its clock pauses during
         // the fsync.
@@ -270,10 +270,10 @@ impl Node {
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
         self.check_message(&message)?;
-        let proof = self.look_for_proof(&message);
-        let Some(message) = self.only_following(message)? else { return proof };
+        let proof = self.detect_data_loss(&message);
+        let Some(message) = self.filter_after_data_loss(message)? else { return proof };
         let bytes: u64 = message.entries.iter().map(|e| e.data.len() as u64).sum();
-        self.check_room(bytes, message.entries.len())?;
+        self.check_unwritten_limit(bytes, message.entries.len())?;
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return Err(self.not_now());
         }
@@ -290,7 +290,7 @@ impl Node {
         if self.answer_without_members(&message) {
             return Ok(());
         }
-        self.tell_removed(&message);
+        self.notify_removed_member(&message);
         let (from, term) = (message.from, message.term);
         let began = message.entries.first().map(|_| message.index);
         self.note_delivery(&message)?;
@@ -299,7 +299,7 @@ impl Node {
             Err(NodeError::LostEntries { commit, .. }) => Some(commit),
             _ => None,
         };
-        self.after_leader(from, term, began, counted)?;
+        self.help_leader_probe(from, term, began, counted)?;
         proof.and(done)
     }
 
@@ -412,12 +412,13 @@ impl Node {
 
     /// Returns `Busy` if `entries` more entries with `more` bytes would exceed the limits on
     /// unwritten data.
-    fn check_room(&self, more: u64, entries: usize) -> NodeResult<()> {
+    fn check_unwritten_limit(&self, more: u64, entries: usize) -> NodeResult<()> {
         let waiting = self.raft.raft_log.unstable();
         let unwritten = waiting.entries_size as u64;
         let bytes = unwritten.saturating_add(more);
-        let in_log = bytes.saturating_add(RECORD.saturating_mul((waiting.entries.len() + entries) as u64));
-        let too_much = bytes > self.config.max_unwritten_size || in_log > self.config.room;
+        let in_log =
+            bytes.saturating_add(RECORD_OVERHEAD.saturating_mul((waiting.entries.len() + entries) as u64));
+        let too_much = bytes > self.config.max_unwritten_size || in_log > self.config.max_unwritten_encoded;
         if more > 0 && unwritten > 0 && too_much {
             return Err(NodeError::Busy { group: self.group, bytes: unwritten });
         }

@@ -126,7 +126,7 @@ pub(super) struct InFlight {
     /// The installed snapshot.
     pub(super) snapshot: Option<Installed>,
     /// Whether the write is a snapshot announcement.
-    pub(super) notice: bool,
+    pub(super) is_announcement: bool,
     /// Whether it holds entries or a snapshot.
     pub(super) changes_log: bool,
     /// Whether it changes term or vote.
@@ -147,7 +147,7 @@ impl InFlight {
             number: None,
             messages: Vec::new(),
             snapshot: None,
-            notice: false,
+            is_announcement: false,
             changes_log: false,
             changes_vote: false,
             bytes,
@@ -159,8 +159,8 @@ impl InFlight {
 
 impl InFlight {
     /// Whether the item wrote nothing and only holds responses.
-    fn is_for_answers(&self) -> bool {
-        self.ticket.is_none() && self.snapshot.is_none() && !self.notice
+    fn holds_only_responses(&self) -> bool {
+        self.ticket.is_none() && self.snapshot.is_none() && !self.is_announcement
     }
 
     /// Merges a later item that waits for the same writes.
@@ -170,13 +170,13 @@ impl InFlight {
         self.changes_vote |= later.changes_vote;
         self.bytes += later.bytes;
         self.messages.extend(later.messages);
-        keep_last_answers(&mut self.messages);
+        dedup_heartbeat_responses(&mut self.messages);
     }
 }
 
 /// Coalesces heartbeat responses. For each peer, keeps the last response without a read context and
 /// the last one with one; the latter also confirms all earlier reads.
-pub(super) fn keep_last_answers(messages: &mut Vec<Message>) {
+pub(super) fn dedup_heartbeat_responses(messages: &mut Vec<Message>) {
     let answers = |m: &Message| {
         (m.get_msg_type() == MessageType::MsgHeartbeatResponse).then_some((m.to, m.context.is_empty()))
     };
@@ -197,7 +197,7 @@ pub(super) fn keep_last_answers(messages: &mut Vec<Message>) {
 pub(super) struct Installed {
     pub(super) index: u64,
     /// For the state machine to restore; `None` if it has the snapshot already.
-    pub(super) for_program: Option<IncomingSnapshot>,
+    pub(super) for_state_machine: Option<IncomingSnapshot>,
 }
 
 /// The queue, oldest first.
@@ -213,7 +213,7 @@ impl Persists {
     pub(super) fn push(&mut self, item: InFlight) {
         // Merge, or heartbeat responses would pile up behind a stalled write.
         if let Some(last) =
-            self.queue.back_mut().filter(|last| last.is_for_answers() && item.is_for_answers())
+            self.queue.back_mut().filter(|last| last.holds_only_responses() && item.holds_only_responses())
         {
             return last.join(item);
         }
@@ -235,7 +235,7 @@ impl Persists {
 
     /// Whether a batch of this size can be submitted without blocking. If not, the waker is woken
     /// when it can. Always true without a waker.
-    pub(super) fn has_room(&mut self, wal: &Wal, bytes: u64) -> bool {
+    pub(super) fn has_buffer_space(&mut self, wal: &Wal, bytes: u64) -> bool {
         let Some(waker) = &self.waker else { return true };
         let submitter = self.submitter.get_or_insert_with(|| wal.submitter());
         // An error also counts as ready: the submission returns it again, and fails the node.
@@ -243,7 +243,7 @@ impl Persists {
     }
 
     /// Leaves the wait queue for buffer space, because there is nothing to submit.
-    pub(super) fn leave_room(&mut self) {
+    pub(super) fn leave_wait_queue(&mut self) {
         if let Some(submitter) = &mut self.submitter {
             submitter.leave();
         }
@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_each_members_answers_the_last_ones_stay() {
+    fn only_the_last_heartbeat_responses_per_peer_are_kept() {
         let message = |kind, to, context: &'static [u8]| {
             let mut message = Message::default();
             message.set_msg_type(kind);
@@ -314,7 +314,7 @@ mod tests {
         let mut messages =
             vec![beat(1, b""), beat(1, b"a"), append.clone(), beat(2, b""), beat(1, b"b"), beat(1, b"")];
         messages.push(append.clone());
-        keep_last_answers(&mut messages);
+        dedup_heartbeat_responses(&mut messages);
         assert_eq!(messages, [append.clone(), beat(2, b""), beat(1, b"b"), beat(1, b""), append]);
     }
 }

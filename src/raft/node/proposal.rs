@@ -149,7 +149,7 @@ struct Slot {
 }
 
 #[derive(Debug, Default)]
-struct Fate {
+struct SharedOutcome {
     slot: Mutex<Slot>,
     decided: Condvar,
 }
@@ -161,7 +161,7 @@ struct Fate {
 #[derive(Debug)]
 #[must_use]
 pub struct Proposal {
-    fate: Arc<Fate>,
+    shared: Arc<SharedOutcome>,
     group: u64,
     deadline: Instant,
     at: Applied,
@@ -190,7 +190,7 @@ impl Proposal {
     /// The outcome, if known.
     #[must_use]
     pub fn outcome(&self) -> Option<Result<Applied, ProposalError>> {
-        self.fate.slot.lock().outcome.clone()
+        self.shared.slot.lock().outcome.clone()
     }
 
     /// Waits for the outcome, at most until the deadline. Must not be called on the thread that
@@ -199,12 +199,12 @@ impl Proposal {
     /// # Errors
     /// A [`ProposalError`] that says whether the proposal may still take effect.
     pub fn wait(self) -> Result<Applied, ProposalError> {
-        let mut slot = self.fate.slot.lock();
+        let mut slot = self.shared.slot.lock();
         loop {
             if let Some(outcome) = &slot.outcome {
                 return outcome.clone();
             }
-            if self.fate.decided.wait_until(&mut slot, self.deadline).timed_out() {
+            if self.shared.decided.wait_until(&mut slot, self.deadline).timed_out() {
                 return match &slot.outcome {
                     Some(outcome) => outcome.clone(),
                     None => Err(ProposalError::TimedOut { group: self.group }),
@@ -218,7 +218,7 @@ impl Future for Proposal {
     type Output = Result<Applied, ProposalError>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut slot = self.fate.slot.lock();
+        let mut slot = self.shared.slot.lock();
         if let Some(outcome) = &slot.outcome {
             return Poll::Ready(outcome.clone());
         }
@@ -233,7 +233,7 @@ impl Future for Proposal {
 /// The node's half of a proposal. If dropped without an outcome, it reports `NodeGone`.
 #[derive(Debug)]
 struct Completer {
-    fate: Arc<Fate>,
+    shared: Arc<SharedOutcome>,
     group: u64,
     process: Process,
 }
@@ -241,11 +241,11 @@ struct Completer {
 impl Completer {
     fn complete(&self, outcome: Outcome) {
         let waker = {
-            let mut slot = self.fate.slot.lock();
+            let mut slot = self.shared.slot.lock();
             slot.outcome.get_or_insert(outcome);
             slot.waker.take()
         };
-        self.fate.decided.notify_all();
+        self.shared.decided.notify_all();
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -319,12 +319,13 @@ impl Proposals {
 
     /// Registers a proposal whose entry is at `at`.
     pub(super) fn open(&mut self, at: (u64, u64), context: EntryContext, timeout: Duration) -> Proposal {
-        let fate = Arc::new(Fate::default());
+        let shared = Arc::new(SharedOutcome::default());
         let now = Instant::now();
         let deadline = now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365));
-        let completer = Completer { fate: Arc::clone(&fate), group: self.group, process: Process::current() };
+        let completer =
+            Completer { shared: Arc::clone(&shared), group: self.group, process: Process::current() };
         self.open.insert(at, Pending { context, deadline, completer });
-        Proposal { fate, group: self.group, deadline, at: Applied { index: at.0, term: at.1 }, context }
+        Proposal { shared, group: self.group, deadline, at: Applied { index: at.0, term: at.1 }, context }
     }
 
     /// Handles a committed entry: fails any different proposal that was pending at its index.
@@ -426,16 +427,16 @@ impl Node {
         if size > max {
             return Err(NodeError::EntryTooLarge { group, size, max });
         }
-        self.check_room(size, 1)?;
+        self.check_unwritten_limit(size, 1)?;
         if let Err(e) = self.with_raft(|raft| propose(raft, context.as_bytes().to_vec()))? {
-            return Err(self.not_taken(&e));
+            return Err(self.proposal_rejection(&e));
         }
         let at = (self.raft.raft_log.last_index(), self.raft.term);
         Ok(self.proposals.open(at, context, timeout))
     }
 
     /// Why raft did not accept a leader's proposal (`Raft::step_leader`).
-    fn not_taken(&self, e: &::raft::Error) -> NodeError {
+    fn proposal_rejection(&self, e: &::raft::Error) -> NodeError {
         let raft = &self.raft;
         let why = match e {
             ::raft::Error::ProposalDropped if raft.lead_transferee.is_some() => {

@@ -60,7 +60,7 @@ use ::raft::{
 };
 
 use super::error::{NodeError, NodeResult};
-use super::persist::keep_last_answers;
+use super::persist::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
 use crate::groups::Position;
@@ -76,14 +76,14 @@ use crate::raft::{Error, GroupStorage, SafeStorage};
 pub(super) struct Raw {
     node: RawNode<NodeLog>,
     /// The state as of the last Ready.
-    last: Seen,
+    last: ReadyState,
     /// Role and leader as last traced.
     role: (StateRole, u64),
 }
 
 /// The soft and hard state that a Ready reports.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Seen {
+struct ReadyState {
     /// Role and leader.
     role: (StateRole, u64),
     /// Term and vote.
@@ -91,10 +91,10 @@ struct Seen {
     commit: u64,
 }
 
-impl Seen {
+impl ReadyState {
     fn of(raft: &Raft<NodeLog>) -> Self {
         let (role, vote) = ((raft.state, raft.leader_id), (raft.term, raft.vote));
-        Seen { role, vote, commit: raft.raft_log.committed }
+        ReadyState { role, vote, commit: raft.raft_log.committed }
     }
 }
 
@@ -142,13 +142,13 @@ impl Raw {
         let mut node =
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
         node.mut_store().start = RaftState::default();
-        let last = Seen::of(&node.raft);
+        let last = ReadyState::of(&node.raft);
         Ok(Raw { node, last, role: last.role })
     }
 
     /// Coalesces queued heartbeat responses, so that they do not pile up while no Ready is taken.
-    pub(super) fn thin_answers(&mut self) -> NodeResult<()> {
-        self.enter(|node| keep_last_answers(&mut node.raft.msgs))
+    pub(super) fn coalesce_heartbeat_responses(&mut self) -> NodeResult<()> {
+        self.enter(|node| dedup_heartbeat_responses(&mut node.raft.msgs))
     }
 
     /// Takes the next Ready, with at most `committed` bytes of committed entries (or one larger
@@ -161,7 +161,7 @@ impl Raw {
     }
 
     fn enter<T>(&mut self, call: impl FnOnce(&mut RawNode<NodeLog>) -> T) -> NodeResult<T> {
-        self.look()?;
+        self.refresh()?;
         let done = call(&mut self.node);
         if let Some(e) = self.node.store().group.error() {
             return Err(e.clone().into());
@@ -182,14 +182,14 @@ impl Raw {
     }
 
     /// Refreshes raft's view of the group's log, for example after compaction.
-    pub(super) fn look(&mut self) -> NodeResult<()> {
+    pub(super) fn refresh(&mut self) -> NodeResult<()> {
         let applied = self.raft_log.applied;
-        self.node.mut_store().look(applied)
+        self.node.mut_store().refresh(applied)
     }
 
     /// Whether raft has entries, a snapshot or a HardState to write.
-    pub(super) fn wants_written(&self) -> bool {
-        let (log, now) = (&self.raft_log, Seen::of(self));
+    pub(super) fn has_unwritten_state(&self) -> bool {
+        let (log, now) = (&self.raft_log, ReadyState::of(self));
         !log.unstable_entries().is_empty()
             || log.unstable_snapshot().is_some()
             || (now.vote, now.commit) != (self.last.vote, self.last.commit)
@@ -203,7 +203,7 @@ impl Raw {
     /// Whether a Ready has something besides committed entries.
     pub(super) fn has_more_than_committed(&self) -> bool {
         let is_quiet = self.msgs.is_empty() && self.read_states.is_empty();
-        !is_quiet || self.wants_written() || Seen::of(self) != self.last
+        !is_quiet || self.has_unwritten_state() || ReadyState::of(self) != self.last
     }
 
     /// Records that this Ready was submitted to the log. Returns whether it changes the term or
@@ -218,7 +218,7 @@ impl Raw {
         if let Some(e) = ready.entries().last() {
             log.last = Position { index: e.index, term: e.term };
         }
-        let before = std::mem::replace(&mut self.last, Seen::of(&self.node.raft));
+        let before = std::mem::replace(&mut self.last, ReadyState::of(&self.node.raft));
         ready.hs().is_some_and(|hs| (hs.term, hs.vote) != before.vote)
     }
 
@@ -242,7 +242,7 @@ impl Raw {
 
     /// Takes heartbeat responses from the outbox without a Ready. Responses in a new term stay
     /// there, because the term must be durable first.
-    pub(super) fn take_heartbeat_answers(&mut self) -> NodeResult<Vec<Message>> {
+    pub(super) fn take_heartbeat_responses(&mut self) -> NodeResult<Vec<Message>> {
         let may_go = self.term == self.last.vote.0;
         let is_answer = |m: &mut Message| may_go && m.get_msg_type() == MessageType::MsgHeartbeatResponse;
         self.enter(|node| node.raft.msgs.extract_if(.., is_answer).collect())
@@ -322,7 +322,7 @@ impl NodeLog {
     }
 
     /// Refreshes the view from the group. `applied` is raft's applied index.
-    fn look(&mut self, applied: u64) -> NodeResult<()> {
+    fn refresh(&mut self, applied: u64) -> NodeResult<()> {
         if let Some(e) = self.group.error() {
             return Err(e.clone().into());
         }

@@ -259,7 +259,7 @@ impl Node {
             in_flight: self.persists.len(),
             forgotten: self.lost.known(),
             stuck: here && self.is_stuck(),
-            installing: self.coming_snapshot().filter(|_| self.is_installing()),
+            installing: self.pending_snapshot_index().filter(|_| self.is_installing()),
             membership: self.membership(),
             failed: self.failed.is_some(),
             peers,

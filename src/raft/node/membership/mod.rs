@@ -37,7 +37,7 @@ impl Node {
     }
 
     /// The index of a snapshot that was received or is being written.
-    pub(super) fn coming_snapshot(&self) -> Option<u64> {
+    pub(super) fn pending_snapshot_index(&self) -> Option<u64> {
         let snapshot = self.raft.raft_log.unstable_snapshot();
         snapshot.as_ref().map(|snapshot| snapshot.get_metadata().index)
     }
@@ -87,7 +87,7 @@ impl Node {
         // A snapshot or an earlier run may be ahead of this entry and already include its effect.
         // Raft adopts the configuration of a received snapshot before it is written and recorded
         // here.
-        if entry.index <= self.configurations.newest_index().max(self.coming_snapshot().unwrap_or(0)) {
+        if entry.index <= self.configurations.newest_index().max(self.pending_snapshot_index().unwrap_or(0)) {
             return Ok(());
         }
         let was_member = self.membership() != Membership::None;

@@ -22,16 +22,16 @@ use crate::raft::node::Node;
 impl Node {
     /// Replies to a pre-vote request from a non-member with the entries committed after its commit
     /// index. Sends nothing if those entries were compacted.
-    pub(in crate::raft::node) fn tell_removed(&mut self, asks: &Message) {
+    pub(in crate::raft::node) fn notify_removed_member(&mut self, asks: &Message) {
         let (raft, log) = (&self.raft, &self.raft.raft_log);
         let (after, end) = (asks.commit, log.committed + 1);
         // A pre-vote carries the sender's term plus one. A sender with a higher term would ignore
         // this leader.
-        let is_ignorant = asks.get_msg_type() == MessageType::MsgRequestPreVote
+        let is_removed_member = asks.get_msg_type() == MessageType::MsgRequestPreVote
             && raft.state == StateRole::Leader
             && raft.prs().get(asks.from).is_none()
             && asks.term <= raft.term + 1;
-        if !is_ignorant || after + 1 >= end || !log.match_term(after, asks.commit_term) {
+        if !is_removed_member || after + 1 >= end || !log.match_term(after, asks.commit_term) {
             return;
         }
         let (most, now) = (self.config.max_message_size, GetEntriesContext::empty(false));

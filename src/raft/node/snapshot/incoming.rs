@@ -37,7 +37,7 @@ pub(in crate::raft::node) enum Content {
     /// In a file beside the log.
     File(Box<SnapshotSource>),
     /// Written to a writer that the application supplied.
-    Program,
+    Application,
 }
 
 impl IncomingSnapshot {
@@ -79,7 +79,7 @@ impl IncomingSnapshot {
         match &self.content {
             Content::Message(data) => Ok(SnapshotData::from_bytes(data.clone())),
             Content::File(source) => Ok(SnapshotData::from_file(SnapshotSource::clone(source))),
-            Content::Program => Err(io::Error::new(
+            Content::Application => Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "the data of this snapshot were received by the program's own writer: take them from there",
             )),
@@ -101,7 +101,7 @@ impl IncomingSnapshot {
     pub(in crate::raft::node) fn in_memory(&self) -> u64 {
         match &self.content {
             Content::Message(data) => data.len() as u64,
-            Content::File(_) | Content::Program => 0,
+            Content::File(_) | Content::Application => 0,
         }
     }
 }
@@ -192,7 +192,7 @@ pub struct SnapshotReceiving {
 
 enum Destination {
     File(Box<SnapshotReceiver>),
-    Program(Box<dyn Write + Send>),
+    Application(Box<dyn Write + Send>),
 }
 
 impl fmt::Debug for SnapshotReceiving {
@@ -225,9 +225,9 @@ impl SnapshotReceiving {
                 let source = received.source()?;
                 (Some(received), Content::File(Box::new(source)))
             }
-            Destination::Program(mut writer) => {
+            Destination::Application(mut writer) => {
                 writer.flush()?;
-                (None, Content::Program)
+                (None, Content::Application)
             }
         };
         let mut inbox = inbox.lock();
@@ -243,7 +243,7 @@ impl Write for SnapshotReceiving {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         let n = match &mut self.to {
             Destination::File(receiver) => receiver.write(buf)?,
-            Destination::Program(writer) => writer.write(buf)?,
+            Destination::Application(writer) => writer.write(buf)?,
         };
         self.written += n as u64;
         Ok(n)
@@ -252,7 +252,7 @@ impl Write for SnapshotReceiving {
     fn flush(&mut self) -> io::Result<()> {
         match &mut self.to {
             Destination::File(receiver) => receiver.flush(),
-            Destination::Program(writer) => writer.flush(),
+            Destination::Application(writer) => writer.flush(),
         }
     }
 }
@@ -287,7 +287,7 @@ impl Node {
         if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             return Err(crate::raft::Error::SnapshotsAreKept { group: self.group }.into());
         }
-        Ok(self.incoming.receiving(message, Destination::Program(writer)))
+        Ok(self.incoming.receiving(message, Destination::Application(writer)))
     }
 
     fn check_incoming(&self, message: &Message) -> NodeResult<()> {

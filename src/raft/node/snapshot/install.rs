@@ -40,7 +40,7 @@ pub(in crate::raft::node) enum Install {
     /// The announcement is being written to the log.
     Announcing,
     /// The state machine is installing the snapshot.
-    WithProgram,
+    InStateMachine,
     /// The state machine has installed the snapshot durably.
     Installed,
 }
@@ -51,7 +51,7 @@ pub(in crate::raft::node) enum Taken {
     Nothing,
     Ready(Ready),
     /// An announcement of this snapshot, which must be durable before the Ready is taken.
-    Notice(SnapshotMetadata),
+    Announcement(SnapshotMetadata),
 }
 
 impl Node {
@@ -67,16 +67,16 @@ impl Node {
 
     /// The next Ready, unless a snapshot must be installed before.
     pub(in crate::raft::node) fn take_ready(&mut self) -> NodeResult<Taken> {
-        let program_is_first = self.storage.snapshot_policy() == SnapshotPolicy::OnDemand;
+        let state_machine_is_first = self.storage.snapshot_policy() == SnapshotPolicy::OnDemand;
         if let Some(snapshot) = self.raft.raft_log.unstable_snapshot()
-            && mutant!(program_is_first, SnapshotOrder => false)
+            && mutant!(state_machine_is_first, SnapshotOrder => false)
         {
             match self.install {
                 None => {
                     self.install = Some(Install::Announcing);
-                    return Ok(Taken::Notice(snapshot.get_metadata().clone()));
+                    return Ok(Taken::Announcement(snapshot.get_metadata().clone()));
                 }
-                Some(Install::Announcing | Install::WithProgram) => return Ok(Taken::Nothing),
+                Some(Install::Announcing | Install::InStateMachine) => return Ok(Taken::Nothing),
                 Some(Install::Installed) => self.install = None,
             }
         }
@@ -97,7 +97,7 @@ impl Node {
     /// Hands the snapshot to the state machine, once its announcement is durable.
     pub(in crate::raft::node) fn announced(&mut self) {
         let Some(snapshot) = self.raft.raft_log.unstable_snapshot() else { return };
-        self.install = Some(Install::WithProgram);
+        self.install = Some(Install::InStateMachine);
         self.proposals.passed(self.applying.handed_out, snapshot.get_metadata().index);
         let snapshot = IncomingSnapshot::new(snapshot, self.incoming.content(snapshot));
         self.hand_out(Apply::Snapshot(snapshot));
@@ -109,7 +109,7 @@ impl Node {
         if !self.is_installing() {
             return Ok(());
         }
-        let answers = self.with_raft(Raw::take_heartbeat_answers)?;
+        let answers = self.with_raft(Raw::take_heartbeat_responses)?;
         self.out.messages.extend(answers);
         Ok(())
     }
@@ -128,7 +128,7 @@ impl Node {
         if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             return Err(Error::SnapshotsAreKept { group: self.group }.into());
         }
-        if self.install == Some(Install::WithProgram) && self.coming_snapshot() == Some(index) {
+        if self.install == Some(Install::InStateMachine) && self.pending_snapshot_index() == Some(index) {
             // Raft is notified later, when the snapshot is durable in the log.
             self.install = Some(Install::Installed);
             self.applying.report(index);
@@ -145,7 +145,7 @@ impl Node {
         let (stored, _) = self.storage.durably_applied()?;
         // Configuration changes below a snapshot that is coming in are skipped: see
         // `Node::stage_bookkeeping`.
-        if self.is_installing() || self.coming_snapshot().is_some() || index <= stored {
+        if self.is_installing() || self.pending_snapshot_index().is_some() || index <= stored {
             return None;
         }
         self.storage.term(index).ok().map(|term| (index, term))

@@ -71,7 +71,7 @@ impl Node {
         if index > applied || index == 0 {
             return Err(refuse(format!("the state machine has applied 1 to {applied}; choose one of these")));
         }
-        if let Some(coming) = self.coming_snapshot() {
+        if let Some(coming) = self.pending_snapshot_index() {
             return Err(refuse(format!(
                 "a leader's snapshot at {coming} is being received; choose an index above it when it is applied"
             )));
@@ -145,12 +145,12 @@ impl Node {
             )));
         }
         let index = self.compactable(index);
-        if index < recovered.first_index || self.is_installing() || self.coming_snapshot().is_some() {
+        if index < recovered.first_index || self.is_installing() || self.pending_snapshot_index().is_some() {
             return Ok(recovered.first_index.saturating_sub(1));
         }
         self.write_bookkeeping(Some(index))?;
         // Let raft see the new first index.
-        self.with_raft(Raw::look)?;
+        self.with_raft(Raw::refresh)?;
         self.configurations.forget_below(covered);
         Ok(index)
     }

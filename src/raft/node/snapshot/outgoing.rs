@@ -129,7 +129,7 @@ impl Drop for OutgoingSnapshot {
 #[derive(Debug, Default)]
 pub(in crate::raft::node) struct Outgoing {
     /// Transfers by receiver id.
-    under_way: HashMap<u64, UnderWay>,
+    transfers: HashMap<u64, Transfer>,
     /// A member waits for a snapshot at this index or above, as of the last tick.
     pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
@@ -141,7 +141,7 @@ pub(in crate::raft::node) struct Outgoing {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct Transfer {
     index: u64,
     progress: Arc<Progress>,
     /// The progress last seen, and the tick at which it changed.
@@ -154,9 +154,9 @@ impl Outgoing {
     /// Registers a new transfer.
     pub(in crate::raft::node) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
         let progress = Arc::new(Progress::default());
-        self.under_way.insert(
+        self.transfers.insert(
             message.to,
-            UnderWay {
+            Transfer {
                 index: message.get_snapshot().get_metadata().index,
                 progress: Arc::clone(&progress),
                 seen: (0, self.ticks),
@@ -173,7 +173,7 @@ impl Outgoing {
 
     /// The lowest snapshot index among the transfers that are still within the retention limits.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
-        let within = self.under_way.values().filter(|sent| {
+        let within = self.transfers.values().filter(|sent| {
             let (ticks, bytes) = (self.ticks - sent.since.0, self.bytes - sent.since.1);
             ticks <= limits.hold_ticks && bytes <= limits.hold_bytes
         });
@@ -182,15 +182,15 @@ impl Outgoing {
 
     /// Bytes read of the snapshot on its way to this member.
     pub(in crate::raft::node) fn read_for(&self, member: u64) -> Option<u64> {
-        self.under_way.get(&member).map(|sent| sent.progress.bytes.load(Ordering::Relaxed))
+        self.transfers.get(&member).map(|sent| sent.progress.bytes.load(Ordering::Relaxed))
     }
 
     /// Ticks on a non-leader, which drops all transfers.
     pub(in crate::raft::node) fn tick_idle(&mut self) {
         self.ticks += 1;
         self.awaited = None;
-        if !self.under_way.is_empty() {
-            self.under_way.clear();
+        if !self.transfers.is_empty() {
+            self.transfers.clear();
         }
     }
 
@@ -198,7 +198,7 @@ impl Outgoing {
     pub(in crate::raft::node) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
-        self.under_way.retain(|to, sent| {
+        self.transfers.retain(|to, sent| {
             if sent.progress.is_unreadable.load(Ordering::Relaxed) {
                 self.unreadable = self.unreadable.max(Some(sent.index));
             }
@@ -218,7 +218,7 @@ impl Outgoing {
     }
 }
 
-impl UnderWay {
+impl Transfer {
     /// Whether it was dropped, or has made no progress for too long.
     fn is_lost(&mut self, now: u64, deadline: u64) -> bool {
         let bytes = self.progress.bytes.load(Ordering::Relaxed);
@@ -285,7 +285,7 @@ impl Node {
     /// Whether the durably applied index must be written now, because a member needs an on-demand
     /// snapshot, which cannot go beyond the recorded index. Normally the index piggybacks on other
     /// writes, but an idle group has none.
-    pub(in crate::raft::node) fn owes_durable(&self) -> bool {
+    pub(in crate::raft::node) fn must_store_durable_index(&self) -> bool {
         self.outgoing.awaited.is_some() && self.unstored_durable().is_some()
     }
 }
