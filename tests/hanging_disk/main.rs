@@ -2,6 +2,6 @@
 
 mod inside_callbacks;
 mod never_blocks;
-mod second_disk;
 mod stalled_calls;
+mod standby;
 mod ticket_callbacks;

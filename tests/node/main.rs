@@ -2,15 +2,15 @@
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 mod cold_reads;
+mod data_loss;
+mod disk_stall;
 mod durability;
-mod errors_tell_what_to_do;
-mod forgotten;
+mod error_messages;
+mod fault_isolation;
 mod input;
 mod joining;
 mod proposals;
 mod recover;
 mod restart;
-mod second_disk;
 mod snapshots;
-mod stuck;
-mod trouble;
+mod standby;

@@ -169,7 +169,7 @@ fn links_between_chapters_also_lead_somewhere_in_the_generated_documentation() {
     assert!(lost(&chapters).len() > 2, "a link that leads elsewhere is not noticed");
 }
 
-/// The file that a document means by `tests/wal/damage.rs`, or by `wal::damage` or a test in it.
+/// The file that a document means by `tests/wal/corruption.rs`, or by `wal::corruption` or a test in it.
 fn test_file(code: &str) -> Option<String> {
     let (program, within) = code.split_once("::").unwrap_or((code, ""));
     // `Wal::open` is no test, though some file systems find `tests/wal` by that name.

@@ -35,12 +35,12 @@ const TWO_DISKS: Suite = at("wal", &["crash_states::w19"]);
 const KILLED: Suite = at("wal", &["crash_states::w5_what"]);
 const FAILED: Suite = at("wal", &["failed_writes::"]);
 const CALLS: Suite = at("wal", &["failed_calls::"]);
-const DAMAGE: Suite = at("wal", &["damage_sweep::"]);
+const DAMAGE: Suite = at("wal", &["corruption_sweep::"]);
 const GROUPS: Suite = at("raft_log", &["crash_states::groups_are_whole"]);
 const FOOTER: Suite = at("raft_log", &["crashes::a_footer_that_a_crash_tore"]);
 const BITS: Suite = at("lib", &["format::"]);
 const GOLDEN: Suite = at("wal", &["golden_files::"]);
-const WRITTEN: Suite = at("wal", &["written::a_process_killed"]);
+const WRITTEN: Suite = at("wal", &["unsynced_writes::a_process_killed"]);
 const MODEL: Suite = at("model", &["commit::model"]);
 
 /// Faults that a disk can make: name, description, and the suite that detects it.
@@ -69,7 +69,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("Poison", "after a failed write or sync the handle continues", CALLS),
     ("PoisonWakesFew", "a failed flush wakes only those who wait for its own block", MODEL),
     ("HandOver", "the flush is kept when nobody waits for the next block", MODEL),
-    ("DurableInBlock", "blocks do not say what was durable", at("wal", &["damage::"])),
+    ("DurableInBlock", "blocks do not say what was durable", at("wal", &["corruption::"])),
     ("Marker", "no marker block is written when the log falls idle or is closed", at("wal", &["basics::"])),
     ("Salt", "each generation of a file has the same salt", at("wal", &["basics::each_generation"])),
     ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is taken for safe", SWEEP),
@@ -78,7 +78,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("InPlace", "prepared files are copied on write where the file system does that", at("wal", &["copy_on_write::prepared"])),
     ("MakeRoom", "a block that finds the disk full poisons the log", at("wal", &["copy_on_write::where"])),
     ("ReserveHole", "a reserve is believed to hold as much space as it is long", at("wal", &["copy_on_write::a_reserve"])),
-    ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["second_disk::a_standby"])),
+    ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::a_standby"])),
     ("LateBlock", "a block that a disk finished after the log had left it is overlooked, and comes back later", TWO_DISKS),
     ("CountedTwice", "what a disk wrote after the log had left it counts, and so does the copy", TWO_DISKS),
     ("ExcludedLast", "an open removes an empty segment before those that it had replaced", TWO_DISKS),
@@ -91,21 +91,21 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("HeaderFirst", "a growing block gets its last header before its last records", WRITTEN),
     ("Uncovered", "what counts in a growing block is written over by what may be half done", WRITTEN),
     ("GrowEarly", "a segment's first block is written before its predecessor is durable", MODEL),
-    ("TimeFalls", "a clock that was set back makes blocks older than those before them", at("wal", &["times::a_clock"])),
+    ("TimeFalls", "a clock that was set back makes blocks older than those before them", at("wal", &["timestamps::a_clock"])),
     ("CopyUndated", "what a purge writes again counts as new", at("wal", &["streams::offsets"])),
     ("CodecUnchecked", "a log is opened without its codec", at("wal", &["codec::without"])),
     ("Payload", "a payload's checksum is not compared", DAMAGE),
-    ("Piece", "the checksum of compressed records is not compared", at("wal", &["packed::damage"])),
-    ("Gap", "a copy has what a file held before, behind compressed records", at("wal", &["packed::a_copy"])),
+    ("Piece", "the checksum of compressed records is not compared", at("wal", &["compression::damage"])),
+    ("Gap", "a copy has what a file held before, behind compressed records", at("wal", &["compression::a_copy"])),
     ("SnapshotChunk", "a chunk's checksum is not compared", at("lib", &["raft::snapshot"])),
     ("Suffix", "the old suffix stays in a footer's index", at("raft_log", &["model::"])),
     ("RelocationOrder", "segments go before what was relocated out of them is durable", GROUPS),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
-    ("VoteCheck", "a vote may change within a term", at("raft_log", &["refuses_bad_operations::"])),
+    ("VoteCheck", "a vote may change within a term", at("raft_log", &["validation::"])),
     ("CompactBeforeDurable", "entries are compacted that are not durably applied", at("raft_log", &["snapshots_on_demand::compaction_goes"])),
     ("SnapshotOrder", "the log has a snapshot before a durable state machine has it", at("node", &["snapshots::a_durable_state_machine_has"])),
-    ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["trouble::w17_a_damaged_entry_ends_the_node"])),
-    ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["forgotten::w16_a_node_that_met"])),
+    ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["fault_isolation::w17_a_damaged_entry_ends_the_node"])),
+    ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["data_loss::w16_a_node_that_met"])),
     ("MessagesEarly", "votes and acknowledgements do not wait for the ticket", at("node", &["durability::"])),
 ];
 

@@ -2,7 +2,7 @@
 //!
 //! The writer rotates every few commits and releases at once, so that nearly every look encounters files that are
 //! appearing, disappearing or being reused. The short form takes a few seconds; `SEAWALL_LOOKS=200000 cargo test
-//! --release --test wal looks_beside_a_writer:: -- --nocapture` is the long one.
+//! --release --test wal view_races:: -- --nocapture` is the long one.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -112,7 +112,7 @@ fn a_writer_that_is_stopped_in_between_is_never_taken_for_damage() {
     for spares in ["0", "2"] {
         let dir = directory();
         open(dir.path(), 2).append(b"first").unwrap();
-        let mut child = process_for("looks_beside_a_writer::child")
+        let mut child = process_for("view_races::child")
             .env(DIR, dir.path())
             .env(SPARES, spares)
             .stdout(Stdio::null())

@@ -279,7 +279,7 @@ fn no_permission_and_a_read_only_mount() {
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no user that may do nothing")]
 fn no_permission_for_a_real_directory() {
-    if !alone("errors_tell_what_to_do::no_permission_for_a_real_directory") {
+    if !alone("error_messages::no_permission_for_a_real_directory") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 //! or detected by a read, and not one byte is changed; an unproven tail is cut and reported; wrong data is never
 //! returned.
 //!
-//! `cargo test --test wal damage_sweep:: -- --nocapture` prints the results for each kind of damage. *Cut* is the one
+//! `cargo test --test wal corruption_sweep:: -- --nocapture` prints the results for each kind of damage. *Cut* is the one
 //! undecidable case: the newest block, with nothing to prove that it was durable, damaged after it was acknowledged.
 //! *Unseen* is the same where the damage also looks like a place that was never written.
 

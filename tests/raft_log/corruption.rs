@@ -1,7 +1,7 @@
 //! W4, W7, W9 for the groups' own files: a damaged snapshot is detected no later than it is read, and named; a
 //! damaged footer costs a scan or an error, and never gives a wrong answer.
 //!
-//! `cargo test --test raft_log damage:: -- --nocapture` prints the results for each kind of damage.
+//! `cargo test --test raft_log corruption:: -- --nocapture` prints the results for each kind of damage.
 
 use std::sync::Arc;
 use std::time::Duration;
