@@ -1,4 +1,4 @@
-//! Errors of a log of groups; each names the group and the index concerned.
+//! Errors of the groups layer. Each names the group and index concerned.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,21 +6,21 @@ use std::sync::Arc;
 
 use crate::Lsn;
 
-/// The result of everything in this layer that can fail.
+/// The result type of the groups layer.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Errors of a log of groups.
+/// An error from a [`GroupLog`](super::GroupLog).
 ///
-/// All except [`Error::Log`], [`Error::Content`] and [`Error::Incomplete`] are refusals: the operation was checked
-/// before anything was staged, and nothing changed.
+/// All variants except [`Error::Log`], [`Error::Content`] and [`Error::Incomplete`] reject an
+/// operation before anything is staged, so the log is unchanged.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The log below failed, or found damage.
+    /// The underlying WAL failed or found corruption.
     #[error(transparent)]
     Log(#[from] crate::Error),
 
-    /// The directory holds another program's log.
+    /// The directory holds a log that another application wrote without groups.
     #[error(
         "{dir} holds a log with records and no group: it is another program's; open it with `Wal`, or choose another directory. \
          If it is yours and is to have groups as well, see `allow_other_records`"
@@ -44,18 +44,18 @@ pub enum Error {
         group: u64,
     },
 
-    /// Another batch changed the group after this one was checked.
+    /// Another batch changed the group after this batch read it.
     #[error("group {group} was changed by another batch since this one was checked: build the batch again")]
     BatchConflict {
         /// The group that changed.
         group: u64,
     },
 
-    /// The batch was made by another log.
+    /// The batch belongs to a different log.
     #[error("the batch was made by another log: submit it to the one whose `batch` made it")]
     ForeignBatch,
 
-    /// An entry would leave a gap in the log, or a truncation would start, or a read would end, beyond its end.
+    /// An append would leave a gap, or a truncation or read reaches beyond the end of the group.
     #[error(
         "group {group}: index {index} is beyond the end of its log: append from {expected}, and read up to there"
     )]
@@ -68,7 +68,7 @@ pub enum Error {
         expected: u64,
     },
 
-    /// An index lies in the purged part of the log.
+    /// The index has been purged.
     #[error(
         "group {group}: entry {index} is below the first index {first}: entries there were purged. \
          Continue from {first}"
@@ -82,7 +82,7 @@ pub enum Error {
         first: u64,
     },
 
-    /// An index that has no successor. A log needs the number after its last index.
+    /// The index is `u64::MAX`. A group must be able to represent the index after its last one.
     #[error(
         "group {group}: index {index} is the highest possible number, but the log needs the one after its \
          last index: reject its source"
@@ -124,7 +124,7 @@ pub enum Error {
         expected: u64,
     },
 
-    /// Stored bytes verify but cannot be interpreted by this build.
+    /// A record passes its checksum, but this build cannot interpret it.
     #[error(
         "the record at LSN {lsn} (group {group}, index {index}) cannot be interpreted: {problem}. \
          Nothing was changed: open it with the release that wrote it; if that also refuses, restore this node from a \
@@ -135,25 +135,25 @@ pub enum Error {
         group: u64,
         /// The index in the record's label.
         index: u64,
-        /// Where the record lies.
+        /// The record's LSN.
         lsn: Lsn,
-        /// What is wrong with it.
+        /// The reason.
         problem: ContentProblem,
     },
 
-    /// After replay a group's log is incomplete. Nothing was changed.
+    /// Replay found that a group is incomplete. Nothing was changed.
     #[error("{}", incomplete(*group, *index, what))]
     Incomplete {
         /// The group.
         group: u64,
-        /// The index at which something is first missing.
+        /// The first index affected.
         index: u64,
-        /// What is missing.
+        /// The missing part.
         what: Missing,
     },
 }
 
-/// The message about a group that lacks something, which may be what only a protocol knows of.
+/// Formats the message for an incomplete group. Protocol layers use it for their own missing parts.
 #[doc(hidden)]
 pub fn incomplete(group: u64, index: u64, what: &dyn fmt::Display) -> String {
     format!(
@@ -162,7 +162,7 @@ pub fn incomplete(group: u64, index: u64, what: &dyn fmt::Display) -> String {
     )
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message instead of the fields, as [`crate::Error`] does.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -170,13 +170,13 @@ impl fmt::Debug for Error {
 }
 
 impl Error {
-    /// Whether the disk or a quota is full: see [`is_full`](crate::Error::is_full) of the log's errors.
+    /// Whether the disk or a quota is full. See [`crate::Error::is_full`].
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Error::Log(e) if e.is_full())
     }
 
-    /// An invariant of this layer was violated.
+    /// Creates the error for a violated internal invariant.
     #[doc(hidden)]
     pub fn internal(what: impl Into<Arc<str>>) -> Error {
         Error::Log(crate::Error::internal(what))
@@ -207,14 +207,14 @@ pub enum ContentProblem {
     Order,
 }
 
-/// What a group lacks after replay.
+/// The part of a group that is missing after replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Missing {
-    /// There are records of the group but no State record for them to build on.
+    /// The group has records, but no State record for them to apply to.
     #[error("its State record is missing")]
     State,
-    /// Entries between two others, or right after the purged part.
+    /// Entries are missing in the middle of the group, or directly after its purged prefix.
     #[error("entries are missing")]
     Entries,
 }

@@ -1,4 +1,4 @@
-//! The newest part of a group: what was appended since a time, and the last so many bytes.
+//! Lookup of a group's entries by time and by size, for retention.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,8 +10,9 @@ use super::purge::space::account;
 use crate::{Error as LogError, Lsn};
 
 impl Group {
-    /// The first entry that was appended at this time or later, if there is a durable one. Times are exact to the second and
-    /// never too late: see [`Wal::find_time`](crate::Wal::find_time). A purge that writes an entry again keeps its time.
+    /// The first durable entry that was appended at or after `time`. Times have a resolution of one
+    /// second, and the result errs towards earlier entries: see
+    /// [`Wal::find_time`](crate::Wal::find_time). Relocation preserves an entry's time.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when an entry cannot be read.
@@ -35,8 +36,9 @@ impl Group {
         Ok(Some(lo).filter(|index| *index < indexes.end))
     }
 
-    /// When this entry was appended, to the second. `None` if there is no such entry, if it is not durable yet, where the header of
-    /// its block is damaged, and in a log whose format has no times.
+    /// The time at which this entry was appended, to the second. `None` if the entry does not exist
+    /// or is not yet durable, if its block header is corrupt, or if the log's format stores no
+    /// times.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the entry cannot be read.
@@ -49,26 +51,26 @@ impl Group {
         }
     }
 
-    /// The index from which on the entries take at least this many bytes of the log, and not much more: at most a segment. The
-    /// first index if all of them take less.
+    /// The first index of the shortest suffix that occupies at least `bytes` in the log, rounded up
+    /// by at most one segment. Returns the group's first index if the whole group is smaller.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
     pub fn find_size(&self, bytes: u64) -> Result<u64> {
         drop(self.read()?);
-        // What cannot be read counts as nothing: then more is kept.
+        // Unreadable records count as zero bytes, so that the caller retains more rather than less.
         drop(account(&self.shared().store().wal, vec![Arc::clone(self.contents())], Accuracy::Exact));
         let contents = self.read()?;
         Ok(contents.positions.newest(bytes).unwrap_or_else(|| contents.first_index()))
     }
 
-    /// Where an entry is; `None` if there is none.
+    /// The LSN and stored date of an entry; `None` if the entry does not exist.
     fn dated(&self, index: u64) -> Result<Option<Dated>> {
         loop {
             let Some(lsn) = self.read()?.positions.lsn(index) else { return Ok(None) };
             match self.shared().store().wal.date_in(lsn) {
                 Ok(date) => return Ok(Some(Dated { lsn, date })),
-                // It was written again elsewhere in the meantime.
+                // The entry was relocated after the lookup. Retry at its new LSN.
                 Err(LogError::Released { .. }) if self.read()?.positions.lsn(index) != Some(lsn) => {}
                 Err(e) => return Err(Error::Log(e)),
             }
@@ -76,9 +78,9 @@ impl Group {
     }
 }
 
-/// An entry's record.
+/// An entry's record, for time lookups.
 struct Dated {
     lsn: Lsn,
-    /// When it was first written, if it was written again since.
+    /// The original append time, if the entry has been relocated.
     date: Option<SystemTime>,
 }

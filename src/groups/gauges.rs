@@ -1,4 +1,4 @@
-//! What the largest groups hold, as gauges of the facade `metrics`.
+//! Gauges for the largest groups, exported through the `metrics` facade.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,11 @@ use metrics::gauge;
 
 use super::Space;
 
-/// Exports what the largest groups of a log hold, through the facade [`metrics`].
+/// Exports the space usage of a log's largest groups through the [`metrics`] facade.
 ///
-/// Each label costs memory wherever metrics are kept. So only the largest groups have one; what all others hold together is
-/// `seawall_other_groups_live_bytes`. A group that is no longer among the largest is set to zero once, and an exporter with an idle timeout
-/// forgets it then.
+/// To bound label cardinality, only the largest groups get their own series. The sum of all others
+/// is `seawall_other_groups_live_bytes`. When a group drops out of the largest, its gauges are set
+/// to zero once, so that an exporter with an idle timeout expires them.
 ///
 /// | gauge | with the label `group` |
 /// |---|---|
@@ -23,7 +23,7 @@ use super::Space;
 ///
 /// let log = GroupLog::open(dir.path())?;
 /// let mut largest = LargestGroups::new(100);
-/// // Every few seconds, or whenever somebody asks for the metrics:
+/// // Every few seconds, or on each scrape:
 /// largest.export(&log.space()?, |group| group.to_string());
 /// # Ok::<(), seawall::groups::Error>(())
 /// ```
@@ -34,14 +34,15 @@ pub struct LargestGroups {
 }
 
 impl LargestGroups {
-    /// Exports at most so many groups at a time.
+    /// Exports at most `most` groups at a time.
     #[must_use]
     pub fn new(most: usize) -> Self {
         LargestGroups { most, exported: BTreeSet::new() }
     }
 
-    /// Sets the gauges to what [`GroupLog::space`](super::GroupLog::space) has found, or the same call of a log above it. `name` gives a group
-    /// its label: its number, a stream's name, or what your program calls it.
+    /// Sets the gauges from the result of [`GroupLog::space`](super::GroupLog::space) or its
+    /// equivalent in a higher layer. `name` maps a group id to its label value, such as a stream
+    /// name.
     #[allow(clippy::cast_precision_loss)] // the facade's gauges are of f64
     pub fn export(&mut self, space: &Space, name: impl Fn(u64) -> String) {
         let (largest, others) = space.groups.split_at(self.most.min(space.groups.len()));

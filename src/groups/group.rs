@@ -1,4 +1,4 @@
-//! The handle on a group.
+//! `Group`, the handle for reading and appending to one group.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -27,14 +27,14 @@ pub struct Entry {
     pub term: u64,
     /// Its kind.
     pub kind: EntryKind,
-    /// Its payload, verified; where possible a slice of the mapped file.
+    /// Its payload, with the checksum verified. Where possible it is a slice of the mapped file.
     pub payload: Bytes,
 }
 
-/// A group of a [`GroupLog`](super::GroupLog).
+/// A handle to one group of a [`GroupLog`](super::GroupLog).
 ///
-/// A clone is another handle on the same group. Once the group is removed, its handles return [`Error::NoSuchGroup`],
-/// even if the id is used again.
+/// Clones refer to the same group. After the group is removed, its handles return
+/// [`Error::NoSuchGroup`], even if the id is reused.
 #[derive(Clone)]
 pub struct Group {
     shared: Shared,
@@ -65,7 +65,7 @@ impl Group {
         &self.shared
     }
 
-    /// The indexes that have an entry, durable or not.
+    /// The range of indexes that have an entry, including entries that are not yet durable.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -82,7 +82,7 @@ impl Group {
         Ok(self.read()?.last())
     }
 
-    /// The term of an entry or of the last purged one; `None` elsewhere.
+    /// The term of an entry or of the last purged entry; `None` for any other index.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -90,7 +90,7 @@ impl Group {
         Ok(self.read()?.term(index))
     }
 
-    /// The state of the group, durable or not.
+    /// The group's state, including changes that are not yet durable.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -98,7 +98,7 @@ impl Group {
         Ok(self.read()?.root.state.clone())
     }
 
-    /// The index after the last entry that is on the device together with all entries before it.
+    /// The end of the durable prefix: every entry below this index has been synced.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -107,8 +107,9 @@ impl Group {
         Ok(self.read()?.durable_end(durable))
     }
 
-    /// Appends entries of term 0 and kind 0 at the end in one batch, and returns their indexes. They are readable
-    /// when this returns, and durable when the ticket says so. Other threads may append concurrently.
+    /// Appends entries with term 0 and kind 0 in one batch, and returns their indexes. They are
+    /// readable when this returns, and durable when the ticket resolves. Other threads may append
+    /// concurrently.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::IndexExhausted`]; [`Error::Log`] as for
@@ -117,8 +118,9 @@ impl Group {
         self.append_with(payloads, Flush::Now)
     }
 
-    /// Like [`Group::append`], for entries that need not be durable at once: when this returns they survive the end of the process, and they are
-    /// synced soon. See [`Wal::write`](crate::Wal::write).
+    /// Like [`Group::append`], but writes without an immediate sync. When this returns the entries
+    /// survive a process crash, and they are synced soon after. See
+    /// [`Wal::write`](crate::Wal::write).
     ///
     /// # Errors
     /// As [`Group::append`].
@@ -144,18 +146,19 @@ impl Group {
         }
     }
 
-    /// An empty batch in which the group's id means this group, and not one that has taken the id since: if it was removed, operations on it return
-    /// [`Error::NoSuchGroup`].
+    /// An empty batch that is bound to this incarnation of the group. If the group has been
+    /// removed, operations on its id return [`Error::NoSuchGroup`], even if the id was reused.
     ///
     /// # Errors
-    /// [`Error::Log`] in a process that has not opened the log.
+    /// [`Error::Log`] in a forked child of the process that opened the log.
     #[doc(hidden)]
     pub fn batch(&self) -> Result<WriteBatch> {
         WriteBatch::of(Arc::clone(self.shared.store()), &self.group)
     }
 
-    /// The entries of `range` as of one moment, verified: as many as fit into `max_bytes` of payload, but at least one. Entries are
-    /// readable as soon as they are submitted, durable or not.
+    /// Reads a consistent snapshot of the entries in `range` and verifies their checksums. Returns
+    /// as many as fit into `max_bytes` of payload, but at least one. Entries are readable as soon
+    /// as they are submitted, even before they are durable.
     ///
     /// # Errors
     /// [`Error::BelowFirst`]; [`Error::Gap`] for a range beyond the end; [`Error::NoSuchGroup`]; [`Error::Log`] when
@@ -185,8 +188,9 @@ impl Group {
         })
     }
 
-    /// Whether the entry was written recently, so that reading it probably needs no disk: its segment has no footer yet.
-    /// For callers that have older entries read by another thread. `false` where there is no entry.
+    /// Whether the entry's segment has no footer yet, so that reading it will probably hit the page
+    /// cache. Callers can use this to hand cold reads to another thread. `false` if the entry does
+    /// not exist.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -194,7 +198,8 @@ impl Group {
         self.are_recent(index..index.saturating_add(1))
     }
 
-    /// Whether [`Group::is_recent`] holds for all these entries. A purge may have written the first one again, and not those behind it.
+    /// Whether [`Group::is_recent`] holds for every entry in `range`. Checking the first is not
+    /// enough, because it may have been relocated while later ones were not.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -220,7 +225,7 @@ impl Group {
         }
     }
 
-    /// Like [`Group::wait_for`], for a task: no thread waits, however many consumers there are.
+    /// The async form of [`Group::wait_for`]. It blocks no thread, however many consumers wait.
     ///
     /// # Errors
     /// As [`Group::wait_for`].
@@ -230,7 +235,7 @@ impl Group {
     }
 
     fn poll_for(&self, index: u64, task: &mut Option<Subscriber>, cx: &Context<'_>) -> Poll<Result<bool>> {
-        // The one of the last poll is forgotten.
+        // Replacing the subscriber unregisters the one from the previous poll.
         let task = task.insert(Subscriber::new(cx));
         let wal = &self.shared().store().wal;
         loop {
@@ -238,14 +243,15 @@ impl Group {
             if contents.durable_end(wal.durable_lsn()) > index {
                 return Poll::Ready(Ok(true));
             }
-            // Where the log was reset to begin behind it, there is no entry to wait for.
+            // If a reset moved the group's start past `index`, wait for the reset record instead.
             let reset = contents.reset_lsn.filter(|_| index < contents.end_index());
             let beyond = contents.positions.lsn(index).or(reset);
             if beyond.is_none() {
-                self.group.listeners.add(index, task);
+                self.group.waiters.add(index, task);
             }
             drop(contents);
-            // Without an entry only the end of the log can come from there.
+            // If the entry does not exist yet, the WAL wakes this task only when it closes or
+            // fails.
             match wal.poll_durable_beyond(beyond.unwrap_or(Lsn::MAX), task)? {
                 Poll::Ready(true) => {}
                 Poll::Ready(false) => return Poll::Ready(Ok(self.durable_end()? > index)),
@@ -254,7 +260,7 @@ impl Group {
         }
     }
 
-    /// The group, which does not change while this is held; one that was removed is an error.
+    /// Read-locks the group's contents. Fails if the group was removed.
     #[doc(hidden)]
     pub fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         let contents = self.read_last()?;
@@ -268,14 +274,15 @@ impl Group {
         &self.group
     }
 
-    /// As [`Group::read`]; a group that was removed as it was last.
+    /// Like [`Group::read`], but returns the final contents of a removed group.
     #[doc(hidden)]
     pub fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         self.shared.store().check_opener()?;
         Ok(self.group.contents.read())
     }
 
-    /// What `read` finds. If entries are replaced meanwhile it is called again: what it had found may be parts of two logs.
+    /// Calls `read` until no truncation has run concurrently. Otherwise its result could mix
+    /// entries from before and after the truncation.
     #[doc(hidden)]
     pub fn at_one_moment<T, E: From<Error>>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
@@ -287,7 +294,7 @@ impl Group {
         }
     }
 
-    /// Passes the entries of `range` to `each`, verified, one by one, until `each` stops it.
+    /// Passes each entry of `range` to `each`, with its checksum verified, until `each` breaks.
     #[doc(hidden)]
     pub fn read_each<E: From<Error>>(
         &self,
@@ -297,7 +304,7 @@ impl Group {
         Entries::of(self.shared.store(), &self.group).read(range, each)
     }
 
-    /// Whether both are the same group, and not one that took its id later.
+    /// Whether both handles refer to the same incarnation of a group.
     #[doc(hidden)]
     pub fn is_same(&self, other: &Group) -> bool {
         Arc::ptr_eq(&self.group, &other.group)
@@ -305,14 +312,15 @@ impl Group {
 }
 
 impl Contents {
-    /// The index after the last entry that lies below `durable` together with all entries before it.
+    /// The end of the longest prefix of entries whose records are all below the LSN `durable`.
     pub fn durable_end(&self, durable: Lsn) -> u64 {
         let (first, end) = (self.first_index(), self.end_index());
         if self.reset_lsn.is_some_and(|reset| reset >= durable) {
             return 0;
         }
-        // A record lies entirely below or entirely above the durable address. Among entries that stayed where they
-        // were appended, addresses rise with the index; the others were durable before they were relocated.
+        // A record lies entirely below or entirely above the durable LSN. Among entries that were
+        // never relocated, LSNs increase with the index. Relocated entries were durable before they
+        // moved.
         let (mut lo, mut hi) = (first.max(self.durable_below).min(end), end);
         while lo < hi {
             let middle = lo + (hi - lo) / 2;
@@ -408,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_footer_says_what_the_segment_says() {
+    fn footer_matches_the_segments_records() {
         let dir = tempfile::tempdir().unwrap();
         let log = log(&dir);
         fill(&log, 3, 1000);

@@ -1,7 +1,8 @@
-//! Maps by group id.
+//! A hash map keyed by group id.
 
 use std::collections::HashMap;
 
-/// A map by group id. Each staged operation and each record of a summary looks a group up. Programs choose the ids themselves,
-/// so the hash need not withstand an attacker, as the standard library's does at several times the price.
+/// A map keyed by group id. It is on the path of every staged operation and every summary record.
+/// The application chooses the ids, so the hash need not resist collision attacks, which makes the
+/// standard hasher several times slower.
 pub(super) type ById<V> = HashMap<u64, V, foldhash::fast::RandomState>;

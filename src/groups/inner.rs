@@ -1,6 +1,6 @@
-//! The shared core of batches, purges, relocation and the handles on a log of groups.
+//! `Store`: the WAL and the group table, shared by batches, purges and handles.
 //!
-//! What a batch compares and changes here, and when: see [the order](super#order).
+//! See [ordering](super#order) for when a batch validates and updates this state.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,14 +26,14 @@ pub(super) struct Store {
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
-    /// Held during a purge: two concurrent ones would relocate the same records.
+    /// Held during a purge, because two concurrent purges would relocate the same records.
     purging: Mutex<()>,
 }
 
 /// Bytes written since the log was opened.
 #[derive(Debug)]
 pub(super) struct BytesWritten {
-    /// The end of the log at that time.
+    /// The end of the log when it was opened.
     opened_at: Lsn,
     /// Bytes of relocated records.
     pub(super) relocated: Counter,
@@ -41,15 +41,15 @@ pub(super) struct BytesWritten {
     pub(super) at_last_purge: AtomicU64,
 }
 
-/// The memory of dropped batches, for the next ones. The lock is never waited for: in a forked child it may be held by a
-/// thread that is not there.
+/// A pool of buffers from dropped batches. It only uses `try_lock`: in a forked child, the lock may
+/// be held by a thread that no longer exists.
 #[derive(Debug, Default)]
 pub(super) struct BatchMemory(Mutex<Vec<Staged>>);
 
 impl BatchMemory {
-    /// Batches that are built at the same time, and how large they usually are.
-    const MOST: usize = 4;
-    const MOST_BYTES: usize = 4 << 20;
+    /// Pool limits, sized for the usual number and size of concurrently built batches.
+    const MAX: usize = 4;
+    const MAX_BYTES: usize = 4 << 20;
 
     pub(super) fn take(&self) -> Option<Staged> {
         self.0.try_lock()?.pop()
@@ -57,9 +57,9 @@ impl BatchMemory {
 
     pub(super) fn keep(&self, mut staged: Staged) {
         staged.clear();
-        if staged.capacity() <= Self::MOST_BYTES
+        if staged.capacity() <= Self::MAX_BYTES
             && let Some(mut kept) = self.0.try_lock()
-            && kept.len() < Self::MOST
+            && kept.len() < Self::MAX
         {
             kept.push(staged);
         }
@@ -67,7 +67,8 @@ impl BatchMemory {
 }
 
 impl Store {
-    /// Opens the log and fills the groups, if `accept` has no objection to them. No record is changed before that.
+    /// Opens the WAL and replays the groups. `accept` can reject the result before any record is
+    /// changed.
     pub(super) fn open<E: From<Error> + From<LogError> + fmt::Display>(
         limits: PurgeLimits,
         options: &Options,
@@ -95,7 +96,7 @@ impl Store {
         Ok(Arc::new(Store { wal, groups, limits, written, memory, purging: Mutex::new(()) }))
     }
 
-    /// Whether the current process opened the log. In another process no lock may be taken.
+    /// Whether the current process opened the log. A forked child must not take any lock.
     pub(super) fn is_here(&self) -> bool {
         self.wal.opener().is_here()
     }
@@ -104,23 +105,25 @@ impl Store {
         Ok(self.wal.opener().check()?)
     }
 
-    /// No purge frees anything while this is held.
+    /// Blocks purges while the guard is held.
     pub(super) fn hold_purges(&self) -> MutexGuard<'_, ()> {
         self.purging.lock()
     }
 
-    /// Bytes of log appended by others since it was opened, headers and padding included.
+    /// Bytes appended since the log was opened, including headers and padding, excluding
+    /// relocation.
     pub(super) fn appended(&self) -> u64 {
         let grown = self.wal.next_lsn().distance_from(self.written.opened_at).unwrap_or(0);
         grown.saturating_sub(self.written.relocated.get())
     }
 }
 
-/// Decides whether a log may be opened.
+/// A check that can reject a log while it is being opened.
 #[doc(hidden)]
 pub type Accept<'a, E> = Box<dyn FnOnce(&FoundLog) -> Result<(), E> + 'a>;
 
-/// Refuses a log with records of which none was ever a group's: the first purge would free all of them.
+/// Rejects a log that has records but never had a group, because the first purge would free them
+/// all.
 fn check_is_ours(log: &FoundLog) -> Result<()> {
     let mut records = log.segments().iter().flat_map(SegmentReader::heads).peekable();
     if records.peek().is_none() {

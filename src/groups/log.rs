@@ -1,4 +1,4 @@
-//! The handle on a log of groups.
+//! `GroupLog`, the handle to a log of groups.
 
 use std::fmt;
 use std::path::Path;
@@ -21,10 +21,10 @@ use crate::error::Error as LogError;
 use crate::io::Disk;
 use crate::{BackupReport, Flush, FoundLog, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
 
-/// Many logs in one: the entries of any number of groups become durable together with one sync.
+/// Many logs in one: a single sync makes the entries of any number of groups durable.
 ///
-/// Everything is written through a [`WriteBatch`]. A [`Group`] reads one group, and appends to it if nothing else has
-/// to happen in the same commit. A clone is another handle on the same log.
+/// All writes go through a [`WriteBatch`]. A [`Group`] reads one group, and can append to it when
+/// nothing else must be in the same commit. Clones refer to the same log.
 #[derive(Clone)]
 pub struct GroupLog {
     shared: Shared,
@@ -85,7 +85,7 @@ impl GroupLog {
         WriteBatch::new(Arc::clone(self.shared.store()))
     }
 
-    /// Commits a batch: submits it and waits until it is durable. Returns the address of its first record.
+    /// Submits a batch and waits until it is durable. Returns the LSN of its first record.
     ///
     /// # Errors
     /// As [`GroupLog::submit`]; and [`Error::Log`] when it cannot be made durable.
@@ -93,19 +93,19 @@ impl GroupLog {
         Ok(self.submit_with(batch, Flush::ByCaller)?.wait()?)
     }
 
-    /// Submits a batch. When this returns, its order is fixed and its entries are readable, but nothing is durable
-    /// before the ticket says so.
+    /// Submits a batch. When this returns, the batch is ordered and its entries are readable. It is
+    /// durable only when the ticket resolves.
     ///
     /// # Errors
-    /// [`Error::BatchConflict`] when another batch changed one of the groups after this one was checked,
-    /// [`Error::NoSuchGroup`] when one was removed, [`Error::GroupExists`] when one was created,
-    /// [`Error::ForeignBatch`] for a batch of another log; [`Error::Log`]: `RecordTooLarge`, `BatchTooLarge`,
-    /// `Poisoned`, `Closed`. In all these cases nothing in the batch was done.
+    /// [`Error::BatchConflict`] if another batch changed one of the groups after this batch read
+    /// it, [`Error::NoSuchGroup`] if one was removed, [`Error::GroupExists`] if one was created,
+    /// [`Error::ForeignBatch`] for a batch of another log; [`Error::Log`] with `RecordTooLarge`,
+    /// `BatchTooLarge`, `Poisoned` or `Closed`. In all these cases no part of the batch is applied.
     pub fn submit(&self, batch: WriteBatch) -> Result<Ticket> {
         self.submit_with(batch, Flush::Now)
     }
 
-    /// Like [`GroupLog::submit`], with a choice of who makes the batch durable.
+    /// Like [`GroupLog::submit`], with a choice of flush policy.
     ///
     /// # Errors
     /// As [`GroupLog::submit`].
@@ -113,7 +113,7 @@ impl GroupLog {
         Wait::block(|wait| self.shared.submit(&batch, flush, wait))
     }
 
-    /// Like [`GroupLog::submit`], but never waits: a batch that would have to wait is given back. See
+    /// Like [`GroupLog::submit`], but returns the batch instead of blocking under backpressure. See
     /// [`Wal::try_submit`].
     ///
     /// # Errors
@@ -124,11 +124,12 @@ impl GroupLog {
         TrySubmitError::or_batch(outcome, batch)
     }
 
-    /// Like [`GroupLog::submit`], for a task: the future waits for room without blocking the thread that polls it, and is
-    /// then ready with the ticket, which can be awaited in turn. See [`Wal::submit_async`].
+    /// The async form of [`GroupLog::submit`]. The future waits out backpressure without blocking
+    /// its thread, and resolves to the ticket, which can be awaited in turn. See
+    /// [`Wal::submit_async`].
     ///
-    /// The batch is compared with its groups when it gets its place. One that waits for long is more likely to meet
-    /// [`Error::BatchConflict`].
+    /// Conflicts are checked when the batch is assigned its LSN, so a long wait makes
+    /// [`Error::BatchConflict`] more likely.
     ///
     /// # Errors
     /// When polled: as [`GroupLog::submit`].
@@ -136,8 +137,8 @@ impl GroupLog {
         self.submit_async_with(batch, Flush::Now)
     }
 
-    /// Like [`GroupLog::submit_async`], with a choice of who makes the batch durable. [`Flush::ByCaller`] has the same
-    /// meaning as [`Flush::Now`], because a task never flushes.
+    /// Like [`GroupLog::submit_async`], with a choice of flush policy. [`Flush::ByCaller`] acts as
+    /// [`Flush::Now`], because a task never flushes.
     ///
     /// # Errors
     /// When polled: as [`GroupLog::submit`].
@@ -145,7 +146,7 @@ impl GroupLog {
         Submitting::new(self.shared.clone(), batch, flush)
     }
 
-    /// Durably removes a group and everything it has. The id can be used again.
+    /// Durably removes a group with its entries and state. The id can be reused.
     ///
     /// # Errors
     /// As [`WriteBatch::remove_group`] and [`GroupLog::commit`].
@@ -155,24 +156,24 @@ impl GroupLog {
         self.commit(batch).map(|_| ())
     }
 
-    /// Frees the segments that no group needs. Where it is worth it, live records in the oldest segments are
-    /// relocated: they are written again at the end of the log, a bounded number of bytes at a time. So a lagging
-    /// group cannot pin segments. Call this regularly, for example after each segment's worth of writes, or have it
-    /// called ([`GroupOptions::purge_in_background`]). The guide says
-    /// [how much space the log then takes](crate::guide::operating#freeing-space).
+    /// Garbage-collects the log: frees the segments that no group needs. Where it pays off, live
+    /// records in the oldest segments are relocated to the end of the log, a bounded number of
+    /// bytes per call, so that a lagging group cannot pin segments. Call this regularly, for
+    /// example after each segment's worth of writes, or use [`GroupOptions::purge_in_background`].
+    /// The guide gives the resulting [bound on disk usage](crate::guide::operating#freeing-space).
     ///
-    /// Appends and reads continue meanwhile.
+    /// Appends and reads continue during a purge.
     ///
     /// # Errors
-    /// [`Error::Log`] when the log below fails or finds damage in records to be relocated. Nothing is freed before
-    /// its replacement is durable.
+    /// [`Error::Log`] when the WAL fails or a record to be relocated is corrupt. No record is freed
+    /// before its replacement is durable.
     pub fn purge(&self) -> Result<PurgeReport> {
         self.shared.store().check_opener()?;
         self.shared.purge()
     }
 
-    /// Why the last purge by [`GroupOptions::purge_in_background`] failed, if it did. Nothing is lost: what should
-    /// have been freed is still there, and it will be retried.
+    /// The error of the last background purge ([`GroupOptions::purge_in_background`]), if it
+    /// failed. No data is lost: the segments remain, and the purge will be retried.
     #[must_use]
     pub fn background_purge_error(&self) -> Option<Error> {
         if let Err(other_process) = self.shared.store().check_opener() {
@@ -181,8 +182,8 @@ impl GroupLog {
         self.shared.purger().and_then(|purger| purger.last_error())
     }
 
-    /// Space usage: live and dead bytes of each segment, and what each group pins. Visits each group, but no entry
-    /// whose size is known.
+    /// Reports the live and dead bytes of each segment, and the segments that each group pins. It
+    /// visits every group, but reads only the records whose size is not yet known.
     ///
     /// # Errors
     /// [`Error::Log`] when a record's header cannot be read.
@@ -191,7 +192,7 @@ impl GroupLog {
         Ok(account(self.wal(), self.shared.store().groups.all(), Accuracy::Exact)?.space(self.wal()))
     }
 
-    /// [`GroupLog::space`], counted from the headers of all records: a check of that account.
+    /// Recomputes [`GroupLog::space`] from all record headers, as a cross-check.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -202,11 +203,11 @@ impl GroupLog {
         Ok(recount(self.shared.store())?.space(self.wal()))
     }
 
-    /// Copies the log into this directory, which must be empty or missing: all groups as they are at one moment, with
-    /// everything verified on the way.
+    /// Copies a consistent snapshot of all groups into `dir`, which must be empty or missing. Every
+    /// checksum is verified during the copy.
     ///
-    /// A replica restored from a backup has forgotten what it acknowledged since: read
-    /// [what to do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
+    /// A replica restored from a backup has lost the data that it acknowledged since. Read [what to
+    /// do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
     ///
     /// # Errors
     /// As [`Wal::backup`].
@@ -215,10 +216,10 @@ impl GroupLog {
         Ok(self.shared.store().wal.backup(dir)?)
     }
 
-    // For the layer of a protocol: see `protocol`.
+    // For protocol layers: see `protocol`.
 
-    /// Opens a log for a protocol: if `accept` has no objection to its groups, and before any record is changed. `open` opens the
-    /// log below.
+    /// Opens a log for a protocol layer. `open` opens the WAL. `accept` sees the replayed groups
+    /// before any record is changed, and must reject those that violate the protocol's rules.
     #[doc(hidden)]
     pub fn open_for<E: From<Error> + From<LogError> + fmt::Display>(
         options: &GroupOptions,
@@ -234,20 +235,22 @@ impl GroupLog {
         Ok(GroupLog { shared: Shared::of(store, below.has_threads(), after_purge)? })
     }
 
-    /// All groups, by ascending id, each as of a moment of its own.
+    /// The table of all groups. Each group is locked separately, so a scan is not a snapshot.
     #[doc(hidden)]
     pub fn all_groups(&self) -> &Groups {
         &self.shared.store().groups
     }
 
-    /// Whether the current process opened the log. In another process no lock may be taken.
+    /// Whether the current process opened the log. A forked child must not take any lock.
     #[doc(hidden)]
     pub fn is_here(&self) -> bool {
         self.shared.store().is_here()
     }
 
-    /// Like [`GroupLog::submit_with`], with a choice of how to wait for room; `None` if there is none, and `wait` does not block. `lost` is called
-    /// under the log's lock with each state of which a reset or a removal leaves nothing.
+    /// Like [`GroupLog::submit_with`], with a choice of how to wait under backpressure. Returns
+    /// `None` if the batch would block and `wait` does not. `lost` receives each state that a reset
+    /// or removal discards. It runs under the commit lock, so it must not block or call into the
+    /// log.
     #[doc(hidden)]
     pub fn submit_noting(
         &self,
@@ -259,14 +262,15 @@ impl GroupLog {
         self.shared.submit_noting(batch, flush, wait, lost)
     }
 
-    /// The log below. Other users may append to it: records without a label, or with kinds below 0x80, are theirs.
-    /// [`GroupLog::purge`] releases what no group needs, so other users must hold what they need with [`Wal::hold`].
+    /// The underlying WAL. The application may append its own records to it, without a label or
+    /// with a kind below 0x80. [`GroupLog::purge`] releases everything that no group needs, so such
+    /// records must be retained with [`Wal::hold`].
     #[must_use]
     pub fn wal(&self) -> &Wal {
         &self.shared.store().wal
     }
 
-    /// Makes everything submitted durable and closes the log; later calls of any handle fail.
+    /// Syncs all submitted batches and closes the log. Later calls on any handle fail.
     ///
     /// # Errors
     /// [`Error::Log`] when the last writes fail.
@@ -284,16 +288,16 @@ impl GroupOptions {
     /// Opens the log in this directory, creating it if it is missing.
     ///
     /// # Errors
-    /// [`Error::Log`] with an error of the log below: `Locked`, `Corruption`, and so on, also `UnknownCodec` or
-    /// `Undecodable` for a log made with a codec that is not given here, or has another key; [`Error::Incomplete`] when a
-    /// group is incomplete; [`Error::Content`] for a record of a newer release; [`Error::NotGroups`] for another
-    /// program's log.
+    /// [`Error::Log`] with an error of the WAL, such as `Locked` or `Corruption`, or `UnknownCodec`
+    /// or `Undecodable` if the log's codec is not configured or has the wrong key;
+    /// [`Error::Incomplete`] when a group is incomplete; [`Error::Content`] for a record from a
+    /// newer release; [`Error::NotGroups`] for another application's log.
     pub fn open(self, dir: impl AsRef<Path>) -> Result<GroupLog> {
         let disk = self.below().disk(dir.as_ref())?;
         self.open_on(disk)
     }
 
-    /// Opens the log in this directory on any file system.
+    /// Like [`GroupOptions::open`], on the given [`Disk`].
     ///
     /// # Errors
     /// As [`GroupOptions::open`].

@@ -1,9 +1,9 @@
 //! Many logs in one: groups of entries, for any protocol or none.
 //!
-//! A [`GroupLog`] keeps any number of groups in one write-ahead log. A group is a contiguous run of entries, each
-//! with an index and a term, an opaque kind and payload, and a small [`State`] for a protocol above. A [`WriteBatch`]
-//! changes any number of groups and becomes durable as a whole or not at all, with one sync. This crate's Raft
-//! layer is built on it, and so are [`streams`](crate::streams), for partitions of a broker or an outbox per receiver.
+//! A [`GroupLog`] stores any number of groups in one write-ahead log. A group is a contiguous
+//! sequence of entries plus a small [`State`]. Each entry has an index, a term, and an opaque kind
+//! and payload. A [`WriteBatch`] changes any number of groups atomically, with one sync. This
+//! crate's Raft layer and [`streams`](crate::streams) are built on groups.
 //!
 //! ```text
 //!   WriteBatch ── submit ──> Wal              one block, one sync, any number of groups
@@ -12,7 +12,7 @@
 //!                             positions of sealed segments: mapped, in place
 //! ```
 //!
-//! # Streams without a protocol
+//! # Example without a protocol
 //!
 //! ```
 //! use seawall::groups::GroupLog;
@@ -29,7 +29,7 @@
 //! assert_eq!(indexes, 0..2);
 //! assert_eq!(orders.entries(0..2, u64::MAX)?[1].payload, "order 18");
 //!
-//! // Drop what was consumed.
+//! // Drop the consumed entries.
 //! let mut batch = log.batch();
 //! batch.purge(1, orders.last()?.unwrap())?;
 //! log.commit(batch)?;
@@ -40,30 +40,43 @@
 //!
 //! # Order
 //!
-//! A batch is checked without a lock. At the moment it gets its place in the log, the groups are compared with the
-//! state that was checked, and updated. So they change in log order, and readers see what a restart would find.
-//! Entries are readable as soon as they are submitted. Only the ticket tells when they are durable.
+//! A batch is validated optimistically, without a lock. When it is assigned its LSN, its groups are
+//! checked for conflicting changes and then updated, under the commit lock. Groups therefore change
+//! in log order, and readers see the state that replay would produce. Entries are readable as soon
+//! as they are submitted; only the ticket says when they are durable.
 //!
-//! # Layers
+//! # Implementing a protocol
 //!
-//! Each module knows those above it in this list, and none below:
+//! This layer guarantees that a group's indexes are contiguous and that a batch is atomic. It does
+//! not interpret terms, kinds or fields. A protocol must ensure the rest:
 //!
-//! | | |
+//! | method | the protocol must ensure |
 //! |---|---|
-//! | `error`, `bytes`, `ids`, `state`, `stored` | errors; encoding of fields; maps by group id; positions, fields, the beginning of a log |
-//! | `codec` | encoding of records |
-//! | `terms`, `run`, `index` | positions and terms of a group's entries |
-//! | `summary` | what a segment does to each group, kept in its footer |
-//! | `listeners`, `contents` | who waits for an entry; one group in memory |
-//! | `replay`, `all` | from segments to groups; all groups |
-//! | `draft`, `ahead`, `staged` | a group as a batch sees it; which groups the processor fetches next; what a batch holds |
-//! | `store` | the log and its groups, shared by everything below |
-//! | `batch`, `entries` | changing and reading groups |
-//! | `space`, `recount`, `gauges` | which bytes are live |
-//! | `relocate`, `purge`, `purger` | what is freed, and when |
-//! | `shared`, `group`, `newest`, `log`, `submitting` | the shared part of the handles, the handles, and a submit that is awaited |
+//! | [`WriteBatch::append`], [`Appender::push`] | that terms follow its rules (they may decrease here), and that an append below the end replaces no committed entry |
+//! | [`WriteBatch::truncate`] | that no committed entry is removed |
+//! | [`WriteBatch::purge`] | that nobody needs the entries any more, and that the term is right if the position is beyond the last entry |
+//! | [`WriteBatch::set`] | that the value is valid, and that fields which must change together are set in one batch. A batch conflicts only on the [sets of fields](Field) that it writes, not on those it has read |
+//! | [`WriteBatch::reset`] | that the new state repeats every field that must survive |
+//! | [`WriteBatch::create_group`], [`WriteBatch::remove_group`] | that a reused id is not mistaken for the earlier group |
+//! | [`GroupLog::submit`] | that nothing is acknowledged before the ticket resolves, and that a batch is rebuilt after [`Error::BatchConflict`] |
+//! | [`Group::entries`], [`Group::state`] | that data which is not yet durable ([`Group::durable_end`]) is not treated as durable |
+//! | [`GroupLog::purge`] | that it is called regularly, or runs in the background |
+//!
+//! # Modules
+//!
+//! Each row depends only on the rows above it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `error`, `ids`, `state`, `options` | errors; maps by group id; positions and fields; options |
+//! | `codec` | the encoding of records |
+//! | `index`, `summary`, `subscribers` | groups in memory; a segment's effect on them, stored in its footer; tasks that wait for an entry |
+//! | `replay` | rebuilding the groups at open |
+//! | `inner`, `batch`, `read` | the WAL with its groups; writing; reading |
+//! | `purge`, `gauges` | space accounting, relocation and freeing segments |
+//! | `shared`, `group`, `find`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
-//! | `protocol` | what the layer of a protocol uses besides |
+//! | `protocol` | additional API for the protocol layers in this project |
 
 mod batch;
 mod codec;
@@ -111,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handles_and_batches_go_between_threads() {
+    fn handles_and_batches_are_send_and_sync() {
         fn shared<T: Send + Sync + 'static>() {}
         shared::<GroupLog>();
         shared::<Group>();

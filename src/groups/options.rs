@@ -8,13 +8,14 @@ const RELOCATE: u64 = 8 << 20;
 /// Limits of a purge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PurgeLimits {
-    /// Bytes relocated by one call; more only to keep pace with appends.
+    /// Bytes relocated per call. It is exceeded only to keep pace with appends.
     pub(super) relocate: u64,
     /// A group with more live bytes than this is reported.
     pub(super) group: u64,
-    /// A thread purges each time this many bytes were appended.
+    /// The background thread purges each time this many bytes have been appended.
     pub(super) every: Option<u64>,
-    /// Whether a log may be opened that has records and never had a group. A purge frees those that are not held.
+    /// Whether to open a log that has records but never had a group. A purge frees those records
+    /// unless they are held.
     pub(super) free_others: bool,
 }
 
@@ -53,16 +54,17 @@ impl GroupOptions {
         GroupOptions::default()
     }
 
-    /// Options of the log below. The log of groups sets its summarizer.
+    /// Options for the underlying WAL. Its summarizer is replaced by that of the groups layer.
     #[must_use]
     pub fn wal(mut self, options: Options) -> Self {
         self.wal = options;
         self
     }
 
-    /// Maximum bytes relocated by one [`GroupLog::purge`](super::GroupLog::purge) (8 MiB). If more than a quarter of
-    /// that was appended since the previous call, it is up to four times the appended bytes, so that disk usage does
-    /// not run away. 0 turns relocation off: then a lagging group pins segments and is reported.
+    /// The maximum number of bytes that one [`GroupLog::purge`](super::GroupLog::purge) relocates
+    /// (default 8 MiB). To keep disk usage bounded, the limit rises to four times the bytes
+    /// appended since the previous call if that is larger. 0 disables relocation: a lagging group
+    /// then pins segments, and is reported.
     #[must_use]
     pub fn max_relocated_size(mut self, bytes: u64) -> Self {
         self.purge.relocate = bytes;
@@ -77,27 +79,29 @@ impl GroupOptions {
         self
     }
 
-    /// Starts a thread that purges each time `bytes` were appended, and half a second after entries were purged or
-    /// groups removed. A segment's size is a good value; with a larger one the log may take more space by the excess. By
-    /// default only [`GroupLog::purge`](super::GroupLog::purge) frees segments. Errors are available from
-    /// [`GroupLog::background_purge_error`](super::GroupLog::background_purge_error). A log without threads (a
-    /// simulation) has no such thread either.
+    /// Starts a thread that purges each time `bytes` have been appended, and half a second after
+    /// entries are purged or groups removed. The segment size is a good value; a larger one raises
+    /// disk usage by the difference. By default only [`GroupLog::purge`](super::GroupLog::purge)
+    /// frees segments. Errors are available from
+    /// [`GroupLog::background_purge_error`](super::GroupLog::background_purge_error). The option
+    /// has no effect on a log that runs without threads.
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.purge.every = Some(bytes);
         self
     }
 
-    /// Whether a log that has records, but none of a group, may be opened. Normally it is another program's, and refused:
-    /// a purge frees every record that no group needs and that is not held ([`Wal::hold`](crate::Wal::hold)). Allow it
-    /// to add groups to a log that you have written with [`Wal`](crate::Wal).
+    /// Whether to open a log that has records but no group records. By default such a log is
+    /// assumed to belong to another application and is rejected, because a purge frees every record
+    /// that no group needs and that is not held ([`Wal::hold`](crate::Wal::hold)). Enable this to
+    /// add groups to a log that you wrote with [`Wal`](crate::Wal).
     #[must_use]
     pub fn allow_other_records(mut self, yes: bool) -> Self {
         self.purge.free_others = yes;
         self
     }
 
-    /// Without a thread that purges.
+    /// Disables the background purge thread.
     #[doc(hidden)]
     pub fn purged_by_hand(mut self) -> Self {
         self.purge.every = None;

@@ -1,16 +1,17 @@
-//! What the layer of a protocol, as Raft is one, uses of this one besides the documented API. It may change in any release.
+//! The additional API that this project's protocol layers, such as Raft, use. It may change in any
+//! release.
 //!
-//! | for | there is |
+//! | purpose | API |
 //! |---|---|
-//! | opening a log whose groups follow the protocol's rules | `GroupLog::{open_for, all_groups}`, and [`AfterPurge`] for its own files |
-//! | looking at a group that does not change meanwhile | `Group::{read, read_last, read_each}`, [`Contents`] |
-//! | checking an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
-//! | writing to a full disk what must be there before space can be freed | `WriteBatch::lead_to_room` |
-//! | learning which states a batch has replaced | `GroupLog::submit_noting` |
-//! | reading a log that is not open | `GroupView::{contents, get, remove}`, [`Kind`] of a record |
-//! | adding to what is verified and repaired | [`verify_for`], [`Damage`] |
-//! | encoding its fields and files | [`Cursor`], [`Put`] |
-//! | saying that a group lacks something | [`incomplete`] |
+//! | validate the protocol's rules at open | `GroupLog::{open_for, all_groups}`, and `AfterPurge` to clean up its own files |
+//! | read a group under its lock | `Group::{read, read_last, read_each}`, `Contents` |
+//! | validate an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
+//! | write to a full disk in order to free space | `WriteBatch::allow_reserve` |
+//! | learn which states a batch discarded | `GroupLog::submit_noting` |
+//! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind` |
+//! | extend verification and repair | `verify_for`, `Damage` |
+//! | encode its fields and files | `Cursor`, `Put` |
+//! | report an incomplete group | `incomplete` |
 
 pub use super::codec::fields::{Cursor, Put};
 pub use super::codec::{Kind, StateKind};

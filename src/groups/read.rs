@@ -1,7 +1,8 @@
-//! Reads the entries of a group.
+//! The read path for a group's entries.
 //!
-//! A position may come from a mapped summary, of which only the head was verified. So the label of each record must
-//! confirm group, index and term, and a wrong address is reported as damage to the index it came from.
+//! An entry's LSN may come from a mapped summary, of which only the head is checksummed at open.
+//! The label of each record must therefore confirm its group, index and term. A wrong LSN is
+//! reported as corruption of the summary that supplied it.
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,10 +14,10 @@ use super::state::EntryKind;
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, StreamRange};
 
-/// Number of positions looked up under one lock.
+/// Number of positions pass up under one lock.
 const STRIDE: usize = 256;
 
-/// Number of entries by which records are prefetched: where groups interleave, each lies on a different page.
+/// Prefetch distance, in entries. When groups interleave, each entry is on a different page.
 const AHEAD: usize = 4;
 
 /// An entry whose record was verified.
@@ -44,7 +45,7 @@ impl<'a> Entries<'a> {
         Entries { store, group }
     }
 
-    /// Passes the existing entries of `range` to `each`, one by one, until `each` stops it.
+    /// Passes each existing entry of `range` to `each`, until `each` breaks.
     #[inline]
     pub(super) fn read<E: From<Error>>(
         &self,
@@ -98,13 +99,15 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// The error if the record at `lsn` is not the entry `index` that an index promises. It names the file of that
-    /// index, because a damaged one may give any address; if the file is unknown, the log's directory.
+    /// The error for a record at `lsn` that is not entry `index`. It names the file of the summary
+    /// that supplied the LSN, because a corrupt summary can point anywhere, or the log's directory
+    /// if that file is unknown.
     fn corruption(&self, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
         misplaced(self.store, self.group.id, index, lsn, summary)
     }
 
-    /// Whether `lsn` lies in the segment that begins at `first`, as every address in its summary must.
+    /// Whether `lsn` is in the segment that begins at `first`, as every LSN in that segment's
+    /// summary must be.
     fn lies_in(&self, first: Lsn, lsn: Lsn) -> bool {
         self.store.wal.segments().iter().any(|s| s.first_lsn == first && (first..s.end_lsn).contains(&lsn))
     }
@@ -133,7 +136,8 @@ impl<'a> Entries<'a> {
         self.corruption(index, lsn, summary)
     }
 
-    /// Handles an entry whose record was at `lsn` a moment ago and cannot be read there, for this reason.
+    /// Handles a failed read at `lsn`: retries if the entry has been relocated, and otherwise
+    /// classifies `error`.
     #[cold]
     fn moved(
         &self,
@@ -147,19 +151,20 @@ impl<'a> Entries<'a> {
             let contents = self.group.contents.read();
             self.check_range(index, &contents)?;
             match contents.positions.lsn(index) {
-                // It was relocated, and its old place released, since the position was looked up.
+                // The entry was relocated, and its old segment released, after the lookup.
                 Some(now) if now != lsn && contents.terms.get(index) == Some(term) => lsn = now,
                 Some(now) if now == lsn => {
                     let summary = contents.positions.summarized_in(index);
                     drop(contents);
-                    // An address outside its segment is the summary's fault, whatever was found there.
-                    let astray = summary.is_some_and(|first| !self.lies_in(first, lsn));
+                    // An LSN outside its segment means that the summary is corrupt, whatever the
+                    // read returned.
+                    let outside_segment = summary.is_some_and(|first| !self.lies_in(first, lsn));
                     let nothing =
                         matches!(error, crate::Error::NotFound { .. } | crate::Error::Released { .. });
-                    let wrong = astray || nothing;
+                    let wrong = outside_segment || nothing;
                     return Err(if wrong { self.corruption(index, lsn, summary) } else { error.into() });
                 }
-                // It was overwritten in the meantime.
+                // The entry was overwritten after the lookup.
                 _ => return Err(error.into()),
             }
             drop(contents);
@@ -179,8 +184,8 @@ pub(super) fn entry_kind(label: Option<Label>, group: u64, index: u64, term: u64
     if is_it { Kind::entry(label.kind) } else { None }
 }
 
-/// The error if the record at `lsn` is not the entry that an index promises; `summary` is the beginning of the
-/// segment whose mapped summary was used, if any.
+/// The error for a record at `lsn` that is not the expected entry. `summary` is the first LSN of
+/// the segment whose mapped summary supplied `lsn`, if any.
 pub(super) fn misplaced(store: &Store, group: u64, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
     let wal = &store.wal;
     let place = summary.unwrap_or(lsn);

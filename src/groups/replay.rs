@@ -1,12 +1,12 @@
-//! Replay: from segments to groups, at open.
+//! Replay: rebuilds the groups from the segments at open.
 //!
-//! Each segment is represented by its summary: the footer's, or one made from its records. For each
-//! group, summaries are applied oldest first. Older segments may have been released; what remains of the groups in
-//! them is either completed by a later State record, or belongs to a group that is removed later. Nothing else is
-//! tolerated: in the end every group must be complete.
+//! Each segment is represented by its summary, taken from its footer or built from its records. For
+//! each group, summaries are applied oldest first. Older segments may have been released. A group
+//! that began in them must either be completed by a later State record or be removed later: at the
+//! end, every group must be complete.
 //!
-//! A summary lists its groups by ascending id, so all summaries are read in parallel and groups are built one after
-//! the other. With many groups this suits the processor's caches, and each core can build a range of ids.
+//! A summary lists its groups by ascending id, so replay is a k-way merge that builds one group at
+//! a time. With many groups this is cache-friendly, and each core can build its own range of ids.
 //!
 //! ```text
 //!   segment 5:   1   3   4       7           |
@@ -14,8 +14,8 @@
 //!   segment 8:       3   4           9       v
 //! ```
 //!
-//! A removed group leaves no residue: the record of its removal is younger than all its other records, and a release
-//! frees the oldest first. As long as any of those is left, so is the removal.
+//! A removed group cannot reappear. Its removal record is newer than all its other records, and
+//! segments are released oldest first, so the removal outlives them.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -32,11 +32,11 @@ use crate::error::Error as LogError;
 use crate::wal::parallel::Cores;
 use crate::{FoundLog, Lsn, SegmentReader, Summary};
 
-/// A segment without a footer that holds less than twice this is read by one core.
-const LEAST_PIECE: u64 = 2 << 20;
+/// A segment without a footer is scanned in parallel pieces of at least this size.
+const MIN_PIECE: u64 = 2 << 20;
 
-/// Fewer groups than this are built by one core.
-const LEAST_GROUPS: usize = 500;
+/// The minimum number of groups per core.
+const MIN_GROUPS: usize = 500;
 
 /// All groups.
 const ALL_IDS: RangeInclusive<u64> = 0..=u64::MAX;
@@ -44,56 +44,61 @@ const ALL_IDS: RangeInclusive<u64> = 0..=u64::MAX;
 /// Fills `groups` with the contents of the log.
 pub(super) fn replay(log: &FoundLog, groups: &Groups, cores: Cores) -> Result<()> {
     let mut parts = parts_of(log.segments(), cores)?;
-    let by_cores = |parts: &[Part]| merge_by(parts, &ranges_for(parts, cores, LEAST_GROUPS), cores);
-    let merged = merge_trusting(&mut parts, by_cores, Part::of_records)?;
+    let by_cores = |parts: &[Part]| merge_by(parts, &ranges_for(parts, cores, MIN_GROUPS), cores);
+    let merged = merge_with_fallback(&mut parts, by_cores, Part::of_records)?;
     for (id, contents) in &merged {
-        contents.verify_whole(*id)?;
+        contents.verify_complete(*id)?;
     }
     check_codec(log, &merged)?;
     groups.put_all(merged.into_iter().map(|(id, contents)| SharedGroup::new(id, contents)));
     Ok(())
 }
 
-/// Refuses a log whose newest State cannot be decoded. If all segments have footers, nothing else is decoded at open. The log could then be
-/// opened without its key, and would store new entries in plain text. A log that got its codec later passes until a purge has rewritten that State.
+/// Rejects a log whose newest State record cannot be decoded. If all segments have footers, open
+/// decodes nothing else, so an encrypted log could be opened without its key and would then store
+/// new entries in plain text. If the codec was added later, the check takes effect once a purge has
+/// rewritten that State.
 fn check_codec(log: &FoundLog, groups: &Merged) -> Result<()> {
     let states = groups.iter().filter_map(|(_, contents)| contents.record);
     let Some(newest) = states.map(|record| record.lsn).max() else { return Ok(()) };
     match log.read(newest) {
-        // What a footer describes is not verified at open: reads and `verify` find the damage.
+        // Open does not verify segments that have a footer. Reads and `verify` report their
+        // corruption.
         Ok(_) | Err(LogError::Corruption(_)) => Ok(()),
         Err(e) => Err(e.into()),
     }
 }
 
-/// Merges the summaries; a footer's summary that cannot be decoded is replaced by what `read` makes from the records.
-fn merge_trusting(
+/// Merges the summaries. If a footer's summary cannot be decoded, `read` rebuilds it from the
+/// records and the merge restarts.
+fn merge_with_fallback(
     parts: &mut [Part],
-    mut merge: impl FnMut(&[Part]) -> std::result::Result<Merged, Halt>,
+    mut merge: impl FnMut(&[Part]) -> std::result::Result<Merged, MergeError>,
     mut read: impl FnMut(&SegmentReader) -> Result<Part>,
 ) -> Result<Merged> {
     loop {
-        let halt = match merge(parts) {
+        let failure = match merge(parts) {
             Ok(merged) => return Ok(merged),
-            Err(halt) => halt,
+            Err(failure) => failure,
         };
-        let unreadable = match &halt {
-            Halt::Unreadable { part, .. } => parts.get_mut(*part).filter(|part| part.from_footer),
-            Halt::Contradiction(_) => None,
+        let unreadable = match &failure {
+            MergeError::Unreadable { part, .. } => parts.get_mut(*part).filter(|part| part.from_footer),
+            MergeError::Contradiction(_) => None,
         };
-        let Some(part) = unreadable else { return Err(halt.into_error()) };
+        let Some(part) = unreadable else { return Err(failure.into_error()) };
         *part = read(&part.segment)?;
     }
 }
 
-/// The groups of these segments, oldest first, using the summaries in which every byte verifies.
+/// Replays these segments, oldest first. A footer's summary is used only if all of it passes its
+/// checksums.
 pub(super) fn of_segments(segments: &[SegmentReader]) -> Result<Merged> {
     let parts =
         segments.iter().filter(|s| s.first_lsn() < s.end_lsn()).map(|segment| match segment.summary() {
             Some(summary) => Ok(Part::of_footer(segment, summary)),
             None => Part::of_records(segment),
         });
-    merge_trusting(&mut parts.collect::<Result<Vec<_>>>()?, merge, Part::of_records)
+    merge_with_fallback(&mut parts.collect::<Result<Vec<_>>>()?, merge, Part::of_records)
 }
 
 /// The summary of a segment, or of some blocks of one.
@@ -101,24 +106,25 @@ pub(super) fn of_segments(segments: &[SegmentReader]) -> Result<Merged> {
 pub(super) struct Part {
     segment: SegmentReader,
     summary: Summary,
-    /// It may have been written by another version of this crate. If it cannot be decoded, it counts as missing.
+    /// A footer may come from another version of this crate. If it cannot be decoded, it is treated
+    /// as missing.
     from_footer: bool,
 }
 
 impl Part {
-    /// The one in the segment's footer.
+    /// Uses the summary in the segment's footer.
     fn of_footer(segment: &SegmentReader, summary: Summary) -> Part {
         Part { segment: segment.clone(), summary, from_footer: true }
     }
 
-    /// Makes a part from the segment's records.
+    /// Builds the summary from the segment's records.
     pub(super) fn of_records(segment: &SegmentReader) -> Result<Part> {
         Part::of_piece(segment, &(segment.first_lsn()..segment.end_lsn()))
     }
 
-    /// Makes a part from the readable records of the segment.
-    fn of_rest(segment: &SegmentReader, wrong: &mut Vec<Error>) -> Result<Part> {
-        let (summary, found) = builder::summarize_rest(segment)?;
+    /// Builds the summary from the segment's readable records, and adds the problems to `wrong`.
+    fn salvage(segment: &SegmentReader, wrong: &mut Vec<Error>) -> Result<Part> {
+        let (summary, found) = builder::summarize_readable(segment)?;
         wrong.extend(found);
         Ok(Part { segment: segment.clone(), summary: summary.encode(), from_footer: false })
     }
@@ -129,13 +135,14 @@ impl Part {
     }
 }
 
-/// What a part is made from.
+/// The source of a [`Part`].
 enum Source {
     Footer(Summary),
     Records(Range<Lsn>),
 }
 
-/// The non-empty segments, oldest first. One without a footer is read by all cores, and then is several parts.
+/// The summaries of the non-empty segments, oldest first. A segment without a footer is scanned in
+/// parallel and yields several parts.
 fn parts_of(segments: &[SegmentReader], cores: Cores) -> Result<Vec<Part>> {
     let mut sources = Vec::new();
     for segment in segments.iter().filter(|s| s.first_lsn() < s.end_lsn()) {
@@ -143,7 +150,7 @@ fn parts_of(segments: &[SegmentReader], cores: Cores) -> Result<Vec<Part>> {
             sources.push((segment, Source::Footer(summary)));
             continue;
         }
-        for blocks in segment.pieces(cores.get(), LEAST_PIECE)? {
+        for blocks in segment.pieces(cores.get(), MIN_PIECE)? {
             sources.push((segment, Source::Records(blocks)));
         }
     }
@@ -156,86 +163,87 @@ fn parts_of(segments: &[SegmentReader], cores: Cores) -> Result<Vec<Part>> {
 /// The result of merging the summaries of a log: groups by ascending id. Completeness is not checked.
 pub(super) type Merged = Vec<(u64, Contents)>;
 
-/// Why no groups can be built.
+/// The reason why a merge failed.
 #[derive(Debug)]
-pub(super) enum Halt {
-    /// The summary with this number cannot be decoded.
+pub(super) enum MergeError {
+    /// The summary at index `part` cannot be decoded.
     Unreadable { part: usize, problem: ContentProblem },
     /// The summaries can be decoded but contradict each other.
     Contradiction(Error),
 }
 
-impl From<crate::Error> for Halt {
-    fn from(error: crate::Error) -> Halt {
-        Halt::Contradiction(error.into())
+impl From<crate::Error> for MergeError {
+    fn from(error: crate::Error) -> MergeError {
+        MergeError::Contradiction(error.into())
     }
 }
 
-impl Halt {
+impl MergeError {
     pub(super) fn into_error(self) -> Error {
         match self {
-            // A footer that cannot be decoded is replaced by what its segment's records say, so this one was made
-            // just now.
-            Halt::Unreadable { problem, .. } => {
+            // An undecodable footer is replaced by a summary built from the records, so this
+            // summary was built by this process.
+            MergeError::Unreadable { problem, .. } => {
                 Error::internal(format!("the summary of a segment's records cannot be decoded: {problem}"))
             }
-            Halt::Contradiction(error) => error,
+            MergeError::Contradiction(error) => error,
         }
     }
 }
 
-/// A summary being read.
+/// A cursor over one summary.
 struct Reading<'a> {
     part: usize,
     array: Arc<SegmentPositions>,
     effects: Effects<'a>,
-    /// The last group that is wanted.
+    /// The highest group id to read.
     last: u64,
-    /// Read but not applied yet.
+    /// The effect that has been read but not yet applied.
     next: Effect,
 }
 
-/// The groups of these segments as far as they can be read, and the problems: damage, and contradictions to what was
-/// read before. For each group only the first problem is reported, and the group is as it was before it.
-pub(super) fn of_rest(segments: &[SegmentReader]) -> Result<(Merged, Vec<Error>)> {
+/// Salvages the groups of these segments. Also returns the problems found: corruption, and records
+/// that contradict earlier ones. Only the first problem of each group is reported, and the group
+/// keeps the state it had before that problem.
+pub(super) fn salvage(segments: &[SegmentReader]) -> Result<(Merged, Vec<Error>)> {
     let (mut parts, mut wrong) = (Vec::new(), Vec::new());
     for segment in segments.iter().filter(|s| s.first_lsn() < s.end_lsn()) {
-        // Where there is a good footer, it describes what the segment held, damaged or not.
+        // A valid footer describes the segment's contents even if its records are corrupt.
         let part = match segment.summary() {
             Some(summary) => Part::of_footer(segment, summary),
-            None => Part::of_rest(segment, &mut wrong)?,
+            None => Part::salvage(segment, &mut wrong)?,
         };
         parts.push(part);
     }
     let mut contradictions = Vec::new();
     let merge = |parts: &[Part]| {
-        // Those of an attempt that was given up are found again.
+        // A restarted merge finds the same contradictions again.
         contradictions.clear();
         merge_with(parts, &ALL_IDS, &mut |error| {
             contradictions.push(error);
             Ok(())
         })
     };
-    let merged = merge_trusting(&mut parts, merge, |segment| Part::of_rest(segment, &mut wrong))?;
+    let merged = merge_with_fallback(&mut parts, merge, |segment| Part::salvage(segment, &mut wrong))?;
     wrong.append(&mut contradictions);
     Ok((merged, wrong))
 }
 
 /// Merges the summaries of segments, oldest first.
-pub(super) fn merge(parts: &[Part]) -> std::result::Result<Merged, Halt> {
+pub(super) fn merge(parts: &[Part]) -> std::result::Result<Merged, MergeError> {
     merge_strictly(parts, &ALL_IDS)
 }
 
-fn merge_strictly(parts: &[Part], ids: &RangeInclusive<u64>) -> std::result::Result<Merged, Halt> {
-    merge_with(parts, ids, &mut |error| Err(Halt::Contradiction(error)))
+fn merge_strictly(parts: &[Part], ids: &RangeInclusive<u64>) -> std::result::Result<Merged, MergeError> {
+    merge_with(parts, ids, &mut |error| Err(MergeError::Contradiction(error)))
 }
 
-/// Like [`merge`], with a core for each of these ranges, which together are all ids.
+/// Like [`merge`], with one core per range. The ranges must cover all ids.
 fn merge_by(
     parts: &[Part],
     ranges: &[RangeInclusive<u64>],
     cores: Cores,
-) -> std::result::Result<Merged, Halt> {
+) -> std::result::Result<Merged, MergeError> {
     let merged = cores.map(ranges, |ids| merge_strictly(parts, ids))?.into_iter();
     let joined = merged.reduce(|mut all, more| {
         all.extend(more);
@@ -244,8 +252,8 @@ fn merge_by(
     Ok(joined.unwrap_or_default())
 }
 
-/// Splits the ids into ranges, at most one for each core. All have about as many groups, but at least `least`; this is
-/// judged by the longest summary.
+/// Splits the id space into at most one range per core, each with about the same number of groups
+/// and at least `least`. The longest summary serves as the sample.
 fn ranges_for(parts: &[Part], cores: Cores, least: usize) -> Vec<RangeInclusive<u64>> {
     let longest = parts.iter().max_by_key(|part| part.summary.head.len());
     let mut ranges = Vec::new();
@@ -269,34 +277,34 @@ fn ranges_for(parts: &[Part], cores: Cores, least: usize) -> Vec<RangeInclusive<
 fn merge_with(
     parts: &[Part],
     ids: &RangeInclusive<u64>,
-    contradiction: &mut dyn FnMut(Error) -> std::result::Result<(), Halt>,
-) -> std::result::Result<Merged, Halt> {
+    contradiction: &mut dyn FnMut(Error) -> std::result::Result<(), MergeError>,
+) -> std::result::Result<Merged, MergeError> {
     let mut merged = Merged::new();
     let mut readings = Vec::with_capacity(parts.len());
     let mut queue = BinaryHeap::with_capacity(parts.len());
     for (part, of) in parts.iter().enumerate() {
-        let unreadable = |problem| Halt::Unreadable { part, problem };
+        let unreadable = |problem| MergeError::Unreadable { part, problem };
         let (array, mut effects) = Effects::of(of.segment.id(), &of.summary).map_err(unreadable)?;
         effects.pass_while(|id| id < *ids.start()).map_err(unreadable)?;
         let mut reading = Reading { part, array, effects, last: *ids.end(), next: Effect::default() };
         queue.extend(reading.advance()?.map(|group| Reverse((group, part))));
         readings.push(reading);
     }
-    let (mut made, mut spoilt): (Option<(u64, Option<Contents>)>, _) = (None, false);
+    let (mut made, mut broken): (Option<(u64, Option<Contents>)>, _) = (None, false);
     while let Some(mut first) = queue.peek_mut() {
         let Reverse((id, part)) = *first;
         let Some(reading) = readings.get_mut(part) else {
-            return Err(Halt::Contradiction(Error::internal("a summary is queued that is not being read")));
+            return Err(MergeError::Contradiction(Error::internal("a summary is queued that is not being read")));
         };
         if made.as_ref().is_none_or(|(of, _)| *of != id) {
             keep(&mut merged, made.replace((id, None)));
-            spoilt = false;
+            broken = false;
         }
-        spoilt &= reading.next.before != Before::Gone;
-        if let Some((_, group)) = made.as_mut().filter(|_| !spoilt)
+        broken &= reading.next.before != Before::Gone;
+        if let Some((_, group)) = made.as_mut().filter(|_| !broken)
             && let Err(error) = apply(group, id, &reading.next, &reading.array)
         {
-            spoilt = true;
+            broken = true;
             contradiction(error)?;
         }
         match reading.advance()? {
@@ -316,21 +324,22 @@ fn keep(merged: &mut Merged, made: Option<(u64, Option<Contents>)>) {
 }
 
 impl Reading<'_> {
-    /// Reads what the segment did to its next group; returns that group, or `None` after the last one wanted.
-    fn advance(&mut self) -> std::result::Result<Option<u64>, Halt> {
+    /// Reads the segment's effect on its next group. Returns that group's id, or `None` at the end
+    /// of the range.
+    fn advance(&mut self) -> std::result::Result<Option<u64>, MergeError> {
         match self.effects.next() {
             Some(Ok((group, _))) if group > self.last => Ok(None),
             Some(Ok((group, effect))) => {
                 self.next = effect;
                 Ok(Some(group))
             }
-            Some(Err(problem)) => Err(Halt::Unreadable { part: self.part, problem }),
+            Some(Err(problem)) => Err(MergeError::Unreadable { part: self.part, problem }),
             None => Ok(None),
         }
     }
 }
 
-/// Applies what one segment did to one group, existing or not.
+/// Applies one segment's effect to one group, which need not exist yet.
 fn apply(
     group: &mut Option<Contents>,
     id: u64,
@@ -347,7 +356,7 @@ fn apply(
     if let Some((record, root)) = &effect.root {
         match effect.before {
             Before::EntriesGone => group.reset(root.clone(), *record),
-            Before::Stands | Before::Gone => group.restate(root.clone(), *record),
+            Before::Unchanged | Before::Gone => group.restate(root.clone(), *record),
         }
     }
     // Appended entries replace nothing that was relocated into the same segment: see `summary`.
@@ -360,7 +369,7 @@ fn apply(
         })?;
     }
     match &effect.suffix {
-        Suffix::Stands => {}
+        Suffix::Unchanged => {}
         Suffix::Cut(first) => group.cut_for(*first),
         Suffix::Replaced(range) => {
             group.cut_for(range.slice.first);
@@ -373,7 +382,7 @@ fn apply(
     group.change(&effect.state);
     // A State in the middle of the segment may have purged some of its entries.
     group.trim();
-    // What is found at open is durable.
+    // Everything found at open is durable.
     group.reset_lsn = None;
     Ok(())
 }
@@ -386,7 +395,7 @@ mod tests {
     use crate::groups::{GroupLog, GroupOptions};
     use crate::{Options, Wal};
 
-    /// Everything replay knows about a group: State, its position, terms, positions.
+    /// The result of replay for one group: its State, the State's location, terms and LSNs.
     type Shape = (u64, Root, Option<Stored>, Vec<(u64, u64)>, Option<u64>, Vec<Lsn>);
 
     fn shapes(merged: Merged) -> Vec<Shape> {
@@ -462,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_in_pieces_makes_the_groups_that_the_whole_makes() {
+    fn replay_in_pieces_matches_replay_of_whole_segments() {
         let dir = tempfile::tempdir().unwrap();
         let log = history(&dir);
         let wal = log.wal();
@@ -477,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_in_ranges_are_the_groups_of_the_whole() {
+    fn parallel_merge_matches_sequential_merge() {
         let dir = tempfile::tempdir().unwrap();
         let log = history(&dir);
         let parts = in_pieces(log.wal(), 1);
@@ -495,23 +504,23 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_that_does_not_read_to_its_end_is_as_good_as_none() {
+    fn undecodable_footer_falls_back_to_the_records() {
         let dir = tempfile::tempdir().unwrap();
         let log = history(&dir);
         let mut parts = in_pieces(log.wal(), 1);
         let whole = shapes(merge(&parts).unwrap());
-        let spoilt = parts.len() / 2;
-        let (good, from) = (parts[spoilt].summary.clone(), parts[spoilt].segment.clone());
+        let broken = parts.len() / 2;
+        let (good, from) = (parts[broken].summary.clone(), parts[broken].segment.clone());
         let cut = good.head.slice(..good.head.len() - 3);
-        parts[spoilt].summary.head = cut.clone();
-        let halt = merge(&parts).unwrap_err();
-        assert!(matches!(halt, Halt::Unreadable { part, .. } if part == spoilt), "{halt:?}");
-        parts[spoilt].from_footer = true;
-        assert_eq!(shapes(merge_trusting(&mut parts, merge, Part::of_records).unwrap()), whole);
-        assert!(!parts[spoilt].from_footer);
-        parts[spoilt] =
+        parts[broken].summary.head = cut.clone();
+        let failure = merge(&parts).unwrap_err();
+        assert!(matches!(failure, MergeError::Unreadable { part, .. } if part == broken), "{failure:?}");
+        parts[broken].from_footer = true;
+        assert_eq!(shapes(merge_with_fallback(&mut parts, merge, Part::of_records).unwrap()), whole);
+        assert!(!parts[broken].from_footer);
+        parts[broken] =
             Part { segment: from, summary: Summary { head: cut, body: good.body }, from_footer: false };
-        let refused = merge_trusting(&mut parts, merge, Part::of_records).unwrap_err();
+        let refused = merge_with_fallback(&mut parts, merge, Part::of_records).unwrap_err();
         assert!(matches!(refused, Error::Log(crate::Error::Internal { .. })), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! The shared part of the handles on a log of groups: the store, and the purge thread.
+//! `Shared`: the state common to all handles, namely the store and the purge thread.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use super::purge::{PurgeReport, purge};
 use super::state::State;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
-/// Owned by every handle of the program. A clone is another handle on the same log.
+/// Owned by every public handle. Clones refer to the same log.
 #[derive(Clone)]
 pub(super) struct Shared {
-    /// Dropped before `store`; joins the purge thread, which has a handle without a purger.
+    /// Dropped before `store`, which joins the purge thread. That thread's own handle has `None`
+    /// here.
     purger: Option<Arc<Purger>>,
     store: Arc<Store>,
     after_purge: Option<AfterPurge>,
@@ -25,12 +26,12 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// What a protocol does after each purge, such as removing files of its own that nothing refers to any more.
+/// A protocol's hook that runs after each purge, for example to delete its unreferenced files.
 #[doc(hidden)]
 pub type AfterPurge = Arc<dyn Fn(&Wal) + Send + Sync>;
 
 impl Shared {
-    /// The handles on an open log. Starts the purge thread, if there is to be one.
+    /// Wraps an open store, and starts the purge thread if one is configured.
     pub(super) fn of(
         store: Arc<Store>,
         has_threads: bool,
@@ -53,7 +54,7 @@ impl Shared {
         Ok(report)
     }
 
-    /// Submits a batch to the log; `None` if there is no room, and `wait` does not block.
+    /// Submits a batch. Returns `None` if the batch would block and `wait` does not.
     pub(super) fn submit(
         &self,
         batch: &WriteBatch,
@@ -63,7 +64,8 @@ impl Shared {
         self.submit_noting(batch, flush, wait, &mut |_, _| {})
     }
 
-    /// The same. `lost` is called under the log's lock with each state of which a reset or a removal leaves nothing.
+    /// Like [`Shared::submit`]. `lost` is called under the commit lock with each state that a reset
+    /// or removal discards.
     pub(super) fn submit_noting(
         &self,
         batch: &WriteBatch,
@@ -78,7 +80,7 @@ impl Shared {
         let how = SubmitOptions::new().flush(flush).from_reserve(batch.may_use_reserve());
         let ticket = batch.submit(how, wait, lost)?;
         if let (Some(ticket), Some(purger)) = (&ticket, &self.purger) {
-            purger.submitted(ticket.end(), batch.frees_room());
+            purger.submitted(ticket.end(), batch.frees_space());
         }
         Ok(ticket)
     }

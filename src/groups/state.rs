@@ -1,8 +1,8 @@
 //! The state of a group: everything except its entries.
 //!
-//! A protocol keeps what it must remember in a group's [`State`]: up to twelve numbered fields, each a position and a
-//! few bytes that only the protocol interprets. A field is replaced as a whole. So this layer can carry a state
-//! along, assemble it from the records that changed it, and show it, without knowing the protocol.
+//! A protocol stores its metadata in a group's [`State`]: up to twelve numbered fields, each with a
+//! position and a few opaque bytes. A field is always replaced as a whole. This layer can therefore
+//! relocate, replay and display a state without knowing the protocol.
 //!
 //! ```text
 //!  packed, by ascending number:   number u8 | index varint | term varint | length varint | bytes
@@ -53,16 +53,18 @@ impl EntryKind {
 
 /// A field of a group's state.
 ///
-/// There are twelve, in three sets of four. Two batches built concurrently conflict if both change fields of one set:
-/// the first set belongs with the entries (appending, truncating), the second with purging, the third is independent.
-/// So threads with separate concerns do not get in each other's way.
+/// There are twelve fields in three sets of four. Two concurrently built batches conflict if both
+/// write to the same set. Fields 0 to 3 share their set with the entries (append, truncate), fields
+/// 4 to 7 with the purge position, and fields 8 to 11 form a set of their own. Threads that work on
+/// different sets never conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Field(u8);
 
 const FIELDS: u8 = 12;
 
 impl Field {
-    /// All fields: 0 to 3 change with the entries, 4 to 7 with purging, 8 to 11 independently.
+    /// All fields. 0 to 3 conflict with appends, 4 to 7 with purges, and 8 to 11 only with each
+    /// other.
     pub const ALL: [Field; FIELDS as usize] = [
         Field(0),
         Field(1),
@@ -91,10 +93,10 @@ impl Field {
     }
 }
 
-/// The state of a group: what its protocol keeps in each [`Field`].
+/// The state of a group: the value of each [`Field`], as defined by its protocol.
 #[derive(Clone, PartialEq, Eq)]
 pub struct State {
-    /// Encoded as above; every change preserves that.
+    /// Always a valid encoding, as shown in the module documentation.
     packed: ThinVec<u8>,
 }
 
@@ -103,7 +105,7 @@ struct FoundField<'a> {
     field: Field,
     at: Position,
     bytes: &'a [u8],
-    /// Its encoding.
+    /// The byte range of its encoding.
     range: std::ops::Range<usize>,
 }
 
@@ -192,7 +194,7 @@ impl State {
         &self.packed
     }
 
-    /// Decodes a state. Numbers ascend, and every number has a single encoding.
+    /// Decodes a state. Field numbers must ascend, and varints must be in their shortest form.
     pub(super) fn decode(bytes: &[u8]) -> Result<State, ContentProblem> {
         let (mut cursor, mut last) = (Cursor::new(bytes), None);
         while !cursor.is_empty() {
@@ -229,18 +231,18 @@ impl fmt::Debug for State {
     }
 }
 
-/// The encoding of a field before its bytes.
+/// The encoded header of a field, which precedes its bytes.
 struct Head {
-    buffer: [u8; Head::MOST],
+    buffer: [u8; Head::MAX],
     len: usize,
 }
 
 impl Head {
-    /// A number and three varints.
-    const MOST: usize = 1 + 3 * 10;
+    /// The field number and three varints.
+    const MAX: usize = 1 + 3 * 10;
 
     fn of(field: Field, at: Position, len: usize) -> Head {
-        let mut head = Head { buffer: [0; Head::MOST], len: 0 };
+        let mut head = Head { buffer: [0; Head::MAX], len: 0 };
         head.put(&[field.0]);
         head.put_varint(at.index);
         head.put_varint(at.term);
@@ -269,7 +271,7 @@ fn take<'a>(cursor: &mut Cursor<'a>) -> Result<(Field, Position, &'a [u8]), Cont
     Ok((field, at, cursor.bytes(len)?))
 }
 
-/// Where a group's log begins.
+/// The start of a group's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Start {
     /// The first index that has or would have an entry.
@@ -279,7 +281,8 @@ pub(super) struct Start {
 }
 
 impl Start {
-    /// Right after this entry, or at index 0 without one. The entry's index is not the highest number.
+    /// The start directly after entry `last`, or at index 0 for `None`. The index must not be
+    /// `u64::MAX`.
     pub(super) fn after(last: Option<Position>) -> Start {
         last.map_or_else(Start::default, |last| Start {
             first: last.index.saturating_add(1),
@@ -287,12 +290,12 @@ impl Start {
         })
     }
 
-    /// The last removed entry.
+    /// The last purged entry.
     pub(super) fn before(self) -> Option<Position> {
         self.first.checked_sub(1).map(|index| Position { index, term: self.term_before })
     }
 
-    /// Its form in a label.
+    /// The representation used in a record label.
     pub(super) fn as_position(self) -> Position {
         Position { index: self.first, term: self.term_before }
     }
@@ -319,7 +322,7 @@ mod tests {
         #![proptest_config(config())]
 
         #[test]
-        fn fields_are_what_was_set_last(
+        fn fields_keep_their_last_value(
             sets in proptest::collection::vec(
                 (0u8..FIELDS, any::<u64>(), 0u64..300, proptest::collection::vec(any::<u8>(), 0..200)), 0..40),
         ) {
@@ -338,7 +341,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_never_panic_and_what_decodes_encodes_to_the_same(
+        fn arbitrary_bytes_never_panic_and_round_trip(
             bytes in proptest::collection::vec(any::<u8>(), 0..200),
         ) {
             if let Ok(state) = State::decode(&bytes) {

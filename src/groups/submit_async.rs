@@ -1,4 +1,4 @@
-//! A submit that is awaited.
+//! The future returned by `GroupLog::submit_async`.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use super::error::Result;
 use super::shared::Shared;
 use crate::{Flush, Ticket};
 
-/// A submit that is awaited; made by [`GroupLog::submit_async`](super::GroupLog::submit_async).
+/// The future returned by [`GroupLog::submit_async`](super::GroupLog::submit_async).
 #[derive(Debug)]
 #[must_use = "nothing is submitted unless this is awaited"]
 pub struct Submitting {
@@ -24,7 +24,7 @@ impl Submitting {
         Submitting { shared, flush, to_log }
     }
 
-    /// Gives up: the batch, unless it was submitted.
+    /// Cancels the submit and returns the batch, unless it has already been submitted.
     #[must_use]
     pub fn into_batch(self) -> Option<WriteBatch> {
         self.to_log.into_batch()

@@ -8,26 +8,28 @@ use crate::{Subscriber, Subscribers};
 
 /// The tasks that wait until a group has an entry.
 ///
-/// **Invariant.** A task is added while the group is read and has no such entry. So whoever appends it afterwards sees that there is one.
+/// **Invariant.** A task registers while it holds the group's read lock and the entry does not
+/// exist. The thread that later appends the entry takes the write lock, so it sees the
+/// registration.
 #[derive(Debug, Default)]
-pub(super) struct Listeners {
+pub(super) struct EntryWaiters {
     any: AtomicBool,
     tasks: Mutex<Subscribers>,
 }
 
-impl Listeners {
+impl EntryWaiters {
     pub(super) fn add(&self, index: u64, task: &Subscriber) {
         self.tasks.lock().add(index, task);
         self.any.store(true, Ordering::Relaxed);
     }
 
-    /// Certain only for who holds the group's write lock.
+    /// Reliable only while the caller holds the group's write lock.
     pub(super) fn are_any(&self) -> bool {
         self.any.load(Ordering::Relaxed)
     }
 
-    /// Wakes those whose entry there is, now that the entries end at `end`.
-    pub(super) fn tell(&self, end: impl FnOnce() -> u64) {
+    /// Wakes the tasks that wait for an index below `end`.
+    pub(super) fn wake(&self, end: impl FnOnce() -> u64) {
         let end = end();
         let mut tasks = self.tasks.lock();
         let passed = tasks.take(end);

@@ -1,8 +1,8 @@
-//! Verifies a log of groups without opening it: everything that [`seawall::verify`](crate::inspect::verify) checks, and that
-//! every group is complete.
+//! Offline verification of a log of groups: the checks of
+//! [`seawall::verify`](crate::inspect::verify), plus the completeness of every group.
 //!
-//! The verdicts correspond to those of a plain log: what it calls whole can be opened and read to the end, and what
-//! an open would refuse, it calls damaged.
+//! The verdicts mean the same as for a plain log: an intact log can be opened and read to the end,
+//! and a log that open would reject is reported as damaged.
 
 use std::fmt;
 use std::path::Path;
@@ -47,8 +47,8 @@ impl fmt::Display for GroupVerifyReport {
     }
 }
 
-/// Reads and verifies everything in the log of groups in `dir`, also beside a running writer. Takes no lock and
-/// changes nothing.
+/// Reads and verifies the whole log of groups in `dir`. It takes no lock and changes nothing, so it
+/// is safe while a writer runs.
 ///
 /// # Errors
 /// As [`crate::verify`].
@@ -56,8 +56,8 @@ pub fn verify(dir: impl AsRef<Path>) -> Result<GroupVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &Options::new(), |_| {})
 }
 
-/// Like [`verify`], for a directory on the given disk, with reports of the progress in the log, which is most of the
-/// work. Uses the owner and the codecs of `options`.
+/// Like [`verify`], on the given disk. `progress` reports on the scan of the WAL, which is most of
+/// the work. Uses the owner and the codecs of `options`.
 ///
 /// # Errors
 /// As [`verify`]; `OwnerMismatch` for a directory of another owner.
@@ -74,8 +74,8 @@ pub fn verify_on(
     Ok(GroupVerifyReport { log, groups, problems })
 }
 
-/// Verifies the log and its owner. Then looks at what is on it until it is certain what is wrong, also beside a running writer:
-/// `look` returns what it has seen, and the problems.
+/// Verifies the WAL and its owner, then runs `look` until its findings cannot be caused by a
+/// concurrent writer. `look` returns its result and the problems that it found.
 #[doc(hidden)]
 pub fn verify_for<T: Default, E: Problem>(
     disk: &Arc<dyn Disk>,
@@ -85,41 +85,41 @@ pub fn verify_for<T: Default, E: Problem>(
 ) -> Result<(VerifyReport, T, Vec<E>), E> {
     let log = verify_on_with(disk, progress)?;
     options.check_owner(disk.path(), log.owner)?;
-    let looked = look_until_certain(disk, || match LogView::open_damaged_on(disk) {
+    let pass = read_until_confirmed(disk, || match LogView::open_damaged_on(disk) {
         Ok(view) => {
             let view = view.with_codecs_of(options);
             let (seen, problems) = look(&view)?;
-            Ok(Looked { oldest: view.oldest(), seen, problems })
+            Ok(Pass { oldest: view.oldest(), seen, problems })
         }
-        // Not even its identity is known.
+        // Even the log's identity is unreadable.
         Err(e @ LogError::Corruption(_)) => {
-            Ok(Looked { oldest: SegmentId::new(u64::MAX), seen: T::default(), problems: vec![e.into()] })
+            Ok(Pass { oldest: SegmentId::new(u64::MAX), seen: T::default(), problems: vec![e.into()] })
         }
         Err(e) => Err(e.into()),
     })?;
-    Ok((log, looked.seen, looked.problems))
+    Ok((log, pass.seen, pass.problems))
 }
 
-/// One look at the groups.
-struct Looked<T, E> {
-    /// The log's oldest segment at that time.
+/// The result of one read pass over the groups.
+struct Pass<T, E> {
+    /// The log's oldest segment during the pass.
     oldest: SegmentId,
     seen: T,
     problems: Vec<E>,
 }
 
-impl<T, E: Problem> Looked<T, E> {
+impl<T, E: Problem> Pass<T, E> {
     /// A fault for each problem.
     fn faults(&self) -> Vec<GroupFault> {
-        let is_whole = self.problems.iter().all(|e| damage_of_the_log(e).is_none());
+        let is_whole = self.problems.iter().all(|e| wal_corruption(e).is_none());
         self.problems.iter().map(|e| GroupFault::of(e, self.oldest, is_whole)).collect()
     }
 }
 
-/// An error that a look at groups may find.
+/// An error that a read pass over the groups can report.
 #[doc(hidden)]
 pub trait Problem: fmt::Display + From<LogError> {
-    /// The error of the log below, if it is one.
+    /// The underlying WAL error, if this is one.
     fn below(&self) -> Option<&LogError>;
 }
 
@@ -132,39 +132,40 @@ impl Problem for Error {
     }
 }
 
-/// Looks until it is certain what is wrong with groups. Damage in the log's own segments also makes it look again,
-/// because groups cannot be seen past it; but such damage is left out in the end, because the verification of the log
-/// reports it.
-fn look_until_certain<T, E: Problem>(
+/// Repeats `look` until the problems are confirmed. Corruption in the WAL's segments also triggers
+/// another pass, because it hides the groups after it. It is omitted from the result, since the
+/// WAL's own verification reports it.
+fn read_until_confirmed<T, E: Problem>(
     disk: &Arc<dyn Disk>,
-    look: impl Fn() -> Result<Looked<T, E>, E>,
-) -> Result<Looked<T, E>, E> {
-    let faults = |looked: &Result<Looked<T, E>, E>| looked.as_ref().map_or(Vec::new(), Looked::faults);
+    look: impl Fn() -> Result<Pass<T, E>, E>,
+) -> Result<Pass<T, E>, E> {
+    let faults = |pass: &Result<Pass<T, E>, E>| pass.as_ref().map_or(Vec::new(), Pass::faults);
     match until_certain(disk, look, faults) {
-        Outcome::Intact(looked) => looked,
-        Outcome::Faulty(looked, certain) => {
-            let mut looked = looked?;
-            let mut faults = looked.faults().into_iter();
-            looked.problems.retain(|e| {
+        Outcome::Intact(pass) => pass,
+        Outcome::Faulty(pass, certain) => {
+            let mut pass = pass?;
+            let mut faults = pass.faults().into_iter();
+            pass.problems.retain(|e| {
                 let is_certain = faults.next().is_some_and(|fault| certain.contains(&fault));
-                is_certain && damage_of_the_log(e).is_none()
+                is_certain && wal_corruption(e).is_none()
             });
-            Ok(looked)
+            Ok(pass)
         }
         Outcome::Unsettled => Err(unsettled(disk.path()).into()),
     }
 }
 
-fn damage_of_the_log<E: Problem>(e: &E) -> Option<&Corruption> {
+fn wal_corruption<E: Problem>(e: &E) -> Option<&Corruption> {
     match e.below() {
         Some(LogError::Corruption(c)) if !c.is_beside_the_log() => Some(c),
         _ => None,
     }
 }
 
-/// A fault and what it rests on. Damage in a segment concerns that segment. A fault of a group concerns all records
-/// present at the time, so it is void once some of them were released. A file beside the log has a name that is never
-/// reused; but if some records could not be read, the one that replaced the file may be among them.
+/// A problem, and the segment whose release would invalidate it. Corruption depends on its own
+/// segment. A problem of a group depends on all records present at the time, and so on the oldest
+/// segment. An auxiliary file's name is never reused, so its problem stands, unless some records
+/// were unreadable: one of them may have replaced the file.
 #[derive(PartialEq)]
 struct GroupFault {
     what: String,
@@ -172,9 +173,9 @@ struct GroupFault {
 }
 
 impl GroupFault {
-    /// `is_whole` if all records could be read.
+    /// `is_whole` says whether all records were readable.
     fn of<E: Problem>(e: &E, oldest: SegmentId, is_whole: bool) -> Self {
-        let rests_on = match (e.below(), damage_of_the_log(e)) {
+        let rests_on = match (e.below(), wal_corruption(e)) {
             (None, _) => Some(oldest),
             (Some(_), Some(damage)) => Location::of(damage).rests_on(),
             (Some(_), None) => (!is_whole).then_some(oldest),
@@ -195,13 +196,13 @@ mod tests {
     use crate::error::CorruptionReason;
 
     #[test]
-    fn a_missing_file_is_certain_only_if_the_records_that_may_replace_it_were_read() {
+    fn missing_file_is_confirmed_only_if_all_records_were_read() {
         let file = Corruption::beside_the_log("snapshots/a", 0, CorruptionReason::MissingFile);
         let damage =
             Corruption::new("a.seg", 0, crate::Lsn::ZERO..crate::Lsn::ZERO, CorruptionReason::BlockHeader);
         let rests_on = |problems: &[&Corruption]| {
             let problems = problems.iter().map(|c| Error::Log((*c).clone().into())).collect();
-            Looked { oldest: SegmentId::new(7), seen: (), problems }.faults()[0].rests_on
+            Pass { oldest: SegmentId::new(7), seen: (), problems }.faults()[0].rests_on
         };
         assert_eq!(rests_on(&[&file]), None);
         assert_eq!(rests_on(&[&file, &damage]), Some(SegmentId::new(7)));

@@ -1,8 +1,9 @@
-//! Reads the groups of a log without opening it: no lock, no change, also beside a running writer.
+//! `GroupView`: read-only, lock-free access to the groups of a log, even while a writer runs.
 //!
-//! The groups of a [`LogView`] are built as an open builds them, segment by segment, but from the records themselves:
-//! no footer is trusted, and none is needed. What is live follows from the groups, by the same definition as in
-//! [`GroupLog::space`](super::GroupLog::space): an entry at its newest place, and one State record per group.
+//! The groups of a [`LogView`] are replayed segment by segment as at open, but from the records
+//! themselves, so no footer is needed or trusted. Liveness is defined as in
+//! [`GroupLog::space`](super::GroupLog::space): the newest record of each entry, and one State
+//! record per group.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,11 +11,11 @@ use std::ops::Range;
 use super::codec::{Kind, StateKind};
 use super::error::{Error, Result};
 use super::index::contents::Contents;
-use super::replay::{Halt, Part, merge, of_rest};
+use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
 use crate::{Label, LogView, RecordHead};
 
-/// The groups of a log at one moment.
+/// A snapshot of the groups of a log.
 #[derive(Debug)]
 pub struct GroupView {
     groups: BTreeMap<u64, Contents>,
@@ -30,16 +31,17 @@ impl GroupView {
         incomplete.into_iter().next().map_or(Ok(view), Err)
     }
 
-    /// Like [`GroupView::of`], for a log with possible gaps, such as one after a repair cut: the complete groups, and
-    /// for each of the others an error that says what it lacks, by group id. An open refuses a log with such a group.
+    /// Like [`GroupView::of`], for a log that may have gaps, for example after repair truncated it.
+    /// Returns the complete groups, and one error per incomplete group in order of id. Open rejects
+    /// a log with an incomplete group.
     ///
     /// # Errors
     /// As [`GroupView::of`], except for [`Error::Incomplete`].
     pub fn with_incomplete(log: &LogView) -> Result<(GroupView, Vec<Error>)> {
         let parts = log.segments().iter().map(Part::of_records).collect::<Result<Vec<_>>>()?;
         let (mut groups, mut incomplete) = (BTreeMap::new(), Vec::new());
-        for (id, contents) in merge(&parts).map_err(Halt::into_error)? {
-            match contents.verify_whole(id) {
+        for (id, contents) in merge(&parts).map_err(MergeError::into_error)? {
+            match contents.verify_complete(id) {
                 Ok(()) => drop(groups.insert(id, contents)),
                 Err(e) => incomplete.push(e),
             }
@@ -47,16 +49,17 @@ impl GroupView {
         Ok((GroupView { groups }, incomplete))
     }
 
-    /// Like [`GroupView::of`], for a damaged log ([`LogView::open_damaged`]), skipping what cannot be read: the
-    /// groups as far as they can be known, and all problems, damage first. A good footer describes what its segment
-    /// held; after damage in any other segment, a group may be older than it was.
+    /// Like [`GroupView::of`], for a corrupt log ([`LogView::open_damaged`]). Skips unreadable
+    /// records, and returns the groups as far as they are known with all problems, corruption
+    /// first. A valid footer still describes its segment. After corruption in a segment without
+    /// one, a group may appear in an older state.
     ///
     /// # Errors
     /// As [`GroupView::of`], except for problems of the log and its groups.
     pub fn salvage(log: &LogView) -> Result<(GroupView, Vec<Error>)> {
-        let (merged, mut wrong) = of_rest(log.segments())?;
+        let (merged, mut wrong) = salvage(log.segments())?;
         for (id, contents) in &merged {
-            wrong.extend(contents.verify_whole(*id).err());
+            wrong.extend(contents.verify_complete(*id).err());
         }
         Ok((GroupView { groups: merged.into_iter().collect() }, wrong))
     }
@@ -98,8 +101,8 @@ impl GroupView {
         record.label.is_some_and(|label| matches!(Kind::of(label), Some(Kind::Relocated(_))))
     }
 
-    /// What a record with this label says about its group, as a person reads it: "entry 2756, term 5". `None` if the record is not one of
-    /// groups.
+    /// A human-readable description of a record with this label, such as "entry 2756, term 5".
+    /// `None` if the record does not belong to the groups layer.
     #[must_use]
     pub fn describe(label: Label) -> Option<String> {
         let Label { sequence: index, extra: term, .. } = label;
@@ -116,7 +119,7 @@ impl GroupView {
         })
     }
 
-    // For a higher layer, which checks its protocol's rules on them.
+    // For protocol layers, which check their own rules on the groups.
 
     #[doc(hidden)]
     pub fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {

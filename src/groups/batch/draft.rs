@@ -1,8 +1,8 @@
-//! Drafts: a group as a batch sees it, that is its state when the batch first touched it plus the changes of the
-//! batch.
+//! `Draft`: a group as a batch sees it, that is, its state when the batch first read it plus the
+//! batch's changes.
 //!
-//! The rules that hold for every protocol are checked here, before anything is staged. Each method either refuses and
-//! changes nothing, or changes the draft exactly as the group will change.
+//! The protocol-independent rules are checked here, before anything is staged. Each method either
+//! fails without a change, or changes the draft exactly as the group will change.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::groups::index::contents::{Seen, SharedGroup};
 use crate::groups::index::terms::Terms;
 use crate::groups::state::{Position, Start};
 
-/// The part of [`Contents`](crate::groups::index::contents::Contents) that the rules need. A batch changes this, because a copy of a whole group would cost as much
-/// as the group is long.
+/// The subset of [`Contents`](crate::groups::index::contents::Contents) that validation needs.
+/// Copying the whole group would cost time proportional to its length.
 #[derive(Debug)]
 pub(in crate::groups) struct Draft {
     pub(in crate::groups) group: Arc<SharedGroup>,
@@ -20,7 +20,8 @@ pub(in crate::groups) struct Draft {
     /// The index after the last one.
     end: u64,
     last: Option<Position>,
-    /// Entries from this index on are the batch's own; the terms of those below come from the group itself.
+    /// Entries from this index on were appended by the batch. The terms of lower ones come from the
+    /// group.
     own_from: u64,
     own_terms: Terms,
     removed: bool,
@@ -50,14 +51,14 @@ impl Draft {
         self.end
     }
 
-    /// The entry before the first one, and the last one.
+    /// The last purged entry and the last entry.
     #[inline]
     pub(in crate::groups) fn ends(&self) -> (Option<Position>, Option<Position>) {
         (self.start.before(), self.last)
     }
 
-    /// The term at an index from the one before the first to the last. If the group has changed since the batch first
-    /// touched it, the answer does not matter, because the batch will be refused when it is submitted.
+    /// The term of an entry or of the last purged entry. If the group has changed since the batch
+    /// first read it, the answer may be wrong, but the batch will then be rejected at submit.
     pub(in crate::groups) fn term(&self, index: u64) -> Option<u64> {
         let known = [self.start.before(), self.last].into_iter().flatten().find(|known| known.index == index);
         match known {
@@ -165,7 +166,7 @@ impl Draft {
         self.own_terms.clear();
     }
 
-    /// Whether the batch changes the log below `first`.
+    /// Whether the batch replaces or truncates entries below `first`.
     pub(in crate::groups) fn reaches_below(&self, first: u64) -> bool {
         self.own_from < first
     }

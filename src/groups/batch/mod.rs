@@ -1,7 +1,7 @@
-//! Batches: the changes that one commit makes to any number of groups.
+//! `WriteBatch`: the changes that one commit makes to any number of groups.
 //!
-//! Records are framed while operations are staged, outside any lock. At submission only three things remain: checking
-//! that no group has changed in the meantime, ordering in the log, and updating the groups in memory.
+//! Records are framed while operations are staged, outside any lock. Submitting then only checks
+//! for conflicts, assigns the LSN and updates the groups in memory.
 
 pub(super) mod draft;
 pub(super) mod ops;
@@ -13,7 +13,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result};
-use super::index::contents::{Contents, SharedGroup, Side, Touched};
+use super::index::contents::{Contents, SharedGroup, ConflictSet, Touched};
 use super::inner::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
 use super::summary::changes::Change;
@@ -21,24 +21,24 @@ use crate::{Placement, SubmitOptions, Ticket, Wait};
 use draft::{Draft, check_start};
 use ops::{InBatch, Replaces, Staged, push_state};
 
-/// Maximum size of fields that may be written from the reserve together with operations that free space.
+/// The largest field that may be written from the reserve, in a batch that frees space.
 const SMALL: usize = 1 << 10;
 
-/// Operations on groups that become durable together or not at all.
+/// Operations on groups that become durable atomically.
 ///
-/// Each call is checked against the group as it is, including what the batch has already done to it. A call that
-/// returns an error stages nothing, and the batch stays usable. Nothing is visible before
-/// [`GroupLog::submit`](super::GroupLog::submit) or [`GroupLog::commit`](super::GroupLog::commit); a dropped batch
-/// has no effect.
+/// Each call is validated against the group's current state plus the batch's earlier operations. A
+/// call that returns an error stages nothing, and the batch stays usable. Nothing is visible before
+/// [`GroupLog::submit`](super::GroupLog::submit) or [`GroupLog::commit`](super::GroupLog::commit);
+/// a dropped batch has no effect.
 ///
-/// Two batches may be built concurrently. If both concern the same side of the same group (its entries; its purging;
-/// or fields of the same set, see [`Field`]), the one submitted second gets [`Error::BatchConflict`].
+/// Batches may be built concurrently. If two write to the same conflict set of a group (see
+/// [`Field`]), the one submitted second fails with [`Error::BatchConflict`].
 #[derive(Debug)]
 pub struct WriteBatch {
     store: Arc<Store>,
     staged: Staged,
-    leads_to_room: bool,
-    /// The number of batches that had been placed before this one looked at any group.
+    allows_reserve: bool,
+    /// The number of batches that had been applied before this one read any group.
     begun_after: u64,
 }
 
@@ -50,16 +50,16 @@ impl Drop for WriteBatch {
 
 impl WriteBatch {
     pub(super) fn new(store: Arc<Store>) -> Self {
-        let begun_after = store.groups.placed();
+        let begun_after = store.groups.applied();
         let staged = store.memory.take().unwrap_or_else(|| Staged::of(store.wal.batch()));
-        WriteBatch { store, staged, leads_to_room: false, begun_after }
+        WriteBatch { store, staged, allows_reserve: false, begun_after }
     }
 
-    /// An empty batch in which the id of this group means this group, and not one that has taken the id since.
+    /// An empty batch that is bound to this incarnation of the group, even if its id is reused.
     pub(super) fn of(store: Arc<Store>, group: &Arc<SharedGroup>) -> Result<Self> {
         store.check_opener()?;
         let mut batch = WriteBatch::new(store);
-        batch.staged.take_in(Arc::clone(group), 0);
+        batch.staged.add_existing(Arc::clone(group), 0);
         Ok(batch)
     }
 
@@ -95,7 +95,7 @@ impl WriteBatch {
         self.staged.note(nth, &change, Touched::ALL)
     }
 
-    /// Stages the removal of a group and everything it has. Afterwards the id can be used for another group, also in
+    /// Stages the removal of a group with its entries and state. The id can then be reused, even in
     /// this batch.
     ///
     /// # Errors
@@ -117,7 +117,7 @@ impl WriteBatch {
         self.append_to(nth, first)
     }
 
-    /// The same for the group with a number from [`WriteBatch::existing`].
+    /// Like [`WriteBatch::append`], for a slot from [`WriteBatch::existing`].
     #[doc(hidden)]
     #[inline]
     pub fn append_to(&mut self, nth: usize, first: u64) -> Result<Appender<'_>> {
@@ -134,15 +134,16 @@ impl WriteBatch {
     pub fn truncate(&mut self, group: u64, from: u64) -> Result<()> {
         let nth = self.existing(group)?;
         if self.staged.at_mut(nth)?.draft.truncate(from)? {
-            self.staged.note(nth, &Change::Truncate(from), Touched::side(Side::Log))?;
+            self.staged.note(nth, &Change::Truncate(from), Touched::only(ConflictSet::Log))?;
             let at = Position { index: from, term: 0 };
             self.staged.records.push_labelled(label(Kind::Truncated, group, at), &[]);
         }
         Ok(())
     }
 
-    /// Stages the removal of all entries up to and including `to`, which may lie beyond the last one: then the log
-    /// begins after it. Removing what is already gone does nothing.
+    /// Stages the removal of all entries up to and including `to`. If `to` is beyond the last
+    /// entry, the group's log restarts after it. Purging entries that are already purged does
+    /// nothing.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::TermMismatch`] when the log has an entry of another term there;
@@ -152,10 +153,10 @@ impl WriteBatch {
         let draft = &mut self.staged.at_mut(nth)?.draft;
         let end = draft.end_index();
         if draft.purge(to)? {
-            let mut touched = Touched::side(Side::Purge);
+            let mut touched = Touched::only(ConflictSet::Purge);
             if to.index >= end {
                 // The index of the next entry has changed.
-                touched.add(Touched::side(Side::Log));
+                touched.add(Touched::only(ConflictSet::Log));
             }
             self.staged.note(nth, &Change::Purge(to), touched)?;
             self.staged.records.push_labelled(label(Kind::Purged, group, to), &[]);
@@ -170,7 +171,7 @@ impl WriteBatch {
     pub fn set(&mut self, group: u64, field: Field, at: Position, bytes: &[u8]) -> Result<()> {
         let nth = self.existing(group)?;
         self.staged.records.push_labelled(label(Kind::Field(field), group, at), &[bytes]);
-        self.staged.note(nth, &Change::Set(field, at, bytes), Touched::side(Side::of(field)))
+        self.staged.note(nth, &Change::Set(field, at, bytes), Touched::only(ConflictSet::of(field)))
     }
 
     /// Stages a restart of the group's log after the entry `after`, or at index 0: all entries are removed, and this
@@ -196,9 +197,9 @@ impl WriteBatch {
         Ok(self.draft(nth)?.end_index())
     }
 
-    /// What `look` finds in the group with a number from [`WriteBatch::existing`], without the changes of this batch. If the
-    /// group's log has changed since the batch first looked at it, and nothing is staged for it, the batch starts from what it
-    /// finds now.
+    /// Calls `look` on the committed contents of the group in slot `nth`, without this batch's
+    /// changes. If the group's entries have changed since the batch first read it and nothing is
+    /// staged for it, the batch refreshes its draft.
     ///
     /// # Errors
     /// [`Error::BatchConflict`] if its log has changed and something is staged; [`Error::NoSuchGroup`] if it was removed.
@@ -218,28 +219,30 @@ impl WriteBatch {
         Ok(look(&contents))
     }
 
-    /// The group with that number, without the changes of this batch.
+    /// Read-locks the group in slot `nth`. The contents exclude this batch's changes.
     ///
     /// # Errors
-    /// [`Error::BatchConflict`] if its log has changed since the batch first looked at it.
+    /// [`Error::BatchConflict`] if its entries have changed since the batch first read it.
     #[doc(hidden)]
     pub fn before(&self, nth: usize) -> Result<RwLockReadGuard<'_, Contents>> {
         let in_batch = self.staged.at(nth)?;
         let group = &in_batch.draft.group;
         let contents = group.contents.read();
-        if contents.versions.differ(in_batch.versions, Touched::side(Side::Log)) {
+        if contents.versions.differ(in_batch.versions, Touched::only(ConflictSet::Log)) {
             return Err(Error::BatchConflict { group: group.id });
         }
         Ok(contents)
     }
 
-    /// The term of an entry of that group, or of the last purged one, with the changes of this batch.
+    /// The term of an entry, or of the last purged entry, of the group in slot `nth`, including
+    /// this batch's changes.
     #[doc(hidden)]
     pub fn term(&self, nth: usize, index: u64) -> Option<u64> {
         self.draft(nth).ok()?.term(index)
     }
 
-    /// The last purged entry and the last entry of that group, with the changes of this batch.
+    /// The last purged entry and the last entry of the group in slot `nth`, including this batch's
+    /// changes.
     #[doc(hidden)]
     #[inline]
     pub fn ends(&self, nth: usize) -> Result<(Option<Position>, Option<Position>)> {
@@ -252,36 +255,36 @@ impl WriteBatch {
         Ok(Arc::clone(&self.draft(nth)?.group))
     }
 
-    /// The group's number in this batch; it exists and was not removed.
+    /// The group's slot in this batch. Fails if the group does not exist or the batch removes it.
     #[doc(hidden)]
     #[inline]
     pub fn existing(&mut self, group: u64) -> Result<usize> {
         self.store.check_opener()?;
         let nth = match self.staged.nth_of(group) {
             Some(nth) => nth,
-            None => self.take_in(group)?,
+            None => self.add_existing(group)?,
         };
         self.draft(nth)?.exists()?;
         Ok(nth)
     }
 
-    /// Adds a group of the log to those of this batch.
-    fn take_in(&mut self, group: u64) -> Result<usize> {
+    /// Adds an existing group to the batch and returns its slot.
+    fn add_existing(&mut self, group: u64) -> Result<usize> {
         self.staged.ahead.expect_after(group);
         let Some((found, in_map)) = self.store.groups.locate(group) else {
             return Err(Error::NoSuchGroup { group });
         };
-        Ok(self.staged.take_in(found, in_map))
+        Ok(self.staged.add_existing(found, in_map))
     }
 
-    /// How many groups the batch has looked at: the next one gets this number.
+    /// The number of groups that the batch has read, which is also the next slot.
     #[doc(hidden)]
     #[must_use]
     pub fn looked_at(&self) -> usize {
         self.staged.groups().len()
     }
 
-    /// The group with a number from [`WriteBatch::existing`].
+    /// The draft of the group in slot `nth`.
     fn draft(&self, nth: usize) -> Result<&Draft> {
         Ok(&self.staged.at(nth)?.draft)
     }
@@ -290,19 +293,21 @@ impl WriteBatch {
         &self.store
     }
 
-    /// The protocol can free space only once this is written.
+    /// Lets the batch use the reserve on a full disk. The protocol must ensure that it can free
+    /// space once the batch is durable.
     #[doc(hidden)]
     pub fn lead_to_room(&mut self) {
-        self.leads_to_room = true;
+        self.allows_reserve = true;
     }
 
-    /// Whether the batch frees space, or leads to that, and needs hardly any: on a full disk it may use the reserve.
+    /// Whether the batch may use the reserve on a full disk: it is small, and it frees space or is
+    /// a precondition for that.
     pub(super) fn may_use_reserve(&self) -> bool {
-        self.leads_to_room && self.is_small() || self.frees_room()
+        self.allows_reserve && self.is_small() || self.frees_space()
     }
 
-    /// Whether the batch frees space and needs hardly any.
-    pub(super) fn frees_room(&self) -> bool {
+    /// Whether the batch is small and frees space.
+    pub(super) fn frees_space(&self) -> bool {
         let frees = |change: Change<'_>| matches!(change, Change::Purge(_) | Change::Remove);
         self.is_small() && self.staged.changes.iter().any(|(_, change)| frees(change))
     }
@@ -315,8 +320,9 @@ impl WriteBatch {
         })
     }
 
-    /// Submits the batch to the log if every group is still as it was when the batch was checked; `None` if there is no room, and `wait` does
-    /// not block. `lost` is called under the log's lock with each state of which a reset or a removal leaves nothing.
+    /// Submits the batch unless one of its groups has a conflicting change. Returns `None` if the
+    /// batch would block and `wait` does not. `lost` is called under the commit lock with each
+    /// state that a reset or removal discards.
     #[doc(hidden)]
     pub fn submit(
         &self,
@@ -329,13 +335,13 @@ impl WriteBatch {
         let place = |at: &Placement| self.place(at, lost, &mut awaited);
         let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place)?;
         for group in awaited {
-            group.listeners.tell(|| group.contents.read().reached());
+            group.waiters.wake(|| group.contents.read().reached());
         }
         Ok(ticket)
     }
 
     fn admit(&self) -> Result<()> {
-        if self.store.groups.placed() == self.begun_after {
+        if self.store.groups.applied() == self.begun_after {
             return Ok(());
         }
         for (nth, in_batch) in self.staged.groups().iter().enumerate() {
@@ -352,17 +358,17 @@ impl WriteBatch {
             if contents.gone && in_batch.touched.any() {
                 return Err(Error::NoSuchGroup { group });
             }
-            // A purge meanwhile is no conflict, unless it took what the batch replaces.
-            let lost_ground =
-                !in_batch.depends.has(Side::Purge) && in_batch.draft.reaches_below(contents.first_index());
-            if lost_ground || contents.versions.differ(in_batch.versions, in_batch.depends) {
+            // A concurrent purge conflicts only if it removed entries that this batch replaces.
+            let purged_under_batch =
+                !in_batch.depends.has(ConflictSet::Purge) && in_batch.draft.reaches_below(contents.first_index());
+            if purged_under_batch || contents.versions.differ(in_batch.versions, in_batch.depends) {
                 return Err(Error::BatchConflict { group });
             }
         }
         Ok(())
     }
 
-    /// Applies the batch to the groups in memory. `awaited` gets those of which somebody waits for an entry.
+    /// Applies the batch to the groups in memory, and adds those with waiting tasks to `awaited`.
     fn place<'a>(
         &'a self,
         at: &Placement,
@@ -379,7 +385,7 @@ impl WriteBatch {
             let mut contents = group.contents.write();
             self.staged.apply(in_batch, &mut contents, at, lost);
             let gone = contents.gone;
-            if group.listeners.are_any() {
+            if group.waiters.are_any() {
                 awaited.push(group);
             }
             drop(contents);
@@ -389,7 +395,7 @@ impl WriteBatch {
                 _ => {}
             }
         }
-        self.store.groups.count_placed();
+        self.store.groups.count_applied();
     }
 }
 

@@ -1,42 +1,45 @@
-//! What a batch holds: its records, the groups it concerns, and the changes to each of them.
+//! `Staged`: a batch's records, its groups, and the changes to each group.
 //!
 //! ```text
 //!   groups    [ 7 ]───┐        [ 3 ]──┐
 //!   changes   [ append 2 ]─┐   [ append 1 ]   [ set ]<─┘     a group's changes, in order
 //! ```
 //!
-//! Everything lies in a few arrays, whose memory the next batch uses again: a batch over a thousand groups would
-//! otherwise allocate thousands of times, and the kernel would clear new pages for every batch.
+//! Everything is stored in a few flat arrays that the next batch reuses. Otherwise a batch over a
+//! thousand groups would allocate thousands of times, and the kernel would zero fresh pages for
+//! every batch.
 
 use std::sync::Arc;
 
 use super::draft::Draft;
-use super::prefetch::{Ahead, Whereabouts};
+use super::prefetch::{Prefetcher, GroupAddresses};
 use crate::groups::codec::root::encode_root;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::ids::ById;
-use crate::groups::index::contents::{Contents, Seen, SharedGroup, Side, Touched, Versions};
+use crate::groups::index::contents::{Contents, Seen, SharedGroup, ConflictSet, Touched, Versions};
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::summary::changes::{Change, Changes};
 use crate::{Batch, Placement, RecordOffset};
 
-/// See the module's documentation.
+/// The contents of a batch.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Staged {
     pub(in crate::groups) records: Batch,
     groups: Vec<InBatch>,
-    /// The highest id in `groups`. Most batches take their groups in this order, and need not look for them.
+    /// The highest id in `groups`. Most batches add groups in ascending order, and then need no
+    /// lookup.
     highest: Option<u64>,
-    /// The number in `groups` of what an id means after this batch; made when it is needed, for the first `named` groups.
+    /// Maps an id to its latest slot in `groups`. Built lazily; it covers the first `named` slots.
     nth_of: ById<usize>,
     named: usize,
     pub(in crate::groups) changes: Changes,
-    /// For each of the changes, the next one to the same group. Changes to different groups are independent.
+    /// For each change, the index of the next change to the same group. Changes to different groups
+    /// are independent.
     next: Vec<Option<usize>>,
-    /// Has an item for each of `groups`.
-    pub(in crate::groups) ahead: Ahead,
+    /// Has one item per slot of `groups`.
+    pub(in crate::groups) ahead: Prefetcher,
 }
 
 /// A group in a batch.
@@ -45,12 +48,12 @@ pub(in crate::groups) struct InBatch {
     pub(in crate::groups) draft: Draft,
     /// The group's versions when the draft was made.
     pub(in crate::groups) versions: Versions,
-    /// The sides that must not have changed since.
+    /// The conflict sets that must be unchanged at submit.
     pub(in crate::groups) depends: Touched,
-    /// The sides that change.
+    /// The conflict sets that the batch changes.
     pub(in crate::groups) touched: Touched,
-    /// Set if the batch creates the group, which no other batch may have done; says whether the batch removes an
-    /// earlier group of this id first.
+    /// Set if the batch creates the group, in which case no other batch may have created it. Says
+    /// whether the batch first removes an earlier group with this id.
     pub(in crate::groups) created: Option<Replaces>,
     /// The first and the last change to the group.
     changes: Option<(usize, usize)>,
@@ -63,7 +66,7 @@ pub(in crate::groups) enum Replaces {
 }
 
 impl InBatch {
-    /// A group that exists, with what was read of it.
+    /// An existing group, in the state `seen`.
     #[inline]
     pub(in crate::groups) fn of(group: Arc<SharedGroup>, seen: Seen) -> InBatch {
         InBatch {
@@ -95,7 +98,7 @@ impl InBatch {
 }
 
 impl Staged {
-    /// Nothing yet; `records` is an empty batch of the log.
+    /// An empty batch that stages its records in `records`.
     pub(in crate::groups) fn of(records: Batch) -> Staged {
         Staged { records, ..Staged::default() }
     }
@@ -108,7 +111,7 @@ impl Staged {
         &self.groups
     }
 
-    /// The group's number, if the batch concerns it already.
+    /// The group's slot, if it is already in the batch.
     #[inline]
     pub(in crate::groups) fn nth_of(&mut self, group: u64) -> Option<usize> {
         // Most operations concern the same group as the one before.
@@ -126,25 +129,26 @@ impl Staged {
         self.nth_of.get(&group).copied()
     }
 
-    /// Adds a group that exists, as it is now; `in_map` is where its handle lies in memory.
+    /// Adds an existing group in its current state. `in_map` is the address of its hash table slot,
+    /// for prefetching.
     #[inline(always)]
-    pub(in crate::groups) fn take_in(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
+    pub(in crate::groups) fn add_existing(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
         let contents = group.contents.read();
         let (seen, positions) = (contents.seen(), contents.positions.address_of_next());
         drop(contents);
         let address = Arc::as_ptr(&group).addr();
         let at =
-            Whereabouts { id: group.id, in_map, group: address, positions: positions.unwrap_or(address) };
+            GroupAddresses { id: group.id, in_map, group: address, positions: positions.unwrap_or(address) };
         self.add(InBatch::of(group, seen), at)
     }
 
     /// Adds a group that the batch creates.
     pub(in crate::groups) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
-        self.add(InBatch::created(group, root, replaces), Whereabouts { id: group, ..Whereabouts::default() })
+        self.add(InBatch::created(group, root, replaces), GroupAddresses { id: group, ..GroupAddresses::default() })
     }
 
     #[inline(always)]
-    fn add(&mut self, in_batch: InBatch, at: Whereabouts) -> usize {
+    fn add(&mut self, in_batch: InBatch, at: GroupAddresses) -> usize {
         self.highest = self.highest.max(Some(at.id));
         self.ahead.note(at);
         self.groups.push(in_batch);
@@ -159,8 +163,8 @@ impl Staged {
         self.groups.get_mut(nth).ok_or_else(no_such_number)
     }
 
-    /// Adds a change that depends on these sides of the group and changes them; it changes all if it leaves nothing of the
-    /// group.
+    /// Adds a change that depends on and modifies the conflict sets `depends`. A reset or removal
+    /// modifies all sets.
     pub(in crate::groups) fn note(
         &mut self,
         nth: usize,
@@ -173,7 +177,7 @@ impl Staged {
         Ok(())
     }
 
-    /// The next change is one to this group; returns its id.
+    /// Links the next change into the list of the group in slot `nth`, and returns the group's id.
     #[inline]
     fn link(&mut self, nth: usize, depends: Touched, touched: Touched) -> Result<u64> {
         let number = self.next.len();
@@ -197,13 +201,13 @@ impl Staged {
     pub(in crate::groups) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
         let (group, record) = (self.at(nth)?.id(), Stored::last_of(&self.records, at));
         if self.changes.append(group, entry, record) {
-            let log = Touched::side(Side::Log);
+            let log = Touched::only(ConflictSet::Log);
             self.link(nth, log, log)?;
         }
         Ok(())
     }
 
-    /// Bytes of memory that it keeps.
+    /// Allocated memory in bytes.
     pub(in crate::groups) fn capacity(&self) -> usize {
         self.records.capacity()
             + self.groups.capacity() * size_of::<InBatch>()
@@ -212,7 +216,7 @@ impl Staged {
             + self.next.capacity() * size_of::<Option<usize>>()
     }
 
-    /// Applies the changes to one group, in order. `lost` gets each state of which nothing is left.
+    /// Applies one group's changes in order. `lost` receives each state that is discarded.
     #[inline]
     pub(in crate::groups) fn apply(
         &self,
@@ -232,7 +236,7 @@ impl Staged {
         contents.versions.raise(in_batch.touched);
     }
 
-    /// Forgets everything, and keeps the memory for another batch.
+    /// Empties the batch, and keeps its memory for reuse.
     pub(in crate::groups) fn clear(&mut self) {
         self.records.clear();
         self.groups.clear();
@@ -251,7 +255,7 @@ pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u
     let encoded = encode_root(root);
     let at = match kind {
         StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&encoded]),
-        // It holds what several records said, each within the limit on records.
+        // A restated State merges several records, so it may exceed the record size limit.
         StateKind::Restated => batch.push_restated(label, &[&encoded]),
     };
     Stored::last_of(batch, at)

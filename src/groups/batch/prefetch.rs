@@ -1,38 +1,40 @@
-//! Has the processor fetch the groups of a batch before their turn.
+//! CPU prefetching of the groups that a batch is about to touch.
 //!
-//! While a thread waits for the disk, its caches go to others. Then each group of the next batch costs three reads from memory, and each of those
-//! needs the one before it:
+//! A thread's cache lines are evicted while it waits for the disk. Each group of its next batch
+//! then costs three dependent cache misses:
 //!
 //! ```text
-//!   its place in the map ──> the group ──> its newest positions
+//!   hash table slot ──> the group ──> its newest positions
 //! ```
 //!
-//! Where these lie is noted when a batch takes a group in. That serves twice: when the batch is applied, and for the next batch, because a service
-//! goes through its groups in the same order each time, or by ascending id.
+//! These addresses are recorded when a batch first reads a group. They are used when the batch is
+//! applied, and again for the next batch, because an application usually visits its groups in the
+//! same order each time, or by ascending id.
 //!
-//! **Addresses are hints.** Nothing is read through them, so one that is out of date costs a useless fetch.
+//! **Addresses are only hints.** They are never dereferenced, so a stale one costs only a useless
+//! prefetch.
 
 use crate::groups::index::contents::SharedGroup;
 
-/// So many groups take longer than memory does.
+/// Prefetch distance: processing this many groups takes longer than a cache miss.
 const AHEAD: usize = 3;
 
-/// What a processor fetches at once.
+/// The cache line size.
 const LINE: usize = 64;
 
-/// Where a group was in memory.
+/// The last known memory addresses of a group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::groups) struct Whereabouts {
+pub(in crate::groups) struct GroupAddresses {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) in_map: usize,
     pub(in crate::groups) group: usize,
     pub(in crate::groups) positions: usize,
 }
 
-impl Whereabouts {
+impl GroupAddresses {
     #[inline]
     fn fetch(&self) {
-        // The counts of its handles lie before it.
+        // The `Arc` reference counts precede the group.
         let first = self.group.wrapping_sub(2 * size_of::<usize>());
         let len = 2 * size_of::<usize>() + size_of::<SharedGroup>();
         (0..len).step_by(LINE).chain([len - 1]).for_each(|at| fetch(first.wrapping_add(at)));
@@ -40,17 +42,18 @@ impl Whereabouts {
     }
 }
 
-/// The whereabouts of the groups of a batch, and of those of the one before it.
+/// The addresses of the groups in the current batch and in the previous one.
 #[derive(Debug, Default)]
-pub(in crate::groups) struct Ahead {
-    present: Vec<Whereabouts>,
-    earlier: Vec<Whereabouts>,
-    /// Which of the earlier ones is expected next.
+pub(in crate::groups) struct Prefetcher {
+    present: Vec<GroupAddresses>,
+    earlier: Vec<GroupAddresses>,
+    /// The index in `earlier` of the group that is expected next.
     expected: usize,
 }
 
-impl Ahead {
-    /// The batch takes this group in: fetches one that followed it in the batch before.
+impl Prefetcher {
+    /// Called when the batch adds group `id`. Prefetches a group that followed it in the previous
+    /// batch.
     #[inline]
     pub(in crate::groups) fn expect_after(&mut self, id: u64) {
         if let Some(later) = self.later_than(id) {
@@ -59,9 +62,9 @@ impl Ahead {
         }
     }
 
-    /// Goes through the earlier groups once for a whole batch, whatever order that has.
+    /// Scans `earlier` at most once per batch, whatever the order of the batch.
     #[inline]
-    fn later_than(&mut self, id: u64) -> Option<&Whereabouts> {
+    fn later_than(&mut self, id: u64) -> Option<&GroupAddresses> {
         let rest = self.earlier.get(self.expected..)?;
         self.expected += rest.iter().take_while(|earlier| earlier.id < id).count();
         self.earlier.get(self.expected).filter(|earlier| earlier.id == id)?;
@@ -69,19 +72,20 @@ impl Ahead {
         self.earlier.get(self.expected - 1 + AHEAD)
     }
 
-    /// The batch has one more group.
+    /// Records the addresses of a group that was added to the batch.
     #[inline]
-    pub(in crate::groups) fn note(&mut self, group: Whereabouts) {
+    pub(in crate::groups) fn note(&mut self, group: GroupAddresses) {
         self.present.push(group);
     }
 
-    /// The batch's group with this number is changed now: fetches one of the next.
+    /// Called when the group in slot `nth` is processed. Prefetches a later one.
     #[inline]
     pub(in crate::groups) fn fetch_after(&self, nth: usize) {
-        self.present.get(nth + AHEAD).into_iter().for_each(Whereabouts::fetch);
+        self.present.get(nth + AHEAD).into_iter().for_each(GroupAddresses::fetch);
     }
 
-    /// Another batch begins. One of a few groups says nothing about the next large one.
+    /// Starts a new batch. A batch of only a few groups is not kept, since it does not predict the
+    /// next large one.
     pub(in crate::groups) fn clear(&mut self) {
         if self.present.len() > AHEAD {
             std::mem::swap(&mut self.present, &mut self.earlier);
@@ -90,9 +94,9 @@ impl Ahead {
         self.expected = 0;
     }
 
-    /// Bytes of memory that it keeps.
+    /// Allocated memory in bytes.
     pub(in crate::groups) fn capacity(&self) -> usize {
-        (self.present.capacity() + self.earlier.capacity()) * size_of::<Whereabouts>()
+        (self.present.capacity() + self.earlier.capacity()) * size_of::<GroupAddresses>()
     }
 }
 
@@ -106,20 +110,20 @@ fn fetch(address: usize) {
 mod tests {
     use super::*;
 
-    /// The groups that are fetched while a batch takes these in.
-    fn fetched(ahead: &mut Ahead, ids: &[u64]) -> Vec<u64> {
-        let take_in = |id: &u64| {
-            ahead.note(Whereabouts { id: *id, ..Whereabouts::default() });
+    /// The groups that are prefetched while a batch adds `ids`.
+    fn fetched(ahead: &mut Prefetcher, ids: &[u64]) -> Vec<u64> {
+        let add_existing = |id: &u64| {
+            ahead.note(GroupAddresses { id: *id, ..GroupAddresses::default() });
             ahead.later_than(*id).map(|later| later.id)
         };
-        let fetched = ids.iter().filter_map(take_in).collect();
+        let fetched = ids.iter().filter_map(add_existing).collect();
         ahead.clear();
         fetched
     }
 
     #[test]
     fn groups_are_expected_in_the_order_of_the_batch_before() {
-        let mut ahead = Ahead::default();
+        let mut ahead = Prefetcher::default();
         let unsorted = [9, 2, 7, 1, 8, 3];
         assert!(fetched(&mut ahead, &unsorted).is_empty());
         assert_eq!(fetched(&mut ahead, &unsorted), [1, 8, 3]);

@@ -1,10 +1,10 @@
-//! Encodes and decodes fields. All integers are little-endian.
+//! Primitive encoders and decoders. All integers are little-endian.
 
 use byteorder::{ByteOrder as _, LittleEndian};
 
 use crate::groups::error::ContentProblem;
 
-/// Reads consecutive fields, never beyond the end.
+/// A bounds-checked reader of consecutive fields.
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Cursor<'a> {
@@ -12,7 +12,7 @@ pub struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// Begins with the first of these bytes.
+    /// A cursor at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Cursor { rest: bytes }
@@ -21,7 +21,7 @@ impl<'a> Cursor<'a> {
     /// The next `len` bytes.
     ///
     /// # Errors
-    /// [`ContentProblem::Short`], as all that read a field.
+    /// [`ContentProblem::Short`] if too few bytes remain.
     pub fn bytes(&mut self, len: usize) -> Result<&'a [u8], ContentProblem> {
         let (head, rest) = self.rest.split_at_checked(len).ok_or(ContentProblem::Short)?;
         self.rest = rest;
@@ -88,8 +88,8 @@ impl<'a> Cursor<'a> {
         Err(ContentProblem::Field("varint"))
     }
 
-    /// A count of items of `size` bytes each that follow; at most as many as the remaining bytes allow, so the count
-    /// is safe for an allocation.
+    /// Reads the count of the following items of `size` bytes each. The count is checked against
+    /// the remaining bytes, so it is safe to allocate for.
     pub(in crate::groups) fn count(&mut self, size: usize) -> Result<usize, ContentProblem> {
         let count = self.u32()? as usize;
         match count.checked_mul(size) {
@@ -115,7 +115,7 @@ impl<'a> Cursor<'a> {
         std::mem::take(&mut self.rest)
     }
 
-    /// Makes sure that nothing remains.
+    /// Checks that no bytes remain.
     ///
     /// # Errors
     /// [`ContentProblem::Trailing`].
@@ -130,17 +130,17 @@ pub trait Put {
     /// Appends these bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// Appends a number in two bytes.
+    /// Appends a `u16`.
     fn put_u16(&mut self, v: u16) {
         self.put(&v.to_le_bytes());
     }
 
-    /// The same in four bytes.
+    /// Appends a `u32`.
     fn put_u32(&mut self, v: u32) {
         self.put(&v.to_le_bytes());
     }
 
-    /// The same in eight bytes.
+    /// Appends a `u64`.
     fn put_u64(&mut self, v: u64) {
         self.put(&v.to_le_bytes());
     }
@@ -154,7 +154,8 @@ pub trait Put {
         self.put(&[v.to_le_bytes()[0]]);
     }
 
-    /// A length or count. Anything longer than 4 GiB does not fit into a record and is refused by the log below.
+    /// Appends a length or count as a `u32`. Saturating is safe, because the WAL rejects a record
+    /// of 4 GiB.
     fn put_len(&mut self, len: usize) {
         self.put_u32(u32::try_from(len).unwrap_or(u32::MAX));
     }
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_varint_has_one_spelling() {
+    fn varint_encoding_is_canonical() {
         for v in [0, 1, 127, 128, 16383, 16384, u64::MAX >> 1, u64::MAX] {
             let mut bytes = Vec::new();
             bytes.put_varint(v);

@@ -1,8 +1,8 @@
-//! Encoding of records and summaries.
+//! The record kinds of the groups layer, and their encoding.
 //!
-//! Every record carries a [`Label`] in its header, which the log below protects with a checksum of its own; the
-//! payload adds only what does not fit there. Kinds from 0x80 on belong to this layer. Records with a lower kind or
-//! without a label belong to other users of the log and are left alone.
+//! Every record has a [`Label`] in its header, which the WAL protects with a separate checksum. The
+//! payload holds only the data that does not fit there. Kinds from 0x80 on belong to this layer.
+//! Records with a lower kind or without a label belong to other users of the log and are ignored.
 //!
 //! ```text
 //! kind        record             stream  sequence           extra             payload
@@ -17,8 +17,8 @@
 //! 0xe3        removed            group   0                  0                 none
 //! ```
 //!
-//! A State record says everything about a group except its entries. Fields, purges and truncations each change a part
-//! of it.
+//! A State record holds everything about a group except its entries. Field, purge and truncation
+//! records are deltas to it.
 
 pub(super) mod fields;
 pub(super) mod root;
@@ -57,19 +57,19 @@ pub enum Kind {
     Purged,
     /// Entries from this one on are removed.
     Truncated,
-    /// A whole State, and its effect on what was before.
+    /// A complete State.
     State(StateKind),
     /// The group was removed.
     Removed,
 }
 
-/// The effect of a whole State on what was before.
+/// The effect of a State record on the group's earlier records.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateKind {
-    /// Repeats the present state so that old segments can be released.
+    /// Repeats the current state so that old segments can be released.
     Restated,
-    /// Begins a group; whatever the id meant before is gone.
+    /// Creates a group, discarding any earlier group with this id.
     Created,
     /// Restarts the group's log; earlier entries are gone.
     Reset,

@@ -1,4 +1,4 @@
-//! The complete State of a group.
+//! The encoding of a State record, which holds a group's complete state.
 //!
 //! ```text
 //! 0          1                 9                   17
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_contradicts_itself_is_refused() {
+    fn truncated_or_inconsistent_state_is_rejected() {
         for cut in 0..17 {
             decode_root(&GOLDEN[..cut]).unwrap_err();
         }

@@ -1,8 +1,8 @@
-//! One group in memory, and the only functions that change it.
+//! `Contents`: one group in memory, and the only functions that change it.
 //!
-//! Submitted batches and segments replayed at open use the same methods, so a restart finds the same state. Nothing
-//! is checked here: a batch is checked before it is staged (`draft`), and the result of a replay is checked as a
-//! whole at the end ([`Contents::verify_whole`]).
+//! Submitted batches and replay use the same methods, so a restart produces the same state. Nothing
+//! is validated here: a batch is validated before it is staged (`batch::draft`), and replay is
+//! validated at its end ([`Contents::verify_complete`]).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{Error, Missing, Result};
 use crate::groups::state::{Field, Position, Root, Start, State};
-use crate::groups::subscribers::Listeners;
+use crate::groups::subscribers::EntryWaiters;
 use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
 use crate::{Lsn, RecordHead};
@@ -25,38 +25,38 @@ use crate::{Lsn, RecordHead};
 pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<Contents>,
-    pub(in crate::groups) listeners: Listeners,
+    pub(in crate::groups) waiters: EntryWaiters,
 }
 
 impl SharedGroup {
     pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
-        Arc::new(SharedGroup { id, contents: RwLock::new(contents), listeners: Listeners::default() })
+        Arc::new(SharedGroup { id, contents: RwLock::new(contents), waiters: EntryWaiters::default() })
     }
 }
 
-/// A side of a group: the unit of conflicts between batches. See [`Field`].
+/// A part of a group on which batches conflict. See [`Field`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::groups) enum Side {
-    /// Entries, and the first four fields.
+pub(in crate::groups) enum ConflictSet {
+    /// The entries, and fields 0 to 3.
     Log,
-    /// Purging, and the next four.
+    /// The purge position, and fields 4 to 7.
     Purge,
-    /// The last four.
+    /// Fields 8 to 11.
     Rest,
 }
 
-impl Side {
-    pub(in crate::groups) fn of(field: Field) -> Side {
+impl ConflictSet {
+    pub(in crate::groups) fn of(field: Field) -> ConflictSet {
         match field.number() / 4 {
-            0 => Side::Log,
-            1 => Side::Purge,
-            _ => Side::Rest,
+            0 => ConflictSet::Log,
+            1 => ConflictSet::Purge,
+            _ => ConflictSet::Rest,
         }
     }
 }
 
-/// A version number for each side of a group, which rises when the side changes. Creating, resetting and removing
-/// change all of them.
+/// A version per conflict set, incremented when the set changes. Creating, resetting and removing a
+/// group increment all of them.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions([u64; 3]);
@@ -68,24 +68,25 @@ impl Versions {
         }
     }
 
-    /// Whether any touched side has a different version.
+    /// Whether the versions differ in any of the sets `touched`.
     pub(in crate::groups) fn differ(self, other: Versions, touched: Touched) -> bool {
         self.0.iter().zip(other.0).zip(touched.0).any(|((a, b), touched)| touched && *a != b)
     }
 }
 
-/// The sides of a group that a batch changes.
+/// A selection of a group's conflict sets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::groups) struct Touched([bool; 3]);
 
 impl Touched {
     pub(in crate::groups) const ALL: Touched = Touched([true; 3]);
 
-    /// What a batch that leaves nothing of the group depends on: the last four fields do not matter then.
+    /// The sets that a reset or removal depends on. It discards fields 8 to 11 whatever their
+    /// values.
     pub(in crate::groups) const LOG_AND_PURGE: Touched = Touched([true, true, false]);
 
-    pub(in crate::groups) fn side(side: Side) -> Touched {
-        Touched([side == Side::Log, side == Side::Purge, side == Side::Rest])
+    pub(in crate::groups) fn only(set: ConflictSet) -> Touched {
+        Touched([set == ConflictSet::Log, set == ConflictSet::Purge, set == ConflictSet::Rest])
     }
 
     pub(in crate::groups) fn add(&mut self, other: Touched) {
@@ -98,12 +99,12 @@ impl Touched {
         self.0 != [false; 3]
     }
 
-    pub(in crate::groups) fn has(self, side: Side) -> bool {
-        Touched::side(side).0.iter().zip(self.0).any(|(wanted, touched)| *wanted && touched)
+    pub(in crate::groups) fn has(self, set: ConflictSet) -> bool {
+        Touched::only(set).0.iter().zip(self.0).any(|(wanted, touched)| *wanted && touched)
     }
 }
 
-/// The contents of a group: what it is, and what all other views of its log are compared with.
+/// The authoritative in-memory state of a group.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
@@ -112,19 +113,19 @@ pub struct Contents {
     pub(in crate::groups) positions: Positions,
     /// The newest State record; `None` while replay has seen only later records.
     pub(in crate::groups) record: Option<Stored>,
-    /// Where the log was reset, if that was since it was opened.
+    /// The LSN of the group's creation or last reset, if that happened since the log was opened.
     pub(in crate::groups) reset_lsn: Option<Lsn>,
-    /// Entries below this index were durable before they were relocated. Their new place may not be durable yet, but
-    /// the old one is kept until it is.
+    /// Entries below this index were durable before they were relocated. Their new record may not
+    /// be durable yet, but the old one is kept until it is.
     pub(in crate::groups) durable_below: u64,
     pub(in crate::groups) versions: Versions,
-    /// How often entries at the end were dropped, mostly to be replaced.
+    /// The number of truncations so far. Readers use it to detect that entries were replaced.
     pub(in crate::groups) cuts: u64,
     /// The group was removed; there may still be handles on it.
     pub(in crate::groups) gone: bool,
 }
 
-/// What a batch takes from a group when it first looks at it.
+/// The snapshot of a group that a batch takes when it first reads the group.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct Seen {
     pub(in crate::groups) start: Start,
@@ -147,12 +148,13 @@ impl Contents {
         Contents { root, record: Some(record), reset_lsn: Some(record.lsn), ..Contents::default() }
     }
 
-    /// Whoever waits for an entry below this need not wait for it to be appended.
+    /// The index below which waiting tasks can be woken: the end of the entries, or `u64::MAX`
+    /// after removal.
     pub(in crate::groups) fn reached(&self) -> u64 {
         if self.gone { u64::MAX } else { self.end_index() }
     }
 
-    /// Makes the change of a submitted record.
+    /// Applies the change of a submitted record.
     #[inline]
     pub(in crate::groups) fn apply(&mut self, change: Change<'_>) {
         match change {
@@ -178,14 +180,14 @@ impl Contents {
         }
     }
 
-    /// A State record repeats the present state.
+    /// Applies a State record that repeats the current state.
     pub(in crate::groups) fn restate(&mut self, root: Root, record: Stored) {
         self.root = root;
         self.record = Some(record);
         self.trim();
     }
 
-    /// The log begins again with this State.
+    /// Discards all entries and restarts the group with this State.
     pub(in crate::groups) fn reset(&mut self, root: Root, record: Stored) {
         self.terms.clear();
         self.positions.clear();
@@ -237,8 +239,9 @@ impl Contents {
         }
     }
 
-    /// Existing entries, or entries lost with released segments, are now where a segment's summary says. An entry
-    /// present with a different term was never relocated: `Err` has its index.
+    /// Replays relocated entries, whose originals may be present or in released segments.
+    /// Relocation never changes a term, so a present entry with a different term is a
+    /// contradiction: `Err` has its index.
     pub(in crate::groups) fn replay_relocated(
         &mut self,
         range: &EntryRange,
@@ -260,7 +263,8 @@ impl Contents {
         }
         self.positions.place_mapped(range.slice, from);
         self.terms.put(first, end, &range.terms);
-        // A run that extended beyond the last of them starts again there, even if that is the end of the log.
+        // `put` restarts the following term run at `end`, even if the group ends there. Remove that
+        // empty run.
         if let Some(end) = self.positions.end() {
             self.terms.cut_from(end);
         }
@@ -289,7 +293,8 @@ impl Contents {
         }
     }
 
-    /// Rises with each change. What somebody remembers of the group holds as long as this is the same.
+    /// Changes with every modification. Data cached about the group is valid while this is
+    /// unchanged.
     #[must_use]
     pub fn versions(&self) -> Versions {
         self.versions
@@ -317,17 +322,18 @@ impl Contents {
         self.root.start.before()
     }
 
-    /// Where its newest State record is.
+    /// The LSN of the group's newest State record.
     pub fn state_lsn(&self) -> Lsn {
         self.record.map_or(Lsn::ZERO, |record| record.lsn)
     }
 
-    /// Where the record of an entry is.
+    /// The LSN of an entry's record.
     pub fn lsn(&self, index: u64) -> Option<Lsn> {
         self.positions.lsn(index)
     }
 
-    /// Whether all these entries lie in segments that have no footer yet, so that reading them probably needs no disk.
+    /// Whether all these entries are in segments without a footer, and so probably in the page
+    /// cache.
     pub fn are_recent(&self, range: &Range<u64>) -> bool {
         self.positions.are_in_memory(range)
     }
@@ -356,7 +362,7 @@ impl Contents {
         }
     }
 
-    /// The term at an index between the one before the first and the last.
+    /// The term of an entry or of the last purged entry.
     pub fn term(&self, index: u64) -> Option<u64> {
         match self.root.start.before() {
             Some(before) if index == before.index => Some(before.term),
@@ -365,13 +371,13 @@ impl Contents {
         }
     }
 
-    /// An address at or below everything that this group still needs, in the segment of the lowest.
+    /// A lower bound on the LSNs of the group's live records, in the same segment as the lowest.
     pub(in crate::groups) fn lowest_lsn(&self) -> Option<Lsn> {
         let entries = self.positions.lowest();
         self.record.map(|record| record.lsn).into_iter().chain(entries).min()
     }
 
-    /// Whether the group needs this record: an entry at its newest place, or the newest State.
+    /// Whether this record is live: the newest record of an entry, or the newest State.
     pub(in crate::groups) fn needs(&self, head: &RecordHead) -> bool {
         let Some(label) = head.label.filter(|_| !self.gone) else { return false };
         match Kind::of(label) {
@@ -383,10 +389,11 @@ impl Contents {
 
     /// Checks that replay produced a complete group.
     ///
-    /// Remnants of released segments are dropped first: entries below the first index, and changes made before the
-    /// State record. A release frees a prefix of the log below everything live. So either a State record, every entry
-    /// from the first index on, and all later changes are there, or something promised is missing.
-    pub(in crate::groups) fn verify_whole(&self, group: u64) -> Result<()> {
+    /// Replay has already dropped the remnants of released segments: entries below the first index,
+    /// and changes before the State record. A release frees only a prefix of the log below all live
+    /// records. So a State record, every entry from the first index on, and all later changes must
+    /// be present; otherwise acknowledged data is missing.
+    pub(in crate::groups) fn verify_complete(&self, group: u64) -> Result<()> {
         let missing = |index, what| Err(Error::Incomplete { group, index, what });
         if self.record.is_none() {
             return missing(self.last().map_or(0, |last| last.index), Missing::State);
@@ -426,16 +433,16 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_lacks_something_is_named_with_what_it_lacks() {
-        with_entries(5, 5..9).verify_whole(1).unwrap();
-        with_entries(0, 0..3).verify_whole(1).unwrap();
+    fn incomplete_group_reports_the_missing_part() {
+        with_entries(5, 5..9).verify_complete(1).unwrap();
+        with_entries(0, 0..3).verify_complete(1).unwrap();
 
-        let gap = with_entries(5, 7..9).verify_whole(1).unwrap_err();
+        let gap = with_entries(5, 7..9).verify_complete(1).unwrap_err();
         assert!(matches!(gap, Error::Incomplete { group: 1, index: 5, what: Missing::Entries }), "{gap}");
 
         let mut headless = with_entries(5, 5..9);
         headless.record = None;
-        let headless = headless.verify_whole(1).unwrap_err();
+        let headless = headless.verify_complete(1).unwrap_err();
         assert!(matches!(headless, Error::Incomplete { what: Missing::State, .. }), "{headless}");
     }
 
@@ -444,9 +451,9 @@ mod tests {
         let mut group = with_entries(5, 5..9);
         group.cut_for(20);
         group.push(2, written(20, 900).alone());
-        group.verify_whole(1).unwrap_err();
+        group.verify_complete(1).unwrap_err();
         group.purge(Position { index: 19, term: 1 });
-        group.verify_whole(1).unwrap();
+        group.verify_complete(1).unwrap();
         assert_eq!(group.last(), Some(Position { index: 20, term: 2 }));
     }
 
@@ -461,7 +468,7 @@ mod tests {
         assert_eq!((group.first_index(), group.end_index(), group.last()), (10, 10, Some(to)));
         assert_eq!((group.term(9), group.term(8), group.term(10)), (Some(4), None, None));
         group.push(5, written(10, 20).alone());
-        group.verify_whole(1).unwrap();
+        group.verify_complete(1).unwrap();
     }
 
     #[test]
@@ -493,20 +500,20 @@ mod tests {
     #[test]
     fn relocated_entries_close_the_gap_that_released_segments_left() {
         let mut group = with_entries(5, 9..12);
-        let gap = group.verify_whole(1).unwrap_err();
+        let gap = group.verify_complete(1).unwrap_err();
         assert!(matches!(gap, Error::Incomplete { index: 5, what: Missing::Entries, .. }), "{gap}");
         group.replay_relocated(&range(5, 2, &[(5, 1)]), &array()).unwrap();
-        let gap = group.verify_whole(1).unwrap_err();
+        let gap = group.verify_complete(1).unwrap_err();
         assert!(matches!(gap, Error::Incomplete { index: 7, what: Missing::Entries, .. }), "{gap}");
         group.replay_relocated(&range(7, 4, &[(7, 1)]), &array()).unwrap();
-        group.verify_whole(1).unwrap();
+        group.verify_complete(1).unwrap();
         assert_eq!((group.last().unwrap().index, group.positions.lsn(11)), (11, Some(Lsn::new(110))));
         assert_eq!(group.lowest_lsn(), Some(Lsn::new(1)));
     }
 
     /// The released segments held entries 5 and 6 of term 1; entry 5 of term 2 replaced them and was relocated.
     #[test]
-    fn the_last_entry_has_its_own_term_whatever_was_said_before_it() {
+    fn relocated_last_entry_keeps_its_term() {
         let mut group = with_entries(1, 1..5);
         group.replay_relocated(&range(5, 1, &[(5, 2)]), &array()).unwrap();
         assert_eq!(group.last(), Some(Position { index: 5, term: 2 }));

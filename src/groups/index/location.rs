@@ -1,8 +1,8 @@
-//! Positions of records.
+//! The location of a record in the log.
 
 use crate::{Batch, Lsn, RecordOffset};
 
-/// A record's position and size. A batch without a place counts as beginning at address 0.
+/// A record's LSN and size. Until its batch is assigned an LSN, `lsn` is the offset in the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) struct Stored {
     pub(in crate::groups) lsn: Lsn,

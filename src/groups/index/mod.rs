@@ -1,6 +1,6 @@
-//! The positions of a group's entries.
+//! The index from a group's entry indexes to LSNs.
 //!
-//! They are kept as a sequence of runs, ascending by index:
+//! It is a sequence of runs, ascending by index:
 //!
 //! ```text
 //!   index   101 .. 180  | 181 .. 350 | 351 .. 360 | 361 ..
@@ -9,19 +9,23 @@
 //!           (relocated)
 //! ```
 //!
-//! Within a memory run the LSNs rise. From run to run they need not: relocated entries lie after younger ones. During
-//! replay there may be gaps between runs, which later relocated entries close.
+//! LSNs increase within a memory run, but not necessarily from run to run, because relocated
+//! entries are stored after newer ones. During replay there may be gaps between runs, which later
+//! relocated entries fill.
 //!
-//! A *mapped* run is a slice of the position array in a sealed segment's summary, used in place: it costs the same
-//! whatever it covers. A *memory* run keeps four bytes per entry. When a segment's summary becomes available, a
-//! mapped run replaces what memory runs hold of that segment ([`Positions::adopt`]); entries that were overwritten or
-//! purged in the meantime are in no run any more and stay out.
+//! A *mapped* run is a slice of the position array in a sealed segment's summary, used in place at
+//! a constant memory cost. A *memory* run takes four bytes per entry. When a segment's summary
+//! becomes available, a mapped run replaces the memory runs for that segment
+//! ([`Positions::adopt`]). Entries that were overwritten or purged in the meantime stay excluded.
 //!
-//! A run knows the total size of its records. If it was cut since, its part of that is good enough for a few purges, or until one finds it as
-//! it was. To know it to the byte, sizes are read from the record headers, once ([`Positions::measure`]): of a mapped run that has lost its first
-//! entries only theirs, if they are fewer than those left.
+//! A run knows the total size of its records. After it is trimmed, its size is estimated from the
+//! average entry size, until a purge finds it unchanged or several purges have used the estimate.
+//! The exact size is then read once from the record headers ([`Positions::measure`]). For a mapped
+//! run that lost a prefix, only the headers of that prefix are read, if it is shorter than the
+//! rest.
 //!
-//! Mapped bytes are not trusted: the label of a record read at a position is compared with what was looked up.
+//! Mapped bytes are not trusted: readers compare each record's label with the entry that they
+//! pass up.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,22 +36,23 @@ use crate::Lsn;
 pub(super) use run::{Adjacent, Counted, SegmentPositions, Slice, Width, Written};
 use run::{Run, Uncounted};
 
-/// How well the size of records must be known.
+/// The accuracy required of record sizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Accuracy {
-    /// To the byte, whatever has to be read for that.
+    /// Exact, reading record headers where necessary.
     Exact,
-    /// Entries that were cut from others count as much as those on average, unless that was so when this was asked last, or several times
-    /// before: the runs of busy groups are cut again and again, and are soon gone.
-    Lasting,
-    /// Entries that were cut from others always count as much as those on average.
-    About,
+    /// Estimate a trimmed run from its average entry size. Measure it once it has stopped changing,
+    /// or after several estimates. The runs of busy groups are trimmed repeatedly and soon
+    /// disappear, so measuring them would be wasted.
+    ExactIfStable,
+    /// Always estimate a trimmed run from its average entry size.
+    Estimate,
 }
 
 /// The positions of a group's entries, from its first index to its last.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Positions {
-    /// The run that an append adds to. Most groups have no other; and it is not elsewhere in memory.
+    /// The run that appends extend. It is stored inline, since most groups have no other.
     last: Option<Run>,
     earlier: ThinVec<Run>,
 }
@@ -67,14 +72,14 @@ impl Positions {
         self.earlier.iter().chain(&self.last)
     }
 
-    /// Changes the list of all runs, the last one included.
+    /// Calls `change` on a list of all runs, including the last.
     fn change<T>(&mut self, change: impl FnOnce(&mut ThinVec<Run>) -> T) -> T {
         self.earlier.reserve_exact(1);
         self.earlier.extend(self.last.take());
         let changed = change(&mut self.earlier);
         self.last = self.earlier.pop();
         if self.earlier.is_empty() {
-            // Its memory would be as much as all else that a group takes.
+            // Free the allocation, which would be as large as the rest of the group.
             self.earlier = ThinVec::new();
         }
         changed
@@ -98,7 +103,7 @@ impl Positions {
         self.run_at(index).and_then(|run| run.lsn(index))
     }
 
-    /// The first address of the segment whose mapped summary has the position of the entry at `index`.
+    /// The first LSN of the segment whose mapped summary holds the position of entry `index`.
     pub(super) fn summarized_in(&self, index: u64) -> Option<Lsn> {
         self.run_at(index).and_then(Run::summarized_in)
     }
@@ -110,7 +115,7 @@ impl Positions {
         range.is_empty() || touched.all(|run| run.summarized_in().is_none())
     }
 
-    /// An address at or below the records of all entries, in the segment of the lowest.
+    /// A lower bound on the LSNs of all entries, in the same segment as the lowest.
     pub(super) fn lowest(&self) -> Option<Lsn> {
         self.runs().filter_map(Run::lowest).min()
     }
@@ -130,8 +135,8 @@ impl Positions {
         }
     }
 
-    /// The first index of the newest runs that have at least this many bytes together; `None` if all have less. Runs of which the size is not known
-    /// count as empty.
+    /// The first index of the shortest suffix of runs with at least `bytes` in total; `None` if all
+    /// runs together are smaller. Runs of unknown size count as empty.
     pub(super) fn newest(&self, bytes: u64) -> Option<u64> {
         let mut sum = 0u64;
         self.runs().rev().find_map(|run| {
@@ -149,9 +154,9 @@ impl Positions {
         all.filter(|(_, lsn)| lsns.contains(lsn)).collect()
     }
 
-    /// The sizes of the records by segment: for each piece an address in its segment, and the bytes. `bounds` are the
-    /// first addresses of the segments, ascending. If neither the runs nor `counted` know some of them, the result is what must
-    /// be counted.
+    /// The record sizes per segment, as pairs of an LSN in the segment and a byte count. `bounds`
+    /// are the first LSNs of the segments, ascending. If some sizes are known neither to the runs
+    /// nor to `counted`, `Err` lists the records that must be measured first.
     pub(super) fn measure(
         &mut self,
         bounds: &[Lsn],
@@ -163,18 +168,18 @@ impl Positions {
         for run in self.earlier.iter_mut().chain(&mut self.last) {
             let about = match accuracy {
                 Accuracy::Exact => None,
-                Accuracy::Lasting if run.lasts() => None,
-                Accuracy::Lasting | Accuracy::About => run.about(),
+                Accuracy::ExactIfStable if run.is_stable() => None,
+                Accuracy::ExactIfStable | Accuracy::Estimate => run.about(),
             };
             if about.is_none() {
-                uncounted.extend(run.weigh(counted));
+                uncounted.extend(run.resolve_size(counted));
             }
             pieces.extend(run.lowest().zip(about.or_else(|| run.bytes())));
         }
         if !uncounted.is_empty() {
             return Err(uncounted);
         }
-        if accuracy == Accuracy::Lasting {
+        if accuracy == Accuracy::ExactIfStable {
             self.earlier.iter_mut().chain(&mut self.last).for_each(Run::note_seen);
         }
         Ok(pieces)
@@ -238,7 +243,7 @@ impl Positions {
         }
     }
 
-    /// Where in memory [`Positions::push`] would write.
+    /// The memory address that [`Positions::push`] would write, for prefetching.
     #[inline]
     pub(super) fn address_of_next(&self) -> Option<usize> {
         self.last.as_ref()?.address_of_next()
@@ -354,7 +359,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
         match array.part(lo, hi).filter(|_| run.is_confirmed_by(&array, lo, hi)) {
             Some(mut mapped) => {
                 if (lo, hi) == (run.first, run.end()) {
-                    mapped.weigh_as(&run);
+                    mapped.copy_size_from(&run);
                 }
                 // Joined with the run before, if they are adjacent in the same array.
                 if !runs.last_mut().is_some_and(|before| before.join(&mapped)) {
@@ -366,11 +371,11 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
         runs.extend(run.part(hi, u64::MAX));
     }
     runs.extend(after);
-    // The summary knows their size, with that of the entries that are not in them any more. Entries relocated since may form a
-    // different run with the same indexes.
+    // Give trimmed runs the summary's total size, from which their own is estimated. Check the
+    // array first, because entries relocated since may form a different run with the same indexes.
     let first = runs.partition_point(|run| run.first < slice.first);
     let its = runs.iter_mut().skip(first).take_while(|run| run.end() <= array.end());
-    its.filter(|run| run.is_mapped_from(from) && run.bytes().is_none()).for_each(|run| run.weigh_as(&array));
+    its.filter(|run| run.is_mapped_from(from) && run.bytes().is_none()).for_each(|run| run.copy_size_from(&array));
 }
 
 pub(super) mod contents;

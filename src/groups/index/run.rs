@@ -1,4 +1,4 @@
-//! A run: positions of consecutive entries of one group, mapped or in memory. See `index`.
+//! `Run`: the positions of consecutive entries of one group, mapped or in memory. See `index`.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -12,7 +12,8 @@ use crate::util::size::{in_header, in_memory};
 use crate::util::yielding::yielding;
 use crate::{Lsn, SegmentId};
 
-/// Entries per allocation of a memory run; bounds both the copying when it grows and the wasted space.
+/// The maximum number of entries in a memory run. It bounds both the copying on growth and the
+/// unused capacity.
 const CHUNK: usize = 1024;
 
 /// Width of the positions of a segment: four bytes, unless the segment is too long for that.
@@ -31,7 +32,7 @@ impl Width {
     }
 }
 
-/// The position array of one segment: for each entry the distance of its record from the segment's first LSN.
+/// The position array of one segment: each entry's offset from the segment's first LSN.
 #[derive(Clone, Debug)]
 pub(in crate::groups) struct SegmentPositions {
     pub(in crate::groups) segment: SegmentId,
@@ -73,7 +74,8 @@ impl SegmentPositions {
     }
 }
 
-/// A part of a segment's position array: `count` positions from number `at` on, of the entries from `first` on.
+/// A slice of a segment's position array: `count` positions starting at `at`, for the entries
+/// starting at `first`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) struct Slice {
     pub(in crate::groups) first: u64,
@@ -92,7 +94,8 @@ pub(in crate::groups) struct Written {
     pub(in crate::groups) size: u32,
 }
 
-/// Entries from `first` on whose records lie one after the other from `lsn` on, and have these sizes.
+/// Consecutive entries starting at `first`, whose records are contiguous from `lsn` and have these
+/// sizes.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct Adjacent<'a> {
     pub(in crate::groups) first: u64,
@@ -110,27 +113,28 @@ impl Written {
 #[derive(Clone, Debug)]
 pub(in crate::groups) struct Run {
     pub(in crate::groups) first: u64,
-    /// `None` if nothing is known of its size.
+    /// `None` if the size is unknown.
     sum: Option<Sum>,
     addresses: Addresses,
 }
 
-/// The bytes of the records of `count` entries. The run had all of them, and may have lost some since.
+/// The total record size of `count` entries. The run may have been trimmed since this was computed.
 #[derive(Clone, Copy, Debug)]
 struct Sum {
     first: u64,
     count: u32,
     bytes: u64,
-    /// Otherwise it is a part of what more entries had.
+    /// `false` if `bytes` is an estimate, prorated from a larger range.
     is_exact: bool,
-    /// A purge has seen the run as it is now.
+    /// The run has not changed since a purge last saw it.
     was_seen: bool,
-    /// So many purges have made do with a share of it.
+    /// The number of purges that have used an estimate.
     estimates: u8,
 }
 
-/// The runs of a busy group are gone after so many purges. One that is cut bit by bit may keep a wrong share for long.
-const MOST_ESTIMATES: u8 = 3;
+/// Measure a run after this many estimates. A busy group's runs are gone by then, but a run that is
+/// trimmed slowly could keep a wrong estimate for a long time.
+const MAX_ESTIMATES: u8 = 3;
 
 impl Sum {
     fn new(first: u64, count: u32, bytes: u64) -> Sum {
@@ -141,19 +145,20 @@ impl Sum {
         self.first.saturating_add(self.count.into())
     }
 
-    /// About how many bytes so many of these entries have.
+    /// Estimates the size of `count` of these entries.
     fn share(&self, count: u64) -> Option<u64> {
         let all = u128::from(self.bytes) * u128::from(count);
         u64::try_from(all.checked_div(self.count.into())?).ok()
     }
 
-    /// The share of some of them, to which others can be added: so an error becomes smaller each time that entries go.
+    /// An estimate for a subrange. Exact sizes can be added to it, so the error shrinks with each
+    /// trim.
     fn part(&self, first: u64, count: u32) -> Option<Sum> {
         let bytes = self.share(count.into())?;
         Some(Sum { is_exact: false, ..Sum::new(first, count, bytes) })
     }
 
-    /// With as many more behind them; `None` if others lie between.
+    /// Adds the sum of the following entries; `None` if the ranges are not adjacent.
     fn with(self, next: Sum) -> Option<Sum> {
         let follows = self.end() == next.first;
         let (count, bytes) = (self.count.checked_add(next.count)?, self.bytes.checked_add(next.bytes)?);
@@ -162,26 +167,27 @@ impl Sum {
     }
 }
 
-/// Records whose bytes must be counted.
+/// Records whose sizes must be read.
 #[derive(Debug)]
 pub(in crate::groups) struct Uncounted {
-    /// All of a run, or what it has lost.
+    /// A whole run, or the prefix that was trimmed from it.
     pub(in crate::groups) part: Run,
-    /// Where the run ends.
+    /// The end index of the run.
     end: u64,
 }
 
-/// What was counted for the runs of a group, without holding its lock.
+/// Record sizes that were read for a group's runs while its lock was not held.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Counted {
-    /// The sizes of records of runs in memory.
+    /// The record sizes for memory runs.
     records: HashMap<Lsn, u64>,
-    /// The bytes of mapped runs or of what they have lost, by the run's end. `None` if that cannot be read any more.
+    /// The sizes of mapped runs or their trimmed prefixes, keyed by the run's end. `None` if a
+    /// prefix is no longer readable.
     parts: HashMap<u64, (Run, Option<u64>)>,
 }
 
 impl Counted {
-    /// Counts these records; `size` says how many bytes one takes.
+    /// Measures these records. `size` returns the size of one record.
     pub(in crate::groups) fn add<E>(
         &mut self,
         uncounted: Uncounted,
@@ -198,7 +204,7 @@ impl Counted {
         }
         let bytes = match yielding(part.lsns()).map(size).sum::<Result<u64, E>>() {
             Ok(bytes) => Some(bytes),
-            // Nobody needs those records any more: then the others are counted.
+            // The unreadable records are in the trimmed prefix. Measure the remaining ones instead.
             Err(_) if part.end() < end => None,
             Err(e) => return Err(e),
         };
@@ -211,7 +217,7 @@ impl Counted {
 enum Addresses {
     /// `count` positions from number `at` of a segment's array.
     Mapped { count: u32, at: u32, from: Arc<SegmentPositions> },
-    /// Rising distances from `base`, the LSN of the first entry when the run was started.
+    /// Increasing offsets from `base`, the LSN of the first entry when the run was started.
     Memory { base: Lsn, distances: Vec<u32> },
 }
 
@@ -227,7 +233,8 @@ impl Run {
         matches!(&self.addresses, Addresses::Mapped { from, .. } if Arc::ptr_eq(from, array))
     }
 
-    /// A run that begins with these entries, and those that it has no room for. `None` if there are none.
+    /// Starts a run with these entries, and returns it with the entries that did not fit. `None` if
+    /// `entries` is empty.
     pub(in crate::groups) fn begin(entries: Adjacent<'_>) -> Option<(Run, Adjacent<'_>)> {
         let Adjacent { first, lsn, sizes } = entries;
         let (size, sizes) = sizes.split_first().map(|(size, rest)| (u64::from(*size), rest))?;
@@ -237,14 +244,14 @@ impl Run {
         Some((run, rest))
     }
 
-    /// Adds entries if they are the next ones, as many as there is room for. Returns the others.
+    /// Appends as many entries as fit, if they directly follow the run. Returns the rest.
     #[inline]
     pub(in crate::groups) fn take<'a>(&mut self, entries: Adjacent<'a>) -> Adjacent<'a> {
         let Adjacent { first, lsn, mut sizes } = entries;
         let follows = first == self.end();
         let Addresses::Memory { base, distances } = &mut self.addresses else { return entries };
-        let is_behind = |start: &u64| distances.last().is_some_and(|last| u64::from(*last) < *start);
-        let Some(start) = lsn.distance_from(*base).filter(|start| follows && is_behind(start)) else {
+        let is_after_last = |start: &u64| distances.last().is_some_and(|last| u64::from(*last) < *start);
+        let Some(start) = lsn.distance_from(*base).filter(|start| follows && is_after_last(start)) else {
             return entries;
         };
         let (mut next, mut count) = (start, 0);
@@ -260,7 +267,7 @@ impl Run {
         Adjacent { first: first.saturating_add(count.into()), lsn: base.plus(next), sizes }
     }
 
-    /// Where in memory the next position would go.
+    /// The memory address of the next position, for prefetching.
     #[inline]
     pub(in crate::groups) fn address_of_next(&self) -> Option<usize> {
         match &self.addresses {
@@ -294,32 +301,34 @@ impl Run {
         self.sum.filter(is_its_own).map(|sum| sum.bytes)
     }
 
-    /// About how many bytes its records take: those that it has lost were as long on average. `None` if nothing is known.
+    /// Estimates the size of the run's records from the average entry size. `None` if no size is
+    /// known.
     pub(in crate::groups) fn about(&self) -> Option<u64> {
         self.sum?.share(self.len())
     }
 
-    /// Whether no entry has come or gone since a purge has seen it, or several purges have had an estimate of it.
-    pub(in crate::groups) fn lasts(&self) -> bool {
-        self.sum.is_some_and(|sum| sum.was_seen || sum.estimates >= MOST_ESTIMATES)
+    /// Whether the run is worth measuring: it is unchanged since the last purge, or has been
+    /// estimated several times.
+    pub(in crate::groups) fn is_stable(&self) -> bool {
+        self.sum.is_some_and(|sum| sum.was_seen || sum.estimates >= MAX_ESTIMATES)
     }
 
-    /// A purge knows its size.
+    /// Records that a purge has used the run's size.
     pub(in crate::groups) fn note_seen(&mut self) {
         let more = u8::from(self.bytes().is_none());
         self.sum =
             self.sum.map(|sum| Sum { was_seen: true, estimates: sum.estimates.saturating_add(more), ..sum });
     }
 
-    /// Takes over what another run of the same records knows of them.
-    pub(in crate::groups) fn weigh_as(&mut self, same: &Run) {
+    /// Copies the size from another run over the same records, if that run knows it exactly.
+    pub(in crate::groups) fn copy_size_from(&mut self, same: &Run) {
         if same.bytes().is_some() {
             self.sum = same.sum;
         }
     }
 
-    /// Learns its bytes from what was counted; returns what must be counted yet.
-    pub(in crate::groups) fn weigh(&mut self, counted: &Counted) -> Option<Uncounted> {
+    /// Sets the run's size from `counted`. Returns the records that must still be measured.
+    pub(in crate::groups) fn resolve_size(&mut self, counted: &Counted) -> Option<Uncounted> {
         if self.bytes().is_some() {
             return None;
         }
@@ -332,7 +341,7 @@ impl Run {
         if let Some((part, bytes)) = counted.parts.get(&end)
             && part.is_mapped_from(from)
         {
-            // Meanwhile it may have lost more of its first entries.
+            // More of the run may have been trimmed since the measurement.
             let count = in_header(in_memory(part.len()));
             self.sum = match self.sum.filter(|sum| sum.end() == end) {
                 Some(sum) if sum.first == part.first => bytes.and_then(|lost| {
@@ -405,7 +414,7 @@ impl Run {
         (out.len() - before) as u64
     }
 
-    /// The first address of the segment whose summary is the run's index, if any.
+    /// The first LSN of the segment whose summary backs this run, if it is mapped.
     pub(in crate::groups) fn summarized_in(&self) -> Option<Lsn> {
         match &self.addresses {
             Addresses::Mapped { from, .. } => Some(from.first_lsn),
@@ -413,7 +422,7 @@ impl Run {
         }
     }
 
-    /// An address at or below all of the run's records, in the segment of the lowest.
+    /// A lower bound on the LSNs of the run's records, in the same segment as the lowest.
     pub(in crate::groups) fn lowest(&self) -> Option<Lsn> {
         match &self.addresses {
             // The array itself is not verified, but the segment it belongs to is.

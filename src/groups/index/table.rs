@@ -1,8 +1,9 @@
-//! All groups of a log in memory, and the summaries of its sealed segments.
+//! The in-memory table of all groups, and the summarizer for sealed segments.
 //!
-//! When a segment is sealed, its summary has the positions of its entries, and replaces the positions kept in memory.
-//! A batch is applied to its groups under the log's own lock when it gets its place, and a segment is sealed after
-//! everything in it was placed. So when a summary arrives, everything in it is already in the groups.
+//! A sealed segment's summary holds the positions of its entries, and replaces the positions kept
+//! in memory. A batch is applied to its groups under the commit lock when it is assigned its LSN,
+//! and a segment is sealed only after all its batches were assigned. So the groups already reflect
+//! everything in a summary when it arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,26 +26,26 @@ pub struct Groups {
     by_id: RwLock<ById<Arc<SharedGroup>>>,
     pub(in crate::groups) recent: Recent,
     /// The number of batches that have been applied to groups.
-    placed: AtomicU64,
+    applied: AtomicU64,
 }
 
 impl Groups {
-    /// Under the log's lock: if this is the same as before, no batch has changed a group since. Whoever reads a number sees all
-    /// that the batches up to it did.
-    pub(in crate::groups) fn placed(&self) -> u64 {
-        self.placed.load(Ordering::Acquire)
+    /// The number of applied batches. If it is unchanged under the commit lock, no batch has
+    /// changed a group. A thread that reads a count sees the effects of all batches up to it.
+    pub(in crate::groups) fn applied(&self) -> u64 {
+        self.applied.load(Ordering::Acquire)
     }
 
-    /// Counts a batch once all of it is applied.
-    pub(in crate::groups) fn count_placed(&self) {
-        self.placed.fetch_add(1, Ordering::Release);
+    /// Counts a batch after it has been fully applied.
+    pub(in crate::groups) fn count_applied(&self) {
+        self.applied.fetch_add(1, Ordering::Release);
     }
 
     pub(in crate::groups) fn get(&self, id: u64) -> Option<Arc<SharedGroup>> {
         self.by_id.read().get(&id).cloned()
     }
 
-    /// The group, and where in memory it was found.
+    /// The group and the address of its hash table slot, for prefetching.
     #[inline]
     pub(in crate::groups) fn locate(&self, id: u64) -> Option<(Arc<SharedGroup>, usize)> {
         self.by_id.read().get(&id).map(|group| (Arc::clone(group), std::ptr::from_ref(group).addr()))
@@ -66,14 +67,14 @@ impl Groups {
         self.by_id.write().remove(&id);
     }
 
-    /// By ascending id, so that work on one group after another is always done in the same order.
+    /// All groups by ascending id, so that iteration is deterministic.
     pub(in crate::groups) fn all(&self) -> Vec<Arc<SharedGroup>> {
         let mut all: Vec<Arc<SharedGroup>> = self.by_id.read().values().cloned().collect();
         all.sort_unstable_by_key(|group| group.id);
         all
     }
 
-    /// What `look` finds in the groups, by ascending id.
+    /// Calls `look` on each group, by ascending id, and collects the results.
     pub fn find<T>(&self, look: impl Fn(u64, &Contents) -> Option<T>) -> Vec<T> {
         self.all().iter().filter_map(|group| look(group.id, &group.contents.read())).collect()
     }
@@ -85,9 +86,10 @@ impl Groups {
         ids
     }
 
-    /// A segment has a summary.
+    /// Replaces the in-memory positions of a segment with those in its new summary.
     fn adopt(&self, segment: SegmentId, summary: &Summary) {
-        // A summary that cannot be decoded is ignored: memory has the positions, and the next open judges the footer.
+        // Ignore an undecodable summary: the positions remain in memory, and the next open checks
+        // the footer.
         let Ok(summary) = SegmentSummary::decode(segment, summary) else { return };
         for (id, effect) in yielding(&summary.effects) {
             let Some(group) = self.get(*id) else { continue };
@@ -99,7 +101,7 @@ impl Groups {
     }
 }
 
-/// Makes the summaries of sealed segments and adopts their positions.
+/// Builds the summaries of sealed segments and adopts their positions.
 #[derive(Debug)]
 pub(in crate::groups) struct GroupSummarizer {
     groups: Arc<Groups>,
@@ -115,7 +117,7 @@ impl Summarizer for GroupSummarizer {
     fn summarize(&self, segment: &SegmentReader, records: u64) -> crate::Result<Summary> {
         let summary = match self.groups.recent.take(segment.id(), records) {
             Some(changes) => builder::summarize_changes(segment, &changes).inspect(|made| {
-                debug_assert!(is_what_records_say(segment, made), "{segment:?} was remembered wrongly");
+                debug_assert!(matches_records(segment, made), "{segment:?} was cached wrongly");
             }),
             None => builder::summarize(segment),
         };
@@ -135,13 +137,13 @@ impl Summarizer for GroupSummarizer {
     }
 }
 
-/// Whether the segment's records lead to the same summary, if they can be read.
-fn is_what_records_say(segment: &SegmentReader, made: &SegmentSummary) -> bool {
+/// Whether scanning the segment's records yields the same summary. True if they cannot be read.
+fn matches_records(segment: &SegmentReader, made: &SegmentSummary) -> bool {
     builder::summarize(segment).map_or(true, |read| read.encode() == made.encode())
 }
 
-/// The log below knows nothing of groups; to it, a record that cannot be interpreted is content that contradicts
-/// itself.
+/// Converts an error of this layer for the WAL, which knows nothing of groups and treats an
+/// uninterpretable record as corrupt content.
 fn as_corruption(segment: &SegmentReader, error: &Error) -> crate::Error {
     let lsns = segment.first_lsn()..segment.end_lsn();
     let corruption = |lsns| Corruption::new(segment.path(), 0, lsns, CorruptionReason::Content);

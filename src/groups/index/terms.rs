@@ -1,13 +1,14 @@
-//! The terms of a range of entries, as runs: a group has few terms and many entries.
+//! The terms of a range of entries, run-length encoded because a group has few terms and many
+//! entries.
 
 use thin_vec::ThinVec;
 
-/// The beginning of each run of entries with the same term. The owner keeps the range itself and asks only for
-/// indexes in it.
+/// The first index and the term of each run of entries. The owner tracks the range of valid indexes
+/// and queries only within it.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// Nearly always the only one. An append looks at it, so it is not elsewhere in memory.
+    /// Usually the only run. It is stored inline because every append reads it.
     last: Option<(u64, u64)>,
     earlier: ThinVec<(u64, u64)>,
 }
@@ -19,7 +20,7 @@ impl Terms {
         if self.last.is_none_or(|(_, last)| last != term)
             && let Some(before) = self.last.replace((index, term))
         {
-            // Otherwise it would take memory for four runs.
+            // The default growth would allocate four runs.
             if self.earlier.is_empty() {
                 self.earlier.reserve_exact(1);
             }
@@ -110,7 +111,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn runs_say_what_a_list_of_terms_says(
+        fn runs_match_a_list_of_terms(
             ops in proptest::collection::vec((0u8..4, 0u64..20, 0u64..3), 1..60),
         ) {
             let mut first = 1u64;

@@ -80,7 +80,7 @@ fn filled(range: std::ops::Range<u64>) -> Positions {
 }
 
 #[test]
-fn adopting_a_segment_changes_where_positions_are_kept_and_not_what_they_say() {
+fn adopting_a_summary_preserves_positions() {
     // Entries 95..305 at LSN 950..3050; the segment holds LSN 1000..2000, entries 100..200.
     let mut p = filled(95..305);
     let before = all(&p);
@@ -90,7 +90,8 @@ fn adopting_a_segment_changes_where_positions_are_kept_and_not_what_they_say() {
     assert_eq!(p.in_memory().1, 110);
 }
 
-/// A purge relocates the oldest entries, so what begins in memory may go on in old segments.
+/// A purge relocates the oldest entries, so a range can start in memory and continue in old
+/// segments.
 #[test]
 fn a_range_is_in_memory_only_if_all_of_it_is() {
     let mut p = filled(95..305);
@@ -103,7 +104,7 @@ fn a_range_is_in_memory_only_if_all_of_it_is() {
 }
 
 #[test]
-fn what_was_overwritten_or_compacted_before_the_summary_came_stays_out() {
+fn adopting_a_summary_excludes_overwritten_and_purged_entries() {
     let mut p = filled(95..250);
     p.cut_from(150);
     for i in 150..160 {
@@ -137,7 +138,7 @@ fn an_array_that_is_too_short_is_not_taken() {
 
 /// A run ends when it has 1,024 positions, or when one is 4 GiB away from its first.
 #[test]
-fn entries_that_come_together_go_on_in_the_next_run() {
+fn large_append_spills_into_the_next_run() {
     for (size, count, runs) in [(48, 3000, 3), (1 << 30, 10, 3)] {
         let sizes: Vec<u32> = (0..count).map(|n| size + 8 * (n % 5)).collect();
         let starts =
@@ -241,7 +242,7 @@ proptest! {
     }
 }
 
-/// The segment that holds these entries ends.
+/// Seals the segment that holds these entries, and adopts its positions.
 fn adopt(p: &mut Positions, segment: u64, span: u64, held: &BTreeMap<u64, u64>) {
     let body: Vec<u8> = held.values().flat_map(|l| ((l - segment * span) as u32).to_le_bytes()).collect();
     let from = Arc::new(SegmentPositions {
@@ -283,7 +284,7 @@ fn entries_placed_between_others_close_the_gap() {
     assert_eq!(overlaps, [20..28, 28..29]);
 }
 
-/// The sizes that are asked for, in turn, and the sum of all.
+/// The LSNs whose sizes are read, in order, and the total size.
 fn asked(p: &mut Positions, bounds: &[Lsn]) -> (Vec<u64>, u64) {
     let mut asked = Vec::new();
     let pieces = measured_by(p, bounds, |lsn| {
@@ -294,7 +295,7 @@ fn asked(p: &mut Positions, bounds: &[Lsn]) -> (Vec<u64>, u64) {
 }
 
 #[test]
-fn of_a_long_run_only_what_a_purge_removed_is_counted() {
+fn only_the_trimmed_prefix_of_a_long_run_is_measured() {
     let distances: Vec<u32> = (0..900).collect();
     let sum = |range: std::ops::Range<u64>| range.map(|lsn| size_at(Lsn::new(lsn))).sum::<u64>();
     let mut p = Positions::default();
@@ -311,26 +312,26 @@ fn of_a_long_run_only_what_a_purge_removed_is_counted() {
     p.drop_below(110);
     assert_eq!(p.measure(&[], &counted, Accuracy::Exact).unwrap_err()[0].part.len(), 3);
     assert_eq!(asked(&mut p, &[]), ((7..10).collect(), sum(10..900)));
-    // What was removed is damaged.
+    // The trimmed prefix is corrupt.
     p.drop_below(120);
     let some = p.measure(&[], &Counted::default(), Accuracy::Exact).unwrap_err().remove(0);
     counted.add(some, |_| Err(())).unwrap();
     let rest = p.measure(&[], &counted, Accuracy::Exact).unwrap_err().remove(0).part;
     assert_eq!((rest.first, rest.end()), (120, 1000));
     assert_eq!(asked(&mut p, &[]), ((20..900).collect(), sum(20..900)));
-    // Less is left than was removed.
+    // Fewer entries remain than were trimmed.
     p.drop_below(990);
     assert_eq!(asked(&mut p, &[]), ((890..900).collect(), sum(890..900)));
 }
 
-/// How many bytes a purge takes the entries for, without reading any record.
+/// The size that a purge estimates without reading any record.
 fn about(p: &mut Positions, bounds: &[Lsn]) -> u64 {
-    let pieces = p.measure(bounds, &Counted::default(), Accuracy::About).unwrap();
+    let pieces = p.measure(bounds, &Counted::default(), Accuracy::Estimate).unwrap();
     pieces.iter().map(|(_, bytes)| bytes).sum()
 }
 
 #[test]
-fn a_purge_needs_no_record_of_what_was_cut() {
+fn trimmed_runs_are_estimated_without_reads() {
     let size = |p: &Positions| all(p).iter().map(|(_, lsn)| size_at(Lsn::new(*lsn))).sum::<u64>();
     let is_near = |p: &mut Positions, bounds: &[Lsn]| {
         let (exact, about) = (size(p), about(p, bounds));
@@ -342,7 +343,7 @@ fn a_purge_needs_no_record_of_what_was_cut() {
     is_near(&mut p, &[Lsn::new(1000), Lsn::new(2000)]);
     p.drop_below(130);
     is_near(&mut p, &[]);
-    // The segment's summary comes, and more is dropped.
+    // The segment's summary arrives, and more entries are trimmed.
     let body: Vec<u32> = (0..100).map(|n| n * 10).collect();
     let bytes = (100..200).map(|i| size_at(Lsn::new(i * 10))).sum();
     p.adopt(Slice { bytes: Some(bytes), ..slice(100, 100) }, &array(1, 1000, &body));
@@ -351,8 +352,8 @@ fn a_purge_needs_no_record_of_what_was_cut() {
     is_near(&mut p, &[]);
     p.cut_from(290);
     is_near(&mut p, &[]);
-    // Only what is as it was at the last purge is counted.
-    let lasting = |p: &mut Positions| p.measure(&[], &Counted::default(), Accuracy::Lasting).is_ok();
+    // Only runs that are unchanged since the last purge are measured.
+    let lasting = |p: &mut Positions| p.measure(&[], &Counted::default(), Accuracy::ExactIfStable).is_ok();
     assert_eq!([lasting(&mut p), lasting(&mut p)], [true, false]);
     measured_by(&mut p, &[], size_at);
     p.drop_below(160);
@@ -361,7 +362,7 @@ fn a_purge_needs_no_record_of_what_was_cut() {
 }
 
 #[test]
-fn what_long_records_leave_behind_in_an_estimate_goes_with_time() {
+fn estimate_error_decays() {
     let mut p = Positions::default();
     let push = |p: &mut Positions, range: std::ops::Range<u64>, size| {
         range.for_each(|index| p.push(Written { index, lsn: Lsn::new(index), size }.alone()));

@@ -1,7 +1,8 @@
-//! Purging: returns segments to the file system.
+//! Garbage collection: frees the segments that no group needs.
 //!
-//! A group needs its newest State record and its entries from the first index on. The log below frees whole segments,
-//! oldest first, so the lowest address that any group needs decides.
+//! A group needs its newest State record and its entries from the first index on. The WAL frees
+//! whole segments, oldest first, so the lowest LSN that any group needs limits how much can be
+//! freed.
 //!
 //! ```text
 //!  segment   | 1      | 2      | 3      | 4      | 5 (written) |
@@ -12,24 +13,28 @@
 //!               S of 7 and 9, e of 8, then S of 8 are rewritten in 5: after that, 1 to 4 can be freed
 //! ```
 //!
-//! Live records in the oldest segments are relocated (`relocate`), oldest segment first, so that what can be released
-//! is always a prefix. That costs writes, so it is done only
+//! Live records in the oldest segments are relocated (`relocate`), oldest segment first, so that
+//! the releasable range is always a prefix. Relocation costs writes, so it is done only
 //!
-//! * where little of a segment is live: an eighth or less is rewritten to free the whole, or
-//! * while the files take more than twice the live bytes plus two segments, less what is appended while relocation is
-//!   under way (at most a quarter of the live bytes).
+//! * if at most an eighth of the segment is live, or
+//! * while the files exceed twice the live bytes plus two segments, minus the bytes expected to be
+//!   appended during relocation (at most a quarter of the live bytes).
 //!
-//! **Why the bound holds.** Say a lagging group has L live bytes while others append and purge. Relocation must write
-//! L bytes before the dead segments after them can be freed; rewriting a segment full of live bytes frees as much as
-//! it costs. If a call may write b bytes and a bytes are appended between calls, others append L a/b until it is
-//! done. So it begins that much earlier, and the disk takes at most 2 L; the partial segments at either end are in
-//! the three on top. As b is at least 4 a, that is at most L/4. Then everything others appended up to there is free.
-//! In one round they append 3/4 L to L, so 1 to 4/3 bytes are relocated per appended byte: less, because the two
-//! segments on top count for more; more, because packed records come with headers and padding. It is also capped, at
-//! 3/2 plus one round, for logs that cannot be packed, with records that fill slightly more than half a segment.
+//! **Why the bound holds.** Suppose a lagging group has L live bytes while other groups append and
+//! purge. Relocation must write L bytes before the dead segments after them can be freed, and
+//! rewriting a fully live segment frees as much as it costs. If a call may write b bytes and a
+//! bytes are appended between calls, the others append L a/b bytes before relocation finishes.
+//! Relocation starts that much earlier, so disk usage stays within 2 L plus three segments, which
+//! cover the partial segments at either end. Since b is at least 4 a, the head start is at most
+//! L/4. Afterwards everything that the others appended up to that point is free. They append 3/4 L
+//! to L per round, so 1 to 4/3 bytes are relocated per appended byte: somewhat less because of the
+//! two extra segments, somewhat more because of headers and padding. The ratio is also capped at
+//! 3/2 plus one round, for logs that cannot be stored densely because each record fills just over
+//! half a segment.
 //!
-//! The state in memory may not be durable yet: a purge undone by a crash needs its entries again, and a relocated
-//! record needs its old place. So nothing is released before everything submitted up to the decision is durable.
+//! The state in memory may not be durable yet. If a crash undoes a purge record, its entries are
+//! needed again; if it undoes a relocation, the old record is. So nothing is released until
+//! everything submitted before the decision is durable.
 
 pub(super) mod recount;
 pub(super) mod relocate;
@@ -50,11 +55,12 @@ use crate::{Batch, Lsn, SegmentId, SegmentInfo};
 use relocate::{Relocation, earlier_times};
 use space::{Account, GroupSpace, account, disk_bytes, span};
 
-/// A segment is always worth relocating if at most this fraction of it is live.
+/// A segment is always worth relocating if at most 1/`CHEAP` of it is live.
 const CHEAP: u64 = 8;
 
-/// With ten thousand idle groups, all of them would fill a megabyte of a program's log after each purge.
-const MOST_PINS: usize = 100;
+/// Limits `pinned_by`. Listing ten thousand idle groups would add a megabyte to the application's
+/// log after each purge.
+const MAX_PINS: usize = 100;
 
 /// Relocated bytes per appended byte.
 const PACE: u64 = 4;
@@ -64,7 +70,7 @@ const PACE: u64 = 4;
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct PurgeReport {
-    /// Records below this address are no longer kept.
+    /// Records below this LSN have been released.
     pub released_to: Lsn,
     /// Number of segments freed.
     pub segments_freed: usize,
@@ -80,25 +86,28 @@ pub struct PurgeReport {
     pub total_appended: u64,
     /// Bytes of all records relocated since the log was opened.
     pub total_relocated: u64,
-    /// About how many bytes some group needs. [`GroupLog::space`](super::GroupLog::space) counts them exactly.
+    /// An estimate of the live bytes. [`GroupLog::space`](super::GroupLog::space) counts them
+    /// exactly.
     pub live_bytes: u64,
     /// Bytes of the segment files, without footers.
     pub disk_bytes: u64,
-    /// The groups that need the oldest remaining segment, those with the most bytes in it first, and at most 100 of them;
-    /// empty if that segment is the one being written.
+    /// Up to 100 groups that pin the oldest remaining segment, ordered by their live bytes in it.
+    /// Empty if that segment is the active one.
     pub pinned_by: Vec<Pin>,
-    /// The lowest address held by another user of the log ([`Wal::hold`](crate::Wal::hold)), if any.
+    /// The lowest LSN held by another user of the log ([`Wal::hold`](crate::Wal::hold)), if any.
     pub held_from: Option<Lsn>,
-    /// The groups whose log exceeds [`GroupOptions::group_limit`](super::GroupOptions::group_limit), largest first, by about their size.
+    /// The groups whose estimated size exceeds
+    /// [`GroupOptions::group_limit`](super::GroupOptions::group_limit), largest first.
     pub over_limit: Vec<GroupSpace>,
-    /// Relocation ended early because the disk is full. What could be freed was freed anyway.
+    /// Relocation stopped early because the disk is full. Segments that needed no relocation were
+    /// still freed.
     pub no_room: bool,
 }
 
 impl PurgeReport {
     /// Bytes relocated per byte appended since the log was opened.
     #[must_use]
-    #[allow(clippy::cast_precision_loss)] // a ratio for people
+    #[allow(clippy::cast_precision_loss)] // for display only
     pub fn write_amplification(&self) -> f64 {
         if self.total_appended == 0 { 0.0 } else { self.total_relocated as f64 / self.total_appended as f64 }
     }
@@ -111,11 +120,11 @@ impl PurgeReport {
 pub struct Pin {
     /// The group.
     pub group: u64,
-    /// The lowest address that it needs, or the beginning of that address's segment.
+    /// The lowest LSN that the group needs, or the start of that LSN's segment.
     pub lsn: Lsn,
-    /// Bytes of log from there to the end.
+    /// The distance from `lsn` to the end of the log.
     pub bytes: u64,
-    /// About how many bytes of the oldest segment it needs.
+    /// An estimate of the group's live bytes in the oldest segment.
     pub live_bytes: u64,
 }
 
@@ -126,7 +135,7 @@ pub(super) fn purge(store: &Store) -> Result<PurgeReport> {
     let before = wal.segments();
     let earlier = earlier_times(wal, &before);
     let mut report = PurgeReport { released_to: release(store)?, ..PurgeReport::default() };
-    let account = account(wal, store.groups.all(), Accuracy::Lasting)?;
+    let account = account(wal, store.groups.all(), Accuracy::ExactIfStable)?;
     match relocate_and_release(store, &account, &earlier, &mut report) {
         Err(Error::Log(e)) if e.is_full() => report.no_room = true,
         done => done?,
@@ -135,16 +144,17 @@ pub(super) fn purge(store: &Store) -> Result<PurgeReport> {
     Ok(report)
 }
 
-/// Releases what nothing needs; returns up to where.
+/// Releases all records below the lowest live LSN, and returns that LSN.
 ///
-/// The lowest address that a group needs never falls, because its records are always rewritten further up. So groups
-/// may change while they are examined one by one. A group created meanwhile lies above the earlier end of the log.
+/// Groups may change while they are scanned: a group's lowest live LSN never decreases, because
+/// records are only rewritten at higher LSNs, and a group created during the scan lies above `end`.
 fn release(store: &Store) -> Result<Lsn> {
     let end = store.wal.next_lsn();
     let groups = store.groups.all();
     let lowest = groups.iter().filter_map(|group| group.contents.read().lowest_lsn()).min();
     let to = lowest.map_or(end, |lowest| lowest.min(end));
-    // The state in memory may not be durable yet. An empty batch is as durable as everything before it.
+    // The state in memory may not be durable yet. An empty batch's ticket resolves when all earlier
+    // batches are durable.
     let everything = store.wal.submit(Batch::new())?;
     mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
@@ -153,11 +163,11 @@ fn release(store: &Store) -> Result<Lsn> {
 
 /// The number of bytes that one purge may relocate.
 struct Budget {
-    /// In total.
+    /// The overall limit.
     all: u64,
-    /// Where it is not cheap.
+    /// The limit for segments that are not cheap to relocate.
     expensive: u64,
-    /// Bytes appended until everything live is relocated, at the present rate.
+    /// The bytes expected to be appended until all live data is relocated, at the current rate.
     ahead: u64,
 }
 
@@ -172,14 +182,15 @@ impl Budget {
         let all = if limit == 0 { 0 } else { limit.max(pace) };
         let most = (appended / 2).saturating_mul(3).saturating_add(live);
         let expensive = all.min(most.saturating_sub(written.relocated.get()));
-        // At most the share of one call or, if several calls are needed, what is appended between them.
+        // If several calls are needed, count the bytes appended between them, up to a quarter of
+        // the live bytes.
         let calls = live.checked_div(all).unwrap_or(0);
         Budget { all, expensive, ahead: calls.saturating_mul(recent).min(live / PACE) }
     }
 }
 
-/// Relocates live records of the oldest segments, as long as that is worth it and the budget lasts, and releases the
-/// segments.
+/// Relocates the live records of the oldest segments and releases them, while that pays off and the
+/// budget is_stable.
 fn relocate_and_release(
     store: &Store,
     account: &Account,
@@ -191,8 +202,9 @@ fn relocate_and_release(
     let budget = Budget::new(store, live);
     let aim = live.saturating_mul(2).saturating_add(2 * size).saturating_sub(budget.ahead);
     let mut relocation = Relocation::new(store, earlier, size);
-    // Relocated but not yet released, because each release waits for the disk: number of files, and bytes of their
-    // replacements.
+    // Releases are batched, because each waits for a sync. `waiting` is the size of the files that
+    // are relocated but not yet released, and `released_at` is the relocated byte count at the last
+    // release.
     let (mut waiting, mut released_at) = (0, 0);
     for (n, segment) in account.segments.iter().enumerate().filter(|(_, s)| s.sealed) {
         let now = store.wal.segments();
@@ -220,7 +232,8 @@ fn relocate_and_release(
         }
     }
     relocation.flush()?;
-    // Done even if nothing can be freed yet: after the purge, moved records are durable, or the purge failed.
+    // Release even if nothing can be freed yet, so that relocated records are durable when the
+    // purge succeeds.
     if waiting > 0 || relocation.bytes() > released_at {
         report.released_to = release(store)?;
     }
@@ -230,9 +243,9 @@ fn relocate_and_release(
     Ok(())
 }
 
-/// Describes the present state.
+/// Fills in the report from the state after the purge.
 fn describe(store: &Store, before: &[SegmentInfo], report: &mut PurgeReport) -> Result<()> {
-    let account = account(&store.wal, store.groups.all(), Accuracy::About)?;
+    let account = account(&store.wal, store.groups.all(), Accuracy::Estimate)?;
     let is_freed = |s: &&SegmentInfo| !account.segments.iter().any(|now| now.id == s.id);
     report.segments_freed = before.iter().filter(is_freed).count();
     report.bytes_freed = before.iter().filter(is_freed).map(|s| s.file_bytes).sum();
@@ -246,7 +259,7 @@ fn describe(store: &Store, before: &[SegmentInfo], report: &mut PurgeReport) -> 
     Ok(())
 }
 
-/// The groups with the most bytes in the oldest segment, unless it is the one being written.
+/// The groups with the most live bytes in the oldest segment, unless it is the active one.
 fn pins(account: &Account, next: Lsn) -> Vec<Pin> {
     if !account.segments.first().is_some_and(|s| s.sealed) {
         return Vec::new();
@@ -255,7 +268,7 @@ fn pins(account: &Account, next: Lsn) -> Vec<Pin> {
         let lsn = group.contents.read().lowest_lsn()?;
         Some(Pin { group: group.id, lsn, bytes: next.distance_from(lsn).unwrap_or(0), live_bytes })
     };
-    account.holders(0).into_iter().filter_map(pin).take(MOST_PINS).collect()
+    account.holders(0).into_iter().filter_map(pin).take(MAX_PINS).collect()
 }
 
 #[cfg(test)]
@@ -267,7 +280,7 @@ mod tests {
     use crate::io::sim::SimDisk;
 
     #[test]
-    fn of_many_groups_those_that_pin_the_most_are_named() {
+    fn report_lists_the_largest_pins() {
         let options = Options::new().threads(false).segment_size(64 << 10);
         let log = GroupOptions::new().wal(options).max_relocated_size(0);
         let log = log.open_on(Arc::new(SimDisk::new())).unwrap();
@@ -288,7 +301,8 @@ mod tests {
         assert!(pins.is_sorted_by(|a, b| a.live_bytes >= b.live_bytes), "{pins:?}");
     }
 
-    /// Long records first, and short ones behind them: what is left of them is not as long as they were on average.
+    /// Writes long records followed by short ones and purges the long ones, so that the average
+    /// size overestimates the rest.
     fn without_its_long_records() -> crate::groups::GroupLog {
         let options = Options::new().threads(false).segment_size(64 << 10);
         let log = GroupOptions::new().wal(options).max_relocated_size(0);
@@ -312,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_purge_finds_again_is_counted() {
+    fn unchanged_runs_are_measured_by_the_next_purge() {
         let log = without_its_long_records();
         log.purge().unwrap();
         let found_again = log.purge().unwrap().live_bytes;
@@ -320,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_before_each_purge_is_counted_after_a_few() {
+    fn repeatedly_trimmed_runs_are_measured_eventually() {
         let log = without_its_long_records();
         let cut_and_purge = |index| {
             cut(&log, index);

@@ -1,8 +1,8 @@
-//! Counts live bytes record by record, to check the account.
+//! Recounts live bytes record by record, as a cross-check of the space accounting.
 //!
-//! [`account`](super::space) is computed from the groups' positions and from sizes that runs and summaries remember.
-//! Here nothing is remembered: every record header in the log is read and compared with what the groups need. Only
-//! the definition of what is live is shared.
+//! [`account`](super::space) relies on the groups' positions and on sizes cached in runs and
+//! summaries. This module uses no cached size: it reads every record header and tests it for
+//! liveness. Only the definition of liveness is shared.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,16 +13,17 @@ use crate::groups::index::contents::{Contents, SharedGroup};
 use crate::groups::inner::Store;
 use crate::{Batch, Lsn, SubmitOptions};
 
-/// A group at one moment.
+/// A snapshot of a group.
 struct Copied {
     group: Arc<SharedGroup>,
     contents: Contents,
     by_segment: BTreeMap<usize, u64>,
 }
 
-/// The same account as [`super::space::account`], recounted from all records, as of one moment during the call.
+/// Computes the same result as [`super::space::account`] from all records, for a snapshot taken
+/// during the call.
 pub(in crate::groups) fn recount(store: &Store) -> Result<Account> {
-    // What a purge frees would be missing here.
+    // A concurrent purge would free records that the snapshot needs.
     let purging = store.hold_purges();
     let (end, mut groups) = copy_groups(store)?;
     let mut segments = store.wal.segments();
@@ -47,10 +48,11 @@ pub(in crate::groups) fn recount(store: &Store) -> Result<Account> {
     Ok(Account { segments, groups })
 }
 
-/// The groups as of one point in the order of the log, below which everything is durable; and that point.
+/// Takes a snapshot of all groups at one LSN, waits until that LSN is durable, and returns both.
 fn copy_groups(store: &Store) -> Result<(Lsn, HashMap<u64, Copied>)> {
     let mut copied = HashMap::new();
-    // An empty batch is as durable as everything before it, and only durable records can be walked.
+    // Only durable records can be scanned. An empty batch's ticket resolves when all earlier
+    // batches are durable.
     let ticket = store.wal.submit_with(
         Batch::new(),
         SubmitOptions::new(),

@@ -1,45 +1,54 @@
 //! Relocation: rewrites live records at the end of the log, so that their old segment can be freed.
 //!
 //! ```text
-//!  list, read, frame a batch of records ── submit ── nothing changed since? ── placed: note the new places
+//!  list, read, frame a batch of records ── submit ── nothing changed since? ── assigned: update the index
 //!  from the old segment                       ^                 │ changed
 //!                                             └── frame again ──┘
 //! ```
 //!
 //! # Why a relocated entry is correct
 //!
-//! When a relocated entry (i, t) gets its place in the log, the group still has its entry i at the address that was
-//! read: this is checked at that moment. So the record states a fact about its place in the log: *here the group has
-//! entry i with term t and this content.* It changes only the entry's position. It need not say which group with that
-//! id it means, because it lies between the records that begin and end the group.
+//! When a relocated entry (i, t) is assigned its LSN, the commit path checks that the group still
+//! has entry i at the LSN that was read. The record therefore states a fact about its own LSN: *at
+//! this point the group has entry i with term t and this payload.* It changes only the entry's
+//! location. It need not name the incarnation of the group, because it lies between the records
+//! that create and remove the group.
 //!
-//! Replay sees the log from an address B on, below which everything was released; B never lies above a live record.
-//! Let "held" be what replay has of a group at some address L, and "true" what the group had when L was written.
+//! Replay sees the log from an LSN B on. Everything below B was released, and B is never above a
+//! live record. At any LSN L, call an entry *held* if replay has it at L, and *true* if the group
+//! had it when L was written.
 //!
-//! 1. *What is held is true.* An entry is held because of a record at or above B. Whatever ended it (an append or
-//!    truncation at or below its index, a purge, a reset, a removal) lies above that record and was seen as well. A
-//!    relocated entry adds only what is true where it lies.
-//! 2. *What is true and has its newest record at or above B is held.* By the same argument, from that record on.
-//! 3. So at a relocated (i, t) either (i, t) is held, or nothing is held at i because the newest record before this
-//!    one was in a released segment. Another term at i is impossible and is reported as a contradiction.
-//! 4. At the end of the log everything true has its newest record at or above B, by the choice of B. So either every
-//!    group is complete, or something promised is missing. In between there may be gaps.
+//! 1. *Every held entry is true.* An entry is held because of a record at or above B. Any record
+//!    that ended it (an append or truncation at or below its index, a purge, a reset, a removal)
+//!    lies above that record, so replay saw it too. A relocated record adds only an entry that is
+//!    true at its LSN.
+//! 2. *Every true entry whose newest record is at or above B is held,* by the same argument from
+//!    that record on.
+//! 3. So at a relocated (i, t), either (i, t) is held, or nothing is held at i because the previous
+//!    record of the entry was in a released segment. Another term at i is impossible and is
+//!    reported as a contradiction.
+//! 4. At the end of the log, every true entry has its newest record at or above B, by the choice of
+//!    B. So every group is complete unless acknowledged data is missing. Before the end there may
+//!    be gaps.
 //!
-//! A crash before the relocating batch is durable leaves the entry where it was: a release waits until everything
-//! submitted is durable. A crash after it leaves both records; the newer one wins, as it does in memory. An entry
-//! relocated several times is where its newest record says. An append after a relocation that overwrites the entry
-//! lies above it, and replaces it in replay like any entry.
+//! A crash before the relocating batch is durable leaves the old record in place, because a release
+//! waits until everything submitted is durable. A crash after it leaves both records, and the newer
+//! one wins, as it does in memory. The same holds for an entry that is relocated several times. An
+//! append that overwrites a relocated entry lies above it, and replaces it in replay like any other
+//! entry.
 //!
 //! # Why a relocated entry fits
 //!
-//! Its payload is decoded and encoded with the present codec, so that a log can move away from an old codec. That may
-//! make it longer, and with it a batch of many; and the limit on records may have been lowered. So a batch refused
-//! for its size is halved, and a single entry is written as it is stored: it fitted before. So is one that is longer
-//! than what is decoded today. Only a log whose segments were made smaller since may have no space for it. Four bytes
-//! say when the entry was appended; one that only fits without them counts as appended now.
+//! The payload is decoded and re-encoded with the current codec, so that a log can migrate away
+//! from an old codec. That can make the record, and so the batch, larger, and the record size limit
+//! may have been lowered. A batch that is rejected as too large is therefore split in half, and a
+//! single entry is copied in its stored form, which fitted before. An entry that exceeds the
+//! current decoding limit is copied in the same way. It can fail to fit only if the segment size
+//! has been reduced. Four extra bytes hold the original append time; an entry that fits only
+//! without them is treated as appended now.
 //!
-//! A rewritten State states a fact about its place in the same way; it stands for itself and for all earlier records
-//! that change a part of it.
+//! A rewritten State also states a fact about its own LSN. It supersedes the earlier State and all
+//! deltas to it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -68,8 +77,9 @@ use crate::{
     SubmitOptions, Ticket, Wal,
 };
 
-/// Maximum batch size, unless a single record is larger: no commit waits long for one of them.
-const MOST_BATCH: u64 = 256 << 10;
+/// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for
+/// relocation.
+const MAX_BATCH: u64 = 256 << 10;
 
 /// The result of a relocation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,24 +95,25 @@ struct Piece {
     index: u64,
     term: u64,
     kind: EntryKind,
-    /// Its position when it was read.
+    /// Its LSN when it was read.
     from: Lsn,
-    /// When it was appended; `None` if the log's format has no times, or no room is left to say it.
+    /// Its append time; `None` if the log's format has no times, or the record fits only without
+    /// one.
     date: Option<u32>,
     content: Content,
 }
 
 /// How an entry is rewritten.
 enum Content {
-    /// Encoded with the present codec.
+    /// Re-encoded with the current codec.
     Decoded(Record),
     /// As stored, because it does not fit otherwise or is too long to be decoded.
     Stored(StoredRecord),
 }
 
-/// For each segment, the latest time of those before it: nothing in it is older, whatever the clock said when it was
-/// written. Later they may be gone, and only the dates of relocated entries are left. Times in the future are not
-/// believed.
+/// For each segment, the latest timestamp of the segments before it. That is a lower bound on its
+/// entries' times, even if the clock was set back. It must be applied at relocation, because the
+/// earlier segments may be freed afterwards. Timestamps in the future are ignored.
 pub(in crate::groups) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> BTreeMap<SegmentId, u32> {
     let (now, mut latest) = (wal.present().unwrap_or(0), 0);
     let mut earlier = BTreeMap::new();
@@ -114,22 +125,23 @@ pub(in crate::groups) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> B
     earlier
 }
 
-/// Relocates segment by segment. The remains of several segments share a batch, because a block costs its padding. A
-/// batch is written when it is large enough, and by [`Relocation::flush`].
+/// Relocates one segment after another. The live records of several segments share a batch, to save
+/// block padding. A batch is written when it is full, and by [`Relocation::flush`].
 pub(in crate::groups) struct Relocation<'a> {
     store: &'a Store,
     /// See [`earlier_times`].
     earlier: &'a BTreeMap<SegmentId, u32>,
-    /// Batch size: several fit into a segment, so little is lost if one does not fit into the rest.
+    /// The batch size. Several batches fit into a segment, so little space is wasted at its end.
     batch_bytes: u64,
     pub(in crate::groups) moved: Moved,
     pieces: Vec<Piece>,
-    /// The groups whose State must be rewritten, and its present position.
+    /// The groups whose State must be rewritten, with the State's current LSN.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
-    /// The bytes of both.
+    /// The total size of `pieces` and `states`.
     staged: u64,
     state_size: StateSize,
-    /// The batch submitted last. The next one waits for it, so that a commit has at most one of them ahead of it.
+    /// The last submitted batch. The next one waits for it, so that a commit queues after at most
+    /// one relocation batch.
     ahead: Option<Ticket>,
 }
 
@@ -140,9 +152,10 @@ impl<'a> Relocation<'a> {
         earlier: &'a BTreeMap<SegmentId, u32>,
         segment_bytes: u64,
     ) -> Self {
-        // Blocks are padded to this by default: a batch is as large as just fits together with the block's header.
+        // Blocks are padded to a page by default, so size the batch to fill whole pages with the
+        // block header.
         let page = PAGE as u64;
-        let block = (segment_bytes / 8).clamp(page, MOST_BATCH) / page * page;
+        let block = (segment_bytes / 8).clamp(page, MAX_BATCH) / page * page;
         let batch_bytes = block - BLOCK_HEADER as u64;
         Relocation {
             store,
@@ -162,8 +175,8 @@ impl<'a> Relocation<'a> {
         self.moved.bytes + self.staged
     }
 
-    /// Relocates what these groups have in an ended segment, up to `limit` bytes for this relocation in total.
-    /// Returns whether that was everything.
+    /// Relocates the live records of `groups` in a sealed segment, until this relocation has moved
+    /// `limit` bytes in total. Returns whether all of them were moved.
     pub(in crate::groups) fn segment(
         &mut self,
         segment: &SegmentInfo,
@@ -181,7 +194,7 @@ impl<'a> Relocation<'a> {
             let size = self.state_size.of(&contents);
             drop(contents);
             if let Some(lsn) = state {
-                if !self.make_room(size, limit)? {
+                if !self.reserve(size, limit)? {
                     return Ok(false);
                 }
                 self.states.push((Arc::clone(group), lsn));
@@ -189,7 +202,8 @@ impl<'a> Relocation<'a> {
             for (index, term, from) in yielding(live_entries(group, &lsns)) {
                 let record = reader.read_stored(from)?;
                 let date = present.map(|present| match reader.date_of(&record, &mut last) {
-                    // Too young is better than too old: entries may be dropped by their age.
+                    // The time is unknown. Err on the young side, because retention drops entries
+                    // by age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
@@ -198,7 +212,7 @@ impl<'a> Relocation<'a> {
                     return Err(misplaced(self.store, group.id, index, from, Some(segment.first_lsn)));
                 };
                 let content = Content::of(&reader, record)?;
-                if !self.make_room(content.likely_bytes(), limit)? {
+                if !self.reserve(content.likely_bytes(), limit)? {
                     return Ok(false);
                 }
                 let group = Arc::clone(group);
@@ -208,9 +222,9 @@ impl<'a> Relocation<'a> {
         Ok(true)
     }
 
-    /// Makes space for a record in the batch, if the limit allows it. One record is always moved: if it is larger than the limit, the log would grow
-    /// behind it for ever.
-    fn make_room(&mut self, size: u64, limit: u64) -> Result<bool> {
+    /// Reserves space for a record in the batch, if the limit allows it. The first record is always
+    /// accepted; otherwise a record larger than the limit would pin the log forever.
+    fn reserve(&mut self, size: u64, limit: u64) -> Result<bool> {
         if limit == 0 || (self.bytes() > 0 && self.bytes() + size > limit) {
             return Ok(false);
         }
@@ -221,7 +235,7 @@ impl<'a> Relocation<'a> {
         Ok(true)
     }
 
-    /// Submits what is staged.
+    /// Submits the staged records.
     pub(in crate::groups) fn flush(&mut self) -> Result<()> {
         self.staged = 0;
         let pieces = std::mem::take(&mut self.pieces);
@@ -229,7 +243,7 @@ impl<'a> Relocation<'a> {
         self.write(pieces, &states)
     }
 
-    /// Submits these in one batch, or in as many as it takes.
+    /// Submits these records in one batch, splitting it if it is rejected.
     fn write(&mut self, mut pieces: Vec<Piece>, states: &[(Arc<SharedGroup>, Lsn)]) -> Result<()> {
         let refused = match self.submit(&mut pieces, states) {
             Ok(true) => return Ok(()),
@@ -240,7 +254,8 @@ impl<'a> Relocation<'a> {
             Err(e) => return Err(e),
         };
         if pieces.len() + states.len() > 1 {
-            // Each half has fewer; with one of each, the piece goes first, alone.
+            // Both halves are strictly smaller. With one entry and one State, the entry goes first,
+            // alone.
             let rest = pieces.split_off(pieces.len().div_ceil(2));
             let (states, other_states) = states.split_at(states.len() / 2);
             self.write(pieces, states)?;
@@ -256,8 +271,9 @@ impl<'a> Relocation<'a> {
         self.write(vec![smaller], &[])
     }
 
-    /// Submits those of these that are still current, in one batch. `false` if something has changed meanwhile and there are several States: where all of
-    /// them change all the time, fewer have to be tried at once.
+    /// Submits the records that are still current, in one batch. Returns `false` if a group changed
+    /// concurrently and the batch has several States: when all of them change constantly, only a
+    /// smaller batch can succeed.
     fn submit(&mut self, pieces: &mut Vec<Piece>, states: &[(Arc<SharedGroup>, Lsn)]) -> Result<bool> {
         if let Some(ahead) = self.ahead.take() {
             ahead.wait()?;
@@ -272,8 +288,8 @@ impl<'a> Relocation<'a> {
             if batch.is_empty() {
                 return Ok(true);
             }
-            // What was overwritten or purged since is left out when the batch is framed again; that someone does so is
-            // progress.
+            // A retry omits entries that were overwritten or purged in the meantime, so each retry
+            // makes progress.
             let admit = || {
                 let current = pieces.iter().all(is_current) && restated.iter().all(Restated::is_current);
                 if current { Ok(()) } else { Err(Refused::Changed) }
@@ -299,7 +315,8 @@ impl<'a> Relocation<'a> {
         }
     }
 
-    /// The record at `lsn`, which is kept until everything live in its segment was rewritten.
+    /// Reads the stored form of the record at `lsn`. Its segment is kept until all its live records
+    /// are rewritten.
     fn stored(&self, lsn: Lsn) -> Result<StoredRecord> {
         let wal = &self.store.wal;
         let segment = wal.segments().into_iter().find(|s| (s.first_lsn..s.end_lsn).contains(&lsn));
@@ -308,9 +325,9 @@ impl<'a> Relocation<'a> {
     }
 }
 
-/// Why a batch got no place.
+/// The reason why a relocation batch was rejected.
 enum Refused {
-    /// Something in it has changed.
+    /// One of its entries or States changed concurrently.
     Changed,
     Log(LogError),
 }
@@ -343,17 +360,17 @@ impl Content {
     }
 }
 
-/// A State that was framed, as it was at that time.
+/// A State that has been framed for relocation.
 struct Restated<'s> {
     group: &'s SharedGroup,
-    /// Where the newest State record was.
+    /// The LSN of the group's newest State record at that time.
     from: Lsn,
     root: Arc<Root>,
     record: Stored,
 }
 
-/// Frames the State of a group that has no newer one. It adds no information, so no batch checked earlier has to be
-/// refused for it; and it gets its place only if it still describes the group.
+/// Frames the group's State, unless it has a newer State record. The record adds no information, so
+/// it causes no conflict for other batches. It is admitted only if it still matches the group.
 fn restate<'s>(
     batch: &mut Batch,
     changes: &mut Changes,
@@ -410,7 +427,7 @@ fn is_current(piece: &Piece) -> bool {
     !contents.gone && contents.positions.lsn(piece.index) == Some(piece.from)
 }
 
-/// Tells the groups where these records are, now that their batch has its place.
+/// Updates the groups' indexes after the batch has been assigned its LSN.
 fn note(pieces: &[Piece], records: &[Stored], at: &Placement) {
     let mut rest = pieces.iter().zip(records).peekable();
     while let Some((first, _)) = rest.peek().copied() {
@@ -436,14 +453,15 @@ mod tests {
     use crate::groups::{Field, GroupLog, GroupOptions, Position, State};
     use crate::{Codec, Options};
 
-    /// Changes the group whose State was framed before this one.
+    /// A codec that, whenever a State is framed, modifies the group whose State was framed before
+    /// it.
     #[derive(Default)]
-    struct Restless {
+    struct Mutating {
         log: OnceLock<GroupLog>,
         last: Mutex<Option<u8>>,
     }
 
-    impl Codec for Restless {
+    impl Codec for Mutating {
         fn id(&self) -> NonZeroU16 {
             NonZeroU16::MAX
         }
@@ -469,8 +487,8 @@ mod tests {
     }
 
     #[test]
-    fn states_that_change_all_the_time_are_relocated_nevertheless() {
-        let (dir, codec) = (tempfile::tempdir().unwrap(), Arc::new(Restless::default()));
+    fn constantly_changing_states_are_still_relocated() {
+        let (dir, codec) = (tempfile::tempdir().unwrap(), Arc::new(Mutating::default()));
         let options = Options::new().segment_size(64 << 10).codec(codec.clone());
         let log = GroupOptions::new().wal(options).open(dir.path()).unwrap();
         for group in 0..20u8 {
@@ -479,7 +497,7 @@ mod tests {
             batch.create_group(group.into(), None, state).unwrap();
             log.commit(batch).unwrap();
         }
-        // Then nothing else lives in the segments that have ended.
+        // Afterwards the States are the only live records in the sealed segments.
         let other = log.create_group(99, None).unwrap();
         (0..10).for_each(|_| assert!(other.append(&[[7; 30_000]]).unwrap().1.wait().is_ok()));
         let mut batch = log.batch();

@@ -1,18 +1,19 @@
 //! Space accounting: which bytes of the log are live, by segment and by group.
 //!
-//! Live are the records of the entries from a group's first index to its last, each at its newest place, and one
-//! State record per group. Records that change a part of a State do not count: rewriting the State makes all of them
-//! superfluous. Everything else in a segment is dead: entries that were purged, overwritten or relocated, old States,
-//! removed groups, block headers and padding.
+//! The live records are the newest record of each entry from a group's first index to its last, and
+//! one State record per group. Deltas to a State do not count, because rewriting the State
+//! supersedes them. Everything else in a segment is dead: purged, overwritten or relocated entries,
+//! old States, removed groups, block headers and padding.
 //!
 //! ```text
 //!  segment 4   |S7 e e e e|x x x x x x|e e|x x|pad|       live: S7, e      dead: the rest
 //!               group 7    purged      8   overwritten
 //! ```
 //!
-//! None of this is stored twice: it follows from the groups' positions. A run of positions knows the size of its
-//! records, from the batch that wrote them or from the summary in the segment's footer. If it was cut since, a few purges take what is left
-//! for as long as the rest was; after that, and for [`Space`], record headers are read, once. A test counts the records of whole logs and compares.
+//! These figures are derived from the groups' positions rather than stored. A run of positions
+//! knows the size of its records from the batch that wrote them or from the segment's summary.
+//! After a run is trimmed, a few purges estimate its size; after that, and for [`Space`], its
+//! record headers are read once. A test compares the result with a full recount.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,12 +36,12 @@ pub struct Space {
     pub groups: Vec<GroupSpace>,
     /// Bytes of the segment files, without footers.
     pub disk_bytes: u64,
-    /// Live bytes, including those submitted and on their way into the next segment.
+    /// Live bytes, including `pending_bytes`.
     pub live_bytes: u64,
-    /// Live bytes not yet in a segment: their segment has no durable block.
+    /// Live bytes that were submitted to a segment which has no durable block yet.
     pub pending_bytes: u64,
-    /// Segments that were released, but still take space, because somebody holds records of them
-    /// ([`Wal::unfreed_segments`]); in no other figure.
+    /// Segments that were released but still occupy disk space, because readers hold records from
+    /// them ([`Wal::unfreed_segments`]). They are not included in any other figure.
     pub unfreed: Vec<SegmentInfo>,
 }
 
@@ -51,9 +52,9 @@ pub struct Space {
 pub struct SegmentSpace {
     /// The segment.
     pub id: SegmentId,
-    /// The address of its first byte.
+    /// The LSN of its first byte.
     pub first_lsn: Lsn,
-    /// Whether it is complete: nothing is appended to it any more.
+    /// Whether the segment is sealed and takes no more appends.
     pub sealed: bool,
     /// Bytes of records that some group needs.
     pub live_bytes: u64,
@@ -74,7 +75,7 @@ pub struct GroupSpace {
     pub pins: Vec<(SegmentId, u64)>,
 }
 
-/// The account of a log: live bytes by segment and group.
+/// The live bytes of a log, by segment and group.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Account {
     pub(in crate::groups) segments: Vec<SegmentInfo>,
@@ -85,7 +86,8 @@ pub(in crate::groups) struct Account {
 #[derive(Debug)]
 pub(in crate::groups) struct GroupLive {
     pub(in crate::groups) group: Arc<SharedGroup>,
-    /// By number of the segment in the account; numbers beyond the last stand for segments without a durable block.
+    /// Keyed by index into `Account::segments`. Higher keys stand for segments without a durable
+    /// block.
     pub(in crate::groups) by_segment: BTreeMap<usize, u64>,
 }
 
@@ -97,7 +99,7 @@ impl GroupLive {
 
 /// Computes the size of a group's State when it is rewritten.
 pub(in crate::groups) struct StateSize {
-    /// A batch of the log, because its codec matters.
+    /// A scratch batch, so that the size reflects the log's codec.
     batch: Batch,
 }
 
@@ -140,7 +142,8 @@ impl Sizes<'_> {
     }
 }
 
-/// Accounts for the groups one after the other, so it can be exact only if nothing is written meanwhile.
+/// Computes the live bytes of `groups`. They are visited one at a time, so the result is exact only
+/// without concurrent writes.
 pub(in crate::groups) fn account(
     wal: &Wal,
     groups: Vec<Arc<SharedGroup>>,
@@ -165,8 +168,9 @@ pub(in crate::groups) fn account(
     Ok(Account { segments, groups: live })
 }
 
-/// Sizes and positions of a group's records; `None` for a group that is gone. The log is asked for sizes without
-/// holding the group's lock: a batch that gets its place holds the log's lock and waits for the group's.
+/// The LSNs and sizes of a group's records; `None` if the group was removed. Sizes are read from
+/// the WAL without the group's lock, because the commit path takes the group's lock while it holds
+/// the WAL's.
 fn pieces_of(
     group: &SharedGroup,
     bounds: &[Lsn],

@@ -1,4 +1,4 @@
-//! The thread that purges, for programs that do not call `purge` themselves.
+//! The background purge thread.
 //!
 //! ```text
 //!   submit ── a segment's worth appended since the last purge ─────────────> purge
@@ -6,10 +6,11 @@
 //!   close, or the last handle is dropped ──> stop, join
 //! ```
 //!
-//! **Invariants.** Every handle of the program keeps the [`Purger`]; the thread has a handle without one. So the
-//! thread does not keep the log open, and it has ended before the last handle closes the log: the next open does not
-//! find it locked. If the last handle is dropped in a callback, nobody can wait for the thread, and it closes the log itself.
-//! Appends never wait for it: a submit compares two numbers and, if a purge is due, sets a flag.
+//! **Invariants.** Every public handle owns the [`Purger`], but the thread's own handle does not.
+//! So the thread does not keep the log open, and it exits before the last handle closes the log,
+//! which lets the next open take the directory lock. If the last handle is dropped in a callback,
+//! the thread cannot be joined, and closes the log itself. Appends never wait for the thread: a
+//! submit compares two numbers and sets a flag if a purge is due.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +27,7 @@ use crate::{Lsn, Wal};
 /// Delay between a batch that frees space and the purge it triggers; batches in between share the purge.
 const DELAY: Duration = Duration::from_millis(500);
 
-/// The thread, as seen by appenders. It ends when this is dropped.
+/// The handle to the purge thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub(in crate::groups) struct Purger {
     opener: Opener,
@@ -34,12 +35,12 @@ pub(in crate::groups) struct Purger {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// When to purge.
+/// The purge schedule.
 #[derive(Debug)]
 struct Schedule {
     /// Bytes appended between two purges.
     step: u64,
-    /// The address at which the next one is due; the maximum while one is already due.
+    /// The LSN at which the next purge is due; `u64::MAX` while one is pending.
     due: AtomicU64,
     state: Mutex<State>,
     wake: Condvar,
@@ -48,9 +49,9 @@ struct Schedule {
 #[derive(Debug)]
 struct State {
     stop: bool,
-    /// Enough was appended.
+    /// `step` bytes have been appended.
     appended: bool,
-    /// Something was purged or removed: free its space at this time.
+    /// When to purge because entries were purged or a group was removed.
     freed: Option<Instant>,
     last_error: Option<Error>,
 }
@@ -97,7 +98,8 @@ impl Purger {
         schedule.wake.notify_one();
     }
 
-    /// Stops the thread after its current purge, and waits for that unless the purge may be waiting for this thread.
+    /// Stops the thread after its current purge. Joins it, unless that purge could be waiting for
+    /// the calling thread.
     pub(in crate::groups) fn stop(&self) {
         self.schedule.state.lock().stop = true;
         self.schedule.wake.notify_one();
@@ -106,7 +108,7 @@ impl Purger {
             && thread.thread().id() != std::thread::current().id()
             && self.opener.may_close().is_ok()
         {
-            // A panic of the thread would be a defect here; the thread itself has reported it.
+            // The panic hook has already reported any panic of the thread.
             drop(thread.join());
         }
     }
@@ -122,7 +124,8 @@ impl Drop for Purger {
         if self.opener.is_here() {
             self.stop();
         } else {
-            // The thread belongs to the opener; in this process there is nothing to join or release.
+            // The thread exists only in the parent process, so a forked child must not join or
+            // detach it.
             std::mem::forget(self.thread.get_mut().take());
         }
     }
@@ -142,7 +145,7 @@ impl Schedule {
         }
     }
 
-    /// Waits for something to do; `false` when the thread should end.
+    /// Waits until a purge is due. Returns `false` when the thread should exit.
     fn wait_until_due(&self) -> bool {
         let mut state = self.state.lock();
         while !state.stop {

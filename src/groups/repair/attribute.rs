@@ -1,12 +1,12 @@
-//! Attributes damage: where it lies, and whether the affected groups can be determined.
+//! Decides whether corruption can be attributed to specific groups.
 //!
-//! | damage in | affected groups known from | consequence |
+//! | corruption in | affected groups known from | consequence |
 //! |---|---|---|
-//! | an ended segment with a good footer | the footer's summary | the groups that need a record there are dropped |
-//! | an ended segment without one | unknown | refused |
+//! | a sealed segment with a valid footer | the footer's summary | the groups that need a corrupt record are dropped |
+//! | a sealed segment without one | unknown | refused |
 //! | the newest segment | unknown: it has no footer yet | refused |
-//! | a footer alone | its segment's records | refused: have it rewritten first |
-//! | a page that identifies a segment, or a missing segment | unknown | refused |
+//! | only a footer | its segment's records | refused: rewrite the footer first |
+//! | a segment's header pages, or a missing segment | unknown | refused |
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::groups::summary::SegmentSummary;
 use crate::io::Disk;
 use crate::{LogView, SegmentReader};
 
-/// The log and its damaged segments, each of which has a good footer.
+/// Returns the log and its corrupt segments. Fails unless each of them has a valid footer.
 pub(super) fn damaged_segments(
     disk: &Arc<dyn Disk>,
     view: LogResult<LogView>,
@@ -33,7 +33,8 @@ pub(super) fn damaged_segments(
     };
     let path = |segment: &SegmentReader| disk.path().join(segment.file_name());
     let newest: Option<PathBuf> = view.segments().last().map(path);
-    // Damage for which an open refuses is never in a segment with a good footer, because an open does not read those.
+    // Corruption that makes open fail is never in a segment with a valid footer, because open does
+    // not scan those.
     if let Some(c) = view.damage() {
         return refuse(&c.file, problem_of(c, newest.as_deref()));
     }

@@ -1,7 +1,7 @@
-//! What each group needs but cannot be read.
+//! Finds the live entries of each group that cannot be read.
 //!
-//! Only live records count: an entry at its newest place. It is read as a reader would read it, with its own
-//! checksums, so a partly damaged block costs only the entries in the damaged part.
+//! Only the newest record of each entry counts. It is verified by its own checksums, as in a normal
+//! read, so a partly corrupt block loses only the entries in the corrupt part.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub struct LostEntries {
 pub(super) fn groups_of(view: &LogView) -> Result<BTreeMap<u64, Contents>> {
     let groups: BTreeMap<u64, Contents> = of_segments(view.segments())?.into_iter().collect();
     for (id, group) in &groups {
-        group.verify_whole(*id)?;
+        group.verify_complete(*id)?;
     }
     Ok(groups)
 }

@@ -1,8 +1,8 @@
-//! Drops the groups that need something unreadable, and no others.
+//! Repair that drops only the groups with unreadable entries.
 //!
-//! A cut ([`crate::repair`]) gives up everything after the first damage, for all groups. Often less is enough: if a
-//! segment has a good footer, its summary says what every group had there, and only groups that still need an
-//! unreadable record have lost something.
+//! Truncation ([`crate::repair`]) discards everything after the first corruption, for all groups.
+//! Often less is enough: a valid footer lists each group's entries in the segment, and only the
+//! groups that still need an unreadable record have lost data.
 //!
 //! ```text
 //!  segment 4   |7: e e|8: e|9: e|########|8: e|  footer: which group has which entry where
@@ -10,9 +10,9 @@
 //!              group 9 is dropped; 7 and 8 stay, with everything they have
 //! ```
 //!
-//! What a group has besides entries is in the summary itself, so an unreadable record of that kind costs nothing.
-//! **Without a good footer nothing is guessed**: the unreadable part may have belonged to any group, so
-//! [`DropPlan::of`] refuses and names the alternatives.
+//! A group's state is stored in the summary itself, so an unreadable State or field record loses
+//! nothing. **Without a valid footer, repair does not guess**: the unreadable data could belong to
+//! any group, so [`DropPlan::of`] refuses and names the alternatives.
 //!
 //! ```text
 //!  DropPlan::of ──> what would be dropped; nothing is changed
@@ -21,10 +21,11 @@
 //!           \____________ the log as it was ___________________________________/ \_ some or all of the groups dropped _/
 //! ```
 //!
-//! The log is opened below this layer, so that no entry of a dropped group has to be read. The record that removes a
-//! group is the one that [`WriteBatch::remove_group`](super::WriteBatch::remove_group) writes. The damage itself is
-//! not changed: `verify` reports it until a purge has released the segment, and relocation touches only live records.
-//! After an interruption, run it again; [`undo`](crate::repair::undo) restores every byte.
+//! The log is opened as a plain WAL, so that no entry of a dropped group has to be read. Groups are
+//! removed with the same record that [`WriteBatch::remove_group`](super::WriteBatch::remove_group)
+//! writes. The corrupt bytes stay: `verify` reports them until a purge releases the segment, and
+//! relocation reads only live records. An interrupted repair can be run again, and
+//! [`undo`](crate::repair::undo) restores every byte.
 
 mod attribute;
 mod losses;
@@ -46,7 +47,7 @@ use crate::{Batch, LogView, Lsn, Options, SegmentReader, verify_on};
 
 pub use losses::LostEntries;
 
-/// What dropping groups would do. Making a plan changes nothing.
+/// A plan for dropping groups. Creating it changes nothing.
 #[derive(Debug)]
 pub struct DropPlan {
     damage: Damage,
@@ -57,16 +58,17 @@ impl DropPlan {
     /// nothing. Uses the owner and the codecs of `options`.
     ///
     /// # Errors
-    /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot be determined: its
-    /// problem says why, and what else can be done. With `Corruption` when both slots of the superblock are damaged,
-    /// with `Io` when something cannot be read: copy the directory to a healthy device, and repair the copy.
-    /// [`Error::Incomplete`](super::Error::Incomplete) when a group lacks something that is not damaged but missing,
-    /// as after a cut; [`Error::Content`](super::Error::Content).
+    /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot
+    /// be determined; its problem gives the reason and the alternatives. With `Corruption` when
+    /// both superblock slots are corrupt. With `Io` when a read fails: copy the directory to a
+    /// healthy device, and repair the copy. [`Error::Incomplete`](super::Error::Incomplete) when a
+    /// group's records are missing rather than corrupt, as after a truncation;
+    /// [`Error::Content`](super::Error::Content).
     pub fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<DropPlan> {
         Ok(DropPlan { damage: Damage::of(disk, options)? })
     }
 
-    /// Whether no group would be dropped: nothing is damaged, or nothing that a group still needs.
+    /// Whether no group would be dropped, because no live entry is corrupt.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.damage.lost.is_empty()
@@ -78,13 +80,13 @@ impl DropPlan {
         self.damage.groups.get(&group).map(|contents| contents.first_index()..contents.end_index())
     }
 
-    /// Where the log ends. Dropping groups gives up nothing after the damage.
+    /// The end of the log. Dropping groups keeps the records after the corruption.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.damage.view.end_lsn()
     }
 
-    /// What does not verify.
+    /// The corruption that was found.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
         &self.damage.problems
@@ -96,7 +98,7 @@ impl DropPlan {
         &self.damage.lost
     }
 
-    /// The groups that would stay, with everything they have, ascending.
+    /// The groups that would be kept intact, ascending.
     pub fn survivors(&self) -> impl Iterator<Item = u64> + '_ {
         self.damage.groups.keys().copied().filter(|id| !self.damage.lost.contains_key(id))
     }
@@ -106,9 +108,10 @@ impl DropPlan {
     /// long as the log has not released anything that was not copied.
     ///
     /// # Errors
-    /// [`LogError::Locked`] beside a writer; [`LogError::Repair`] when the log has changed since the plan was made,
-    /// or `undo_dir` is in use: nothing was changed. [`LogError::Io`]: run it again, or undo it; nothing was changed
-    /// if the copies were not complete yet.
+    /// [`LogError::Locked`] while a writer has the log open. [`LogError::Repair`] when the log has
+    /// changed since the plan was made or `undo_dir` is in use; nothing was changed.
+    /// [`LogError::Io`]: run the repair again, or undo it. Nothing was changed if the copies were
+    /// not yet complete.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
         let log = OfflineLog::lock(&self.damage.disk)?;
         let again = Damage::of(&self.damage.disk, &self.damage.options)?;
@@ -119,7 +122,7 @@ impl DropPlan {
     }
 }
 
-/// The damage of a log, and the groups it affects.
+/// The corruption in a log, and the groups that it affects.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Damage {
@@ -127,7 +130,7 @@ pub struct Damage {
     options: Options,
     /// The log, as it was found.
     pub view: LogView,
-    /// What is damaged.
+    /// The corruption that was found.
     pub problems: Vec<Corruption>,
     /// The files that neither this repair nor later use of the log writes to.
     untouched: Vec<String>,
@@ -138,13 +141,13 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Verifies a log that nobody has open, and reads its groups.
+    /// Verifies a closed log and replays its groups.
     ///
     /// # Errors
     /// When the log cannot be read or repaired, or belongs to another owner.
     pub fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<Damage> {
         let report = verify_on(disk)?;
-        // An open would check it only after everything was copied.
+        // Check the owner now: open would do so only after all files were copied.
         options.check_owner(disk.path(), report.owner)?;
         let problems = report.problems;
         // Without a superblock it is unknown where the log begins.
@@ -172,7 +175,7 @@ impl Damage {
         })
     }
 
-    /// Whether both describe the same damage in the same log.
+    /// Whether both describe the same corruption in the same log.
     pub fn is_same(&self, other: &Damage) -> bool {
         let places = |damage: &Damage| -> Vec<(PathBuf, u64)> {
             damage.problems.iter().map(|p| (p.file.clone(), p.offset)).collect()
@@ -189,12 +192,13 @@ impl Damage {
             && groups(self) == groups(other)
     }
 
-    /// The error if the log is no longer the one that a plan was made for.
+    /// The error for a log that has changed since the plan was made.
     pub fn changed(&self) -> LogError {
         LogError::Repair { path: self.disk.path().to_owned(), problem: RepairProblem::Changed }
     }
 
-    /// Copies what may change, also in these `directories` beside the log, and removes these groups.
+    /// Saves undo copies of the files that may change, including those in the auxiliary
+    /// `directories`, then removes `groups`.
     pub fn drop_groups(
         &self,
         log: OfflineLog,
@@ -205,16 +209,16 @@ impl Damage {
         if groups.len() == 0 {
             return Ok(Repaired::nothing());
         }
-        // Damaged segments are copied as well: they may be released once the groups are dropped, and the remains of
-        // those groups with them.
+        // Corrupt segments are copied too. They may be released once the groups are dropped, and
+        // they hold the remaining entries of those groups.
         let untouched: Vec<&str> = self.untouched.iter().map(String::as_str).collect();
         let saved = log.save(&self.view, undo_dir, &untouched, directories)?;
         self.remove(log, groups)?;
         Ok(saved)
     }
 
-    /// Changes the log. It has no groups in memory: footers still to be written are made from records, and nothing
-    /// purges.
+    /// Writes the removal records. The WAL is opened with an empty group table, so pending footers
+    /// are built from the records, and nothing is purged.
     fn remove(&self, log: OfflineLog, groups: impl Iterator<Item = u64>) -> Result<()> {
         let summarizer = GroupSummarizer::new(Arc::<Groups>::default());
         let wal = log.open(&self.options, &self.view, Arc::new(summarizer), |_| Ok::<_, LogError>(()))?;
@@ -231,7 +235,7 @@ impl Damage {
     }
 }
 
-/// The segments that ended intact and with a good footer: nothing writes to them any more.
+/// The intact, sealed segments with a valid footer. They are never written again.
 fn untouched(view: &LogView, damaged: &[SegmentReader]) -> Vec<String> {
     let ended = view.segments().split_last().map_or(&[][..], |(_, ended)| ended);
     let is_whole = |s: &&SegmentReader| s.summary().is_some() && !damaged.iter().any(|d| d.id() == s.id());

@@ -1,7 +1,7 @@
 //! Builds the summary of a segment from the changes that its records make.
 //!
-//! The changes are added in commit order. Where they must be read, only headers are, except for the few records whose label does not say
-//! everything.
+//! Changes are added in commit order. When they must be read from disk, only record headers are
+//! read, plus the payloads of State and field records.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
@@ -23,7 +23,7 @@ use crate::util::size::{at_most, in_header};
 use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 
-/// The summary of a sealed segment, from everything that its records change.
+/// Builds the summary of a sealed segment from its cached changes.
 ///
 /// # Errors
 /// [`Error::Internal`] if one change contradicts another.
@@ -31,26 +31,26 @@ pub(in crate::groups) fn summarize_changes(
     segment: &SegmentReader,
     changes: &[Changes],
 ) -> Result<SegmentSummary> {
-    let mut groups = with_room_for(changes);
-    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
+    let mut groups = preallocated_for(changes);
+    for (group, change) in giving_way(changes.iter().flat_map(Changes::iter)) {
         let done = groups.entry(group).or_default().add(change);
         done.map_err(|_| {
-            Error::internal("the changes that are remembered of a segment contradict each other")
+            Error::internal("the changes that are cached of a segment contradict each other")
         })?;
     }
     assemble(groups, segment)
 }
 
-/// Groups without changes yet. Their memory need not grow, which would take as long as everything else.
-fn with_room_for(changes: &[Changes]) -> ById<OfGroup> {
+/// Empty per-group builders, preallocated because growing them would double the running time.
+fn preallocated_for(changes: &[Changes]) -> ById<EffectBuilder> {
     let mut appended: ById<usize> = ById::default();
     for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
         if let Change::Append { sizes, .. } = change {
             *appended.entry(group).or_default() += sizes.len();
         }
     }
-    let with_room = |count| OfGroup { appended: Vec::with_capacity(count), ..OfGroup::default() };
-    appended.into_iter().map(|(group, count)| (group, with_room(count))).collect()
+    let with_capacity = |count| EffectBuilder { appended: Vec::with_capacity(count), ..EffectBuilder::default() };
+    appended.into_iter().map(|(group, count)| (group, with_capacity(count))).collect()
 }
 
 /// The summary of a sealed segment, from its records.
@@ -69,8 +69,8 @@ pub(in crate::groups) fn summarize_piece(
     segment: &SegmentReader,
     blocks: &Range<Lsn>,
 ) -> Result<SegmentSummary> {
-    let mut groups: ById<OfGroup> = ById::default();
-    for head in yielding(segment.heads_within(blocks)) {
+    let mut groups: ById<EffectBuilder> = ById::default();
+    for head in giving_way(segment.heads_within(blocks)) {
         add(&mut groups, segment, &head?)?;
     }
     assemble(groups, segment)
@@ -81,8 +81,8 @@ pub(in crate::groups) fn summarize_piece(
 ///
 /// # Errors
 /// Errors not caused by the segment's bytes.
-pub(in crate::groups) fn summarize_rest(segment: &SegmentReader) -> Result<(SegmentSummary, Vec<Error>)> {
-    let mut groups: ById<OfGroup> = ById::default();
+pub(in crate::groups) fn summarize_readable(segment: &SegmentReader) -> Result<(SegmentSummary, Vec<Error>)> {
+    let mut groups: ById<EffectBuilder> = ById::default();
     let (mut wrong, mut hit) = (Vec::new(), HashSet::new());
     for head in segment.salvage() {
         let group = head.as_ref().ok().and_then(|head| head.label).map(|label| label.stream);
@@ -100,7 +100,7 @@ pub(in crate::groups) fn summarize_rest(segment: &SegmentReader) -> Result<(Segm
 }
 
 /// Adds the effect of one record.
-fn add(groups: &mut ById<OfGroup>, segment: &SegmentReader, head: &RecordHead) -> Result<()> {
+fn add(groups: &mut ById<EffectBuilder>, segment: &SegmentReader, head: &RecordHead) -> Result<()> {
     // A record without a label, or with a lower kind, belongs to another user: the log is shared.
     let Some(label) = head.label else { return Ok(()) };
     let content =
@@ -119,7 +119,7 @@ fn has_payload(kind: Kind) -> bool {
     matches!(kind, Kind::Field(_) | Kind::State(_))
 }
 
-fn assemble(groups: ById<OfGroup>, segment: &SegmentReader) -> Result<SegmentSummary> {
+fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<SegmentSummary> {
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_unstable_by_key(|(group, _)| *group);
     let (first_lsn, end_lsn) = (segment.first_lsn(), segment.end_lsn());
@@ -153,9 +153,10 @@ fn assemble(groups: ById<OfGroup>, segment: &SegmentReader) -> Result<SegmentSum
     Ok(SegmentSummary { effects, positions: Arc::new(positions) })
 }
 
-/// The effect of a group's records so far. It is no group: what the group had before the segment is not known here.
+/// The net effect of one group's records so far. The group's state before the segment is not known
+/// here.
 #[derive(Debug, Default)]
-struct OfGroup {
+struct EffectBuilder {
     effect: Effect,
     /// Older segments' entries from here on are gone; the first entry appended in this segment has this index.
     cut: Option<u64>,
@@ -166,7 +167,7 @@ struct OfGroup {
     relocated: BTreeMap<u64, (Stored, u64)>,
 }
 
-impl OfGroup {
+impl EffectBuilder {
     /// Adds the change that this record makes.
     fn add_record(
         &mut self,
@@ -201,7 +202,7 @@ impl OfGroup {
             Change::Truncate(from) => self.truncate(from),
             Change::State(kind, record, root) => self.state(kind, record, &root),
             Change::Remove => {
-                *self = OfGroup::default();
+                *self = EffectBuilder::default();
                 self.effect.before = Before::Gone;
                 self.effect.removed = true;
             }
@@ -293,7 +294,7 @@ impl OfGroup {
     /// The segment's effect on the end of the group's log; the positions of its entries begin at number `at`.
     /// [`assemble`] has checked that a `u32` can number all entries.
     fn suffix(&self, at: usize) -> Suffix {
-        let Some(first) = self.cut else { return Suffix::Stands };
+        let Some(first) = self.cut else { return Suffix::Unchanged };
         if self.appended.is_empty() {
             return Suffix::Cut(first);
         }
@@ -343,13 +344,13 @@ mod tests {
     const ENTRY: Kind = Kind::Entry(ZERO);
     const MOVED: Kind = Kind::Relocated(ZERO);
 
-    fn feed(group: &mut OfGroup, kind: Kind, index: u64, term: u64, lsn: u64) -> Result<(), ContentProblem> {
+    fn feed(group: &mut EffectBuilder, kind: Kind, index: u64, term: u64, lsn: u64) -> Result<(), ContentProblem> {
         let label = Label { kind: kind.to_u8(), stream: 1, sequence: index, extra: term };
         let payload = if matches!(kind, Kind::State(_)) { encode_root(&Root::default()) } else { Vec::new() };
         group.add_record(kind, label, Stored { lsn: Lsn::new(lsn), bytes: 48 }, &payload)
     }
 
-    fn entries(group: &OfGroup) -> Vec<(u64, u64, u64)> {
+    fn entries(group: &EffectBuilder) -> Vec<(u64, u64, u64)> {
         let Suffix::Replaced(range) = group.suffix(0) else { return Vec::new() };
         let Slice { first, count, .. } = range.slice;
         (0..u64::from(count))
@@ -357,13 +358,13 @@ mod tests {
             .collect()
     }
 
-    fn relocated(group: &OfGroup) -> Vec<(u64, u32, u32)> {
+    fn relocated(group: &EffectBuilder) -> Vec<(u64, u32, u32)> {
         group.relocated_ranges(7).iter().map(|r| (r.slice.first, r.slice.count, r.slice.at)).collect()
     }
 
     #[test]
     fn relocated_entries_replace_nothing_and_are_replaced() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         for (n, index) in [5, 6, 1, 2, 3].into_iter().enumerate() {
             feed(&mut group, MOVED, index, 1, n as u64).unwrap();
         }
@@ -382,7 +383,7 @@ mod tests {
 
     #[test]
     fn a_conflict_inside_a_segment_leaves_one_range() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         for (n, (index, term)) in [(10, 1), (11, 1), (12, 1), (11, 2), (12, 2)].into_iter().enumerate() {
             feed(&mut group, ENTRY, index, term, n as u64).unwrap();
         }
@@ -394,7 +395,7 @@ mod tests {
 
     #[test]
     fn a_truncation_takes_entries_of_this_segment_and_of_older_ones() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         feed(&mut group, MOVED, 7, 1, 0).unwrap();
         feed(&mut group, Kind::Truncated, 9, 0, 1).unwrap();
         assert_eq!((group.suffix(0), relocated(&group)), (Suffix::Cut(9), vec![(7, 1, 7)]));
@@ -413,7 +414,7 @@ mod tests {
 
     #[test]
     fn a_purge_takes_entries_of_this_segment_and_may_go_beyond_the_end() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         feed(&mut group, MOVED, 3, 1, 0).unwrap();
         for index in 5..9 {
             feed(&mut group, ENTRY, index, index, index).unwrap();
@@ -433,7 +434,7 @@ mod tests {
 
     #[test]
     fn a_reset_forgets_entries_and_changes_before_it() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         feed(&mut group, ENTRY, 10, 1, 0).unwrap();
         feed(&mut group, Kind::Field(Field::ALL[4]), 9, 1, 1).unwrap();
         feed(&mut group, Kind::State(StateKind::Reset), 50, 2, 2).unwrap();
@@ -445,16 +446,16 @@ mod tests {
 
     #[test]
     fn a_restated_state_keeps_the_entries() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         feed(&mut group, ENTRY, 10, 1, 0).unwrap();
         feed(&mut group, Kind::State(StateKind::Restated), 0, 0, 1).unwrap();
-        assert_eq!(group.effect.before, Before::Stands);
+        assert_eq!(group.effect.before, Before::Unchanged);
         assert_eq!(entries(&group), [(10, 1, 0)]);
     }
 
     #[test]
     fn after_removal_only_a_creation_may_follow() {
-        let mut group = OfGroup::default();
+        let mut group = EffectBuilder::default();
         feed(&mut group, ENTRY, 10, 1, 0).unwrap();
         feed(&mut group, Kind::Removed, 0, 0, 1).unwrap();
         assert!(group.effect.removed);

@@ -1,13 +1,13 @@
-//! What records do to the groups, one after the other.
+//! `Changes`: the ordered list of changes that records make to groups.
 //!
 //! ```text
-//!   a batch is built ──> its Changes ── it gets its place ──┬──> groups in memory
+//!   a batch is built ──> its Changes ── LSN is assigned ────┬──> groups in memory
 //!                                                           └──> Changes of its segment ──┐
 //!                                                                                         ├──> summary
 //!   written before the log was opened: record headers ────────────────────────────────────┘
 //! ```
 //!
-//! The changes of a segment are remembered, so that it need not be read again when it has ended.
+//! A segment's changes are cached, so that its summary can be built without reading it back.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use crate::groups::index::location::Stored;
 use crate::groups::state::{Field, Position, Root};
 use crate::{Lsn, Placement};
 
-/// A change to one group, from the moment a batch stages it until it is in a summary. `S` has the sizes of records, and `B` the content of a
-/// field: a [`Change`] borrows them, and in [`Changes`] they are parts of its arrays.
+/// A change to one group, from staging until it is summarized. `S` holds record sizes and `B` a
+/// field's value: a [`Change`] borrows them, and [`Changes`] stores them as ranges of its arrays.
 #[derive(Clone, Debug)]
 pub(in crate::groups) enum ChangeWith<S, B> {
-    /// Entries of one term, whose records lie one after the other from `lsn` on and have these sizes.
+    /// Entries of one term, whose records are contiguous from `lsn` and have these sizes.
     Append {
         first: u64,
         term: u64,
         lsn: Lsn,
         sizes: S,
     },
-    /// An entry of an older segment has another record here.
+    /// An entry from an older segment was rewritten here.
     Relocate(Position, Stored),
     Truncate(u64),
     Purge(Position),
     Set(Field, Position, B),
-    /// Shared, so that it is not copied under the commit lock to be remembered.
+    /// The `Arc` avoids copying the State under the commit lock.
     State(StateKind, Stored, Arc<Root>),
     Remove,
 }
@@ -41,7 +41,7 @@ pub(in crate::groups) enum ChangeWith<S, B> {
 pub(in crate::groups) type Change<'a> = ChangeWith<&'a [u32], &'a [u8]>;
 
 impl<S, B> ChangeWith<S, B> {
-    /// The same change when its batch begins at `start`, with what these functions make of the sizes and the content.
+    /// Rebases the change onto a batch that starts at `start`, and converts its sizes and bytes.
     #[inline(always)]
     fn placed<T, C>(
         &self,
@@ -66,7 +66,7 @@ impl<S, B> ChangeWith<S, B> {
     }
 }
 
-/// The changes that records make, in their order: those of a segment, or of a batch as if it began at address 0.
+/// The ordered changes of a segment, or of a batch with LSNs relative to its start.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Changes {
     records: u64,
@@ -113,8 +113,8 @@ impl Changes {
         self.steps.push(Step { group, change });
     }
 
-    /// Adds an entry whose record lies behind the last one. Returns whether that is one more change: not if the last one appends the entries before
-    /// it.
+    /// Adds an entry whose record directly follows the previous one. Returns `false` if it was
+    /// merged into the last change, and `true` if it started a new one.
     #[inline]
     pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, record: Stored) -> bool {
         let is_new = !self.lengthen(group, entry, 1);
@@ -128,11 +128,13 @@ impl Changes {
         is_new
     }
 
-    /// Adds the changes of a batch that has got this place. Nobody can submit meanwhile, so whole arrays are appended.
+    /// Adds the changes of a batch that was assigned the LSNs `at`. This runs under the commit
+    /// lock, so it copies whole arrays.
     pub(in crate::groups) fn add(&mut self, batch: &Changes, at: &Placement) {
         let behind = |len: usize| move |part: &Range<usize>| part.start + len..part.end + len;
         let (sizes, bytes) = (behind(self.sizes.len()), behind(self.bytes.len()));
-        // A group's entries may come one by one; a change for each would take much memory.
+        // Merge consecutive appends: a group's entries may arrive one per batch, and a change for
+        // each would waste memory.
         let continues = match batch.steps.first() {
             Some(Step { group, change: ChangeWith::Append { first, term, sizes, .. } }) => {
                 let next = Position { index: *first, term: *term };
@@ -153,7 +155,8 @@ impl Changes {
         self.end = at.end();
     }
 
-    /// Has the last change append `count` more entries, if `next` follows those that it appends. Their sizes must be added to the array.
+    /// Extends the last change by `count` entries, if it is an append that `next` follows. The
+    /// caller must add their sizes to the array.
     #[inline]
     fn lengthen(&mut self, group: u64, next: Position, count: usize) -> bool {
         let Some(Step { group: last, change: ChangeWith::Append { first, term, sizes, .. } }) =
@@ -185,7 +188,7 @@ impl Changes {
         step.change.placed(start, |sizes| part(&self.sizes, sizes), |bytes| part(&self.bytes, bytes))
     }
 
-    /// Forgets everything, and keeps the memory for another batch.
+    /// Empties the list, and keeps its memory for reuse.
     pub(in crate::groups) fn clear(&mut self) {
         self.records = 0;
         self.steps.clear();
@@ -194,14 +197,14 @@ impl Changes {
     }
 }
 
-/// Adds these to an array; returns where they are.
+/// Appends `more` to `array` and returns its range.
 fn put<T: Copy>(array: &mut Vec<T>, more: &[T]) -> Range<usize> {
     let start = array.len();
     array.extend_from_slice(more);
     start..array.len()
 }
 
-/// A part of an array. A step names only what was added with it.
+/// Slices an array. A step's ranges are always in bounds, because they were added with it.
 fn part<'a, T>(array: &'a [T], range: &Range<usize>) -> &'a [T] {
     array.split_at(range.end).0.split_at(range.start).1
 }

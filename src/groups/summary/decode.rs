@@ -1,4 +1,4 @@
-//! Reads a summary, one group after another.
+//! The streaming decoder for summaries.
 //!
 //! A footer may hold hundreds of thousands of groups, so an open reads them in place in the mapping without building
 //! a tree first. Values are checked as they are read: ids ascend, and everything that readers rely on holds for every
@@ -69,8 +69,8 @@ impl<'a> Effects<'a> {
         self.left as usize
     }
 
-    /// Passes over groups as long as their ids are `unwanted`, and returns the id of the next one. What is passed over
-    /// is not checked, except that its ids ascend.
+    /// Skips groups while `unwanted` returns true, and returns the next id. Skipped groups are not
+    /// validated, except that their ids ascend.
     pub(in crate::groups) fn pass_while(
         &mut self,
         mut unwanted: impl FnMut(u64) -> bool,
@@ -123,7 +123,7 @@ impl SegmentSummary {
     }
 }
 
-/// Takes the id of a group that follows `last`.
+/// Reads a group id, which must be greater than `last`.
 fn take_group(cursor: &mut Cursor<'_>, last: Option<u64>) -> Result<u64, ContentProblem> {
     let group = cursor.u64()?;
     if last.is_some_and(|last| group <= last) {
@@ -132,7 +132,7 @@ fn take_group(cursor: &mut Cursor<'_>, last: Option<u64>) -> Result<u64, Content
     Ok(group)
 }
 
-/// Passes over what [`take_effect`] takes.
+/// Skips the bytes that [`take_effect`] would decode.
 fn pass_effect(cursor: &mut Cursor<'_>) -> Result<(), ContentProblem> {
     let (flags, ranges) = (cursor.u16()?, cursor.u32()?);
     if flags & ROOT != 0 {
@@ -160,7 +160,7 @@ fn pass_effect(cursor: &mut Cursor<'_>) -> Result<(), ContentProblem> {
 fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, ContentProblem> {
     let (flags, ranges) = (cursor.u16()?, cursor.u32()?);
     let before = match flags & (FRESH | RESET) {
-        0 => Before::Stands,
+        0 => Before::Unchanged,
         RESET => Before::EntriesGone,
         FRESH => Before::Gone,
         _ => return Err(ContentProblem::Field("flags")),
@@ -213,7 +213,7 @@ fn take_ranges(
         end = range.slice.first.saturating_add(u64::from(range.slice.count));
         if flags & RANGE_CUTS == 0 {
             effect.relocated.push(range);
-        } else if effect.suffix == Suffix::Stands {
+        } else if effect.suffix == Suffix::Unchanged {
             effect.suffix = Suffix::Replaced(range);
         } else {
             return Err(ContentProblem::Field("range flags"));

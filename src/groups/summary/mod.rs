@@ -1,9 +1,9 @@
 //! Summaries: the effect of a segment on each group, in one value.
 //!
-//! A [`SegmentSummary`] is the net effect of a segment's records. It is made once, when the segment is sealed, kept
-//! in the segment's footer, and applied at every open instead of reading the segment. If a segment lost its footer,
-//! the summary is made again from its record headers, so there is only one way to replay. Otherwise it is made from what was remembered
-//! when the records were written ([`recent`]).
+//! A [`SegmentSummary`] is the net effect of a segment's records. It is built when the segment is
+//! sealed, normally from the changes cached at write time ([`recent`]), and stored in the segment's
+//! footer. Open applies it instead of scanning the segment. For a segment without a footer, the
+//! summary is rebuilt from the record headers, so there is only one replay path.
 //!
 //! ```text
 //! head   version u16 = 1 | width u8 (4 or 8) | 0 u8 | groups u32 | first LSN u64 | end LSN u64
@@ -19,9 +19,9 @@
 //! body   positions: u32 or u64 each, the distance of the record from the segment's first LSN
 //! ```
 //!
-//! Flags say which fields are present, and what happens to the content of older segments (FRESH: all of it is
-//! dropped; RESET: its entries are). The fields apply in the order State, ranges or cut, purged, fields; all but the
-//! first describe what happened after the State.
+//! The flags say which fields are present, and what happens to the group's data in older segments
+//! (FRESH drops all of it; RESET drops its entries). The fields apply in the order State, ranges or
+//! cut, purged, fields. All but the first describe changes after the State.
 //!
 //! A group's ranges are disjoint and ascend. The last one may have the flag CUTS: its entries were appended in the
 //! segment, and existing entries from its first index on are gone. There is only one such range, because within a
@@ -63,15 +63,15 @@ const RANGE_CUTS: u8 = 1;
 /// The size of the records is known.
 const RANGE_SIZED: u8 = 2;
 
-/// What happens to a group's content in older segments.
+/// The effect on a group's data in older segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Before {
-    /// It stays.
+    /// It is kept.
     #[default]
-    Stands,
-    /// Its entries are gone.
+    Unchanged,
+    /// Its entries are discarded.
     EntriesGone,
-    /// All of it is gone.
+    /// All of it is discarded.
     Gone,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum Before {
 pub(super) enum Suffix {
     /// None: older entries stay.
     #[default]
-    Stands,
+    Unchanged,
     /// Older entries from this index on are gone.
     Cut(u64),
     /// These were appended; older entries from the first of them on are gone.
@@ -107,7 +107,7 @@ impl Effect {
     pub(super) fn ranges(&self) -> impl Iterator<Item = &EntryRange> {
         let appended = match &self.suffix {
             Suffix::Replaced(range) => Some(range),
-            Suffix::Stands | Suffix::Cut(_) => None,
+            Suffix::Unchanged | Suffix::Cut(_) => None,
         };
         self.relocated.iter().chain(appended)
     }
@@ -194,7 +194,7 @@ fn put_range(out: &mut Vec<u8>, flags: u8, range: &EntryRange) {
 
 fn flags_of(effect: &Effect) -> u16 {
     let before = match effect.before {
-        Before::Stands => 0,
+        Before::Unchanged => 0,
         Before::EntriesGone => RESET,
         Before::Gone => FRESH,
     };
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_reads_back_as_it_was() {
+    fn summary_round_trips() {
         let summary = sample();
         let back = SegmentSummary::decode(SegmentId::new(2), &summary.encode()).unwrap();
         assert_eq!(back.effects, summary.effects);
@@ -293,7 +293,7 @@ mod tests {
         let mut summary = sample();
         summary.effects.remove(&11);
         let effect = summary.effects.get_mut(&7).unwrap();
-        *effect = Effect { before: Before::Stands, root: None, ..effect.clone() };
+        *effect = Effect { before: Before::Unchanged, root: None, ..effect.clone() };
         effect.relocated.remove(0);
         assert_eq!(summary.encode().head, GOLDEN);
         let golden = Summary { head: Bytes::from_static(GOLDEN), body: summary.positions.body.clone() };
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_refused() {
+    fn truncated_summary_is_rejected() {
         let whole = sample().encode();
         for cut in 0..whole.head.len() {
             let cut = Summary { head: whole.head.slice(..cut), body: whole.body.clone() };

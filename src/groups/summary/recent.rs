@@ -1,4 +1,4 @@
-//! The changes in segments that have no summary yet.
+//! A cache of the changes in segments that have no summary yet.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +7,38 @@ use parking_lot::Mutex;
 use super::changes::Changes;
 use crate::{Placement, SegmentId};
 
-/// The changes of a segment lie in pieces of about this many bytes. One piece would have to be copied as it grows, while nobody can submit.
+/// A segment's changes are stored in chunks of about this size. A single buffer would be
+/// reallocated under the commit lock as it grows.
 const PIECE: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 
 /// Maximum number of pieces for a segment. That is enough for a million entries, or for 250,000 records of different groups.
-const MOST_PIECES: usize = 64;
+const MAX_PIECES: usize = 64;
 
-/// See the module's documentation.
+/// The cached changes, by segment.
 ///
-/// **Invariant.** What is remembered of a segment are the changes that all its records make, in their order. If there are other records, such as
-/// those of another user of the log, their number says so.
+/// **Invariant.** A segment's cache holds the changes of all its records, in order, or it is not
+/// used. Records from other users of the log are detected by comparing the record count.
 #[derive(Debug, Default)]
-pub(in crate::groups) struct Recent(Mutex<BTreeMap<SegmentId, Remembered>>);
+pub(in crate::groups) struct Recent(Mutex<BTreeMap<SegmentId, Cached>>);
 
 #[derive(Debug)]
-enum Remembered {
+enum Cached {
     All(Vec<Changes>),
-    /// There were too many, or they went elsewhere.
+    /// There were too many changes, or the records were moved to other LSNs.
     Nothing,
 }
 
 impl Recent {
-    /// Adds the changes of a batch, which is at this place. Must be called under the log's lock, so that batches come in their order.
+    /// Adds the changes of a batch that was assigned the LSNs `at`. The caller must hold the commit
+    /// lock, so that batches arrive in order.
     pub(in crate::groups) fn add(&self, at: &Placement, batch: &Changes) {
         let Some(segment) = at.segment() else { return };
         let mut segments = self.0.lock();
-        let remembered = segments.entry(segment).or_insert_with(|| Remembered::All(Vec::new()));
-        let Remembered::All(pieces) = remembered else { return };
+        let cached = segments.entry(segment).or_insert_with(|| Cached::All(Vec::new()));
+        let Cached::All(pieces) = cached else { return };
         if pieces.last().is_none_or(|piece| piece.size() >= PIECE) {
-            if pieces.len() == MOST_PIECES {
-                *remembered = Remembered::Nothing;
+            if pieces.len() == MAX_PIECES {
+                *cached = Cached::Nothing;
                 return;
             }
             pieces.push(Changes::default());
@@ -46,22 +48,22 @@ impl Recent {
         }
     }
 
-    /// Remembers nothing of this segment, whatever comes: its records will be read.
+    /// Disables caching for this segment. Its summary will be built from its records.
     pub(in crate::groups) fn forget(&self, segment: SegmentId) {
-        self.0.lock().insert(segment, Remembered::Nothing);
+        self.0.lock().insert(segment, Cached::Nothing);
     }
 
-    /// The changes that the `records` of an ended segment make, if all of them are remembered. They are forgotten here, with those of older
-    /// segments.
+    /// Removes and returns the changes of a sealed segment, if they cover all its `records`. Also
+    /// evicts older segments.
     pub(in crate::groups) fn take(&self, segment: SegmentId, records: u64) -> Option<Vec<Changes>> {
         let mut segments = self.0.lock();
         let later = segments.split_off(&segment);
         let older = std::mem::replace(&mut *segments, later);
-        let remembered = segments.remove(&segment);
-        // Memory is given back after that, because submits wait for the lock.
+        let cached = segments.remove(&segment);
+        // Unlock before freeing memory, because submits wait for this lock.
         drop(segments);
         drop(older);
-        let Some(Remembered::All(pieces)) = remembered else { return None };
+        let Some(Cached::All(pieces)) = cached else { return None };
         (pieces.iter().map(Changes::records).sum::<u64>() == records).then_some(pieces)
     }
 }
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn all_records_are_remembered_until_the_summary_is_made() {
+    fn changes_are_cached_until_the_summary_is_built() {
         let store = open(&SimDisk::new());
         write(&store, 1..2);
         write(&store, 2..3);
