@@ -154,8 +154,7 @@ pub enum Error {
 }
 
 /// Formats the message for an incomplete group. Protocol layers use it for their own missing parts.
-#[doc(hidden)]
-pub fn incomplete(group: u64, index: u64, what: &dyn fmt::Display) -> String {
+pub(crate) fn incomplete(group: u64, index: u64, what: &dyn fmt::Display) -> String {
     format!(
         "group {group} is incomplete: {what} at index {index}. Nothing was changed: \
          keep the directory as it is, and restore this node from a replica or a backup"
@@ -177,8 +176,7 @@ impl Error {
     }
 
     /// Creates the error for a violated internal invariant.
-    #[doc(hidden)]
-    pub fn internal(what: impl Into<Arc<str>>) -> Error {
+    pub(crate) fn internal(what: impl Into<Arc<str>>) -> Error {
         Error::Log(crate::Error::internal(what))
     }
 }

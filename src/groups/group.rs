@@ -74,7 +74,8 @@ impl Group {
         Ok(contents.first_index()..contents.end_index())
     }
 
-    /// The last entry, or the last purged one if there are no entries; `None` in an empty log that begins at 0.
+    /// The last entry, or the last purged one if there are no entries; `None` in an empty log that
+    /// begins at 0.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -151,8 +152,7 @@ impl Group {
     ///
     /// # Errors
     /// [`Error::Log`] in a forked child of the process that opened the log.
-    #[doc(hidden)]
-    pub fn batch(&self) -> Result<WriteBatch> {
+    pub(crate) fn batch(&self) -> Result<WriteBatch> {
         WriteBatch::of(Arc::clone(self.shared.store()), &self.group)
     }
 
@@ -161,10 +161,10 @@ impl Group {
     /// as they are submitted, even before they are durable.
     ///
     /// # Errors
-    /// [`Error::BelowFirst`]; [`Error::Gap`] for a range beyond the end; [`Error::NoSuchGroup`]; [`Error::Log`] when
-    /// an entry cannot be read.
+    /// [`Error::BelowFirst`]; [`Error::Gap`] for a range beyond the end; [`Error::NoSuchGroup`];
+    /// [`Error::Log`] when an entry cannot be read.
     pub fn entries(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
-        self.at_one_moment(|| {
+        self.read_consistent(|| {
             let contents = self.read()?;
             let (group, first, end) = (self.id(), contents.first_index(), contents.end_index());
             drop(contents);
@@ -261,8 +261,7 @@ impl Group {
     }
 
     /// Read-locks the group's contents. Fails if the group was removed.
-    #[doc(hidden)]
-    pub fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         let contents = self.read_last()?;
         if contents.gone {
             return Err(Error::NoSuchGroup { group: self.group.id });
@@ -275,16 +274,14 @@ impl Group {
     }
 
     /// Like [`Group::read`], but returns the final contents of a removed group.
-    #[doc(hidden)]
-    pub fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         self.shared.store().check_opener()?;
         Ok(self.group.contents.read())
     }
 
     /// Calls `read` until no truncation has run concurrently. Otherwise its result could mix
     /// entries from before and after the truncation.
-    #[doc(hidden)]
-    pub fn at_one_moment<T, E: From<Error>>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    pub(crate) fn read_consistent<T, E: From<Error>>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
             let cuts = self.read_last()?.cuts;
             let found = read();
@@ -295,8 +292,7 @@ impl Group {
     }
 
     /// Passes each entry of `range` to `each`, with its checksum verified, until `each` breaks.
-    #[doc(hidden)]
-    pub fn read_each<E: From<Error>>(
+    pub(crate) fn read_each<E: From<Error>>(
         &self,
         range: Range<u64>,
         each: impl FnMut(ReadEntry) -> Result<ControlFlow<()>, E>,
@@ -305,15 +301,14 @@ impl Group {
     }
 
     /// Whether both handles refer to the same incarnation of a group.
-    #[doc(hidden)]
-    pub fn is_same(&self, other: &Group) -> bool {
+    pub(crate) fn is_same(&self, other: &Group) -> bool {
         Arc::ptr_eq(&self.group, &other.group)
     }
 }
 
 impl Contents {
     /// The end of the longest prefix of entries whose records are all below the LSN `durable`.
-    pub fn durable_end(&self, durable: Lsn) -> u64 {
+    pub(crate) fn durable_end(&self, durable: Lsn) -> u64 {
         let (first, end) = (self.first_index(), self.end_index());
         if self.reset_lsn.is_some_and(|reset| reset >= durable) {
             return 0;
@@ -389,7 +384,8 @@ mod tests {
         let log = log(&dir);
         fill(&log, 5, 2000);
         wait_for_footers(&log);
-        // The summarizer is called after the footer is written, so the last segment's call may still be pending.
+        // The summarizer is called after the footer is written, so the last segment's call may
+        // still be pending.
         let open_ended = 3 * (64 << 10) / 100;
         assert!(in_memory(&log) < open_ended, "{} of 10000", in_memory(&log));
         drop(log);

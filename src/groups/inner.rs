@@ -119,8 +119,7 @@ impl Store {
 }
 
 /// A check that can reject a log while it is being opened.
-#[doc(hidden)]
-pub type Accept<'a, E> = Box<dyn FnOnce(&FoundLog) -> Result<(), E> + 'a>;
+pub(crate) type Accept<'a, E> = Box<dyn FnOnce(&FoundLog) -> Result<(), E> + 'a>;
 
 /// Rejects a log that has records but never had a group, because the first purge would free them
 /// all.

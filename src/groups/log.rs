@@ -45,8 +45,8 @@ impl GroupLog {
         GroupOptions::new().open(dir)
     }
 
-    /// Creates a group with an empty state whose log begins at index 0, or after the entry `after`. It is durable
-    /// when this returns.
+    /// Creates a group with an empty state whose log begins at index 0, or after the entry `after`.
+    /// It is durable when this returns.
     ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::IndexExhausted`]; [`Error::Log`].
@@ -220,8 +220,7 @@ impl GroupLog {
 
     /// Opens a log for a protocol layer. `open` opens the WAL. `accept` sees the replayed groups
     /// before any record is changed, and must reject those that violate the protocol's rules.
-    #[doc(hidden)]
-    pub fn open_for<E: From<Error> + From<LogError> + fmt::Display>(
+    pub(crate) fn open_for<E: From<Error> + From<LogError> + fmt::Display>(
         options: &GroupOptions,
         accept: impl FnOnce(&Groups, &FoundLog) -> Result<Option<AfterPurge>, E>,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
@@ -236,14 +235,12 @@ impl GroupLog {
     }
 
     /// The table of all groups. Each group is locked separately, so a scan is not a snapshot.
-    #[doc(hidden)]
-    pub fn all_groups(&self) -> &Groups {
+    pub(crate) fn all_groups(&self) -> &Groups {
         &self.shared.store().groups
     }
 
     /// Whether the current process opened the log. A forked child must not take any lock.
-    #[doc(hidden)]
-    pub fn is_here(&self) -> bool {
+    pub(crate) fn is_here(&self) -> bool {
         self.shared.store().is_here()
     }
 
@@ -251,8 +248,7 @@ impl GroupLog {
     /// `None` if the batch would block and `wait` does not. `lost` receives each state that a reset
     /// or removal discards. It runs under the commit lock, so it must not block or call into the
     /// log.
-    #[doc(hidden)]
-    pub fn submit_noting(
+    pub(crate) fn submit_noting(
         &self,
         batch: &WriteBatch,
         flush: Flush,

@@ -76,7 +76,10 @@
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
 //! | `shared`, `group`, `find`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
-//! | `protocol` | additional API for the protocol layers in this project |
+//! | `protocol` | crate-private API for the Raft layer |
+
+// Some crate-private methods have the Raft layer as their only caller.
+#![cfg_attr(not(feature = "raft"), allow(dead_code))]
 
 mod batch;
 mod codec;
@@ -90,8 +93,8 @@ mod index;
 mod inner;
 mod log;
 mod options;
-#[doc(hidden)]
-pub mod protocol;
+#[cfg(feature = "raft")]
+pub(crate) mod protocol;
 mod purge;
 mod read;
 pub mod repair;

@@ -71,8 +71,8 @@ impl GroupOptions {
         self
     }
 
-    /// [`GroupLog::purge`](super::GroupLog::purge) reports groups with more live bytes than this. By default there is
-    /// no limit.
+    /// [`GroupLog::purge`](super::GroupLog::purge) reports groups with more live bytes than this.
+    /// By default there is no limit.
     #[must_use]
     pub fn group_limit(mut self, bytes: u64) -> Self {
         self.purge.group = bytes;
@@ -102,14 +102,12 @@ impl GroupOptions {
     }
 
     /// Disables the background purge thread.
-    #[doc(hidden)]
-    pub fn purged_by_hand(mut self) -> Self {
+    pub(crate) fn without_background_purge(mut self) -> Self {
         self.purge.every = None;
         self
     }
 
-    #[doc(hidden)]
-    pub fn below(&self) -> &Options {
+    pub(crate) fn below(&self) -> &Options {
         &self.wal
     }
 

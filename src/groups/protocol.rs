@@ -1,5 +1,4 @@
-//! The additional API that this project's protocol layers, such as Raft, use. It may change in any
-//! release.
+//! The crate-private API that the Raft layer uses in addition to the public one.
 //!
 //! | purpose | API |
 //! |---|---|
@@ -13,14 +12,13 @@
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | report an incomplete group | `incomplete` |
 
-pub use super::codec::fields::{Cursor, Put};
-pub use super::codec::{Kind, StateKind};
-pub use super::error::incomplete;
-pub use super::index::contents::{Contents, Versions};
-pub use super::index::table::Groups;
-pub use super::index::terms::Terms;
-pub use super::inner::Accept;
-pub use super::read::ReadEntry;
-pub use super::repair::Damage;
-pub use super::shared::AfterPurge;
-pub use super::verify::{Problem, verify_for};
+pub(crate) use super::codec::Kind;
+pub(crate) use super::codec::fields::{Cursor, Put};
+pub(crate) use super::error::incomplete;
+pub(crate) use super::index::contents::{Contents, Versions};
+pub(crate) use super::index::table::Groups;
+pub(crate) use super::index::terms::Terms;
+pub(crate) use super::inner::Accept;
+pub(crate) use super::repair::Damage;
+pub(crate) use super::shared::AfterPurge;
+pub(crate) use super::verify::{Problem, verify_for};

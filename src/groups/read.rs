@@ -21,17 +21,16 @@ const STRIDE: usize = 256;
 const AHEAD: usize = 4;
 
 /// An entry whose record was verified.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
-pub struct ReadEntry {
+pub(crate) struct ReadEntry {
     /// Its index.
-    pub index: u64,
+    pub(crate) index: u64,
     /// Its term.
-    pub term: u64,
+    pub(crate) term: u64,
     /// Its kind.
-    pub kind: EntryKind,
+    pub(crate) kind: EntryKind,
     /// The record with its payload.
-    pub record: Record,
+    pub(crate) record: Record,
 }
 
 /// A reader for one group.

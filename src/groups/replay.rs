@@ -160,7 +160,8 @@ fn parts_of(segments: &[SegmentReader], cores: Cores) -> Result<Vec<Part>> {
     })
 }
 
-/// The result of merging the summaries of a log: groups by ascending id. Completeness is not checked.
+/// The result of merging the summaries of a log: groups by ascending id. Completeness is not
+/// checked.
 pub(super) type Merged = Vec<(u64, Contents)>;
 
 /// The reason why a merge failed.
@@ -272,8 +273,8 @@ fn ranges_for(parts: &[Part], cores: Cores, least: usize) -> Vec<RangeInclusive<
     ranges
 }
 
-/// Like [`merge`], for the groups with these ids. A contradiction is reported, and from there on the group is ignored
-/// until it is removed.
+/// Like [`merge`], for the groups with these ids. A contradiction is reported, and from there on
+/// the group is ignored until it is removed.
 fn merge_with(
     parts: &[Part],
     ids: &RangeInclusive<u64>,
@@ -294,7 +295,9 @@ fn merge_with(
     while let Some(mut first) = queue.peek_mut() {
         let Reverse((id, part)) = *first;
         let Some(reading) = readings.get_mut(part) else {
-            return Err(MergeError::Contradiction(Error::internal("a summary is queued that is not being read")));
+            return Err(MergeError::Contradiction(Error::internal(
+                "a summary is queued that is not being read",
+            )));
         };
         if made.as_ref().is_none_or(|(of, _)| *of != id) {
             keep(&mut merged, made.replace((id, None)));

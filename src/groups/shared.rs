@@ -27,8 +27,7 @@ impl std::fmt::Debug for Shared {
 }
 
 /// A protocol's hook that runs after each purge, for example to delete its unreferenced files.
-#[doc(hidden)]
-pub type AfterPurge = Arc<dyn Fn(&Wal) + Send + Sync>;
+pub(crate) type AfterPurge = Arc<dyn Fn(&Wal) + Send + Sync>;
 
 impl Shared {
     /// Wraps an open store, and starts the purge thread if one is configured.

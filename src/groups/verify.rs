@@ -76,8 +76,7 @@ pub fn verify_on(
 
 /// Verifies the WAL and its owner, then runs `look` until its findings cannot be caused by a
 /// concurrent writer. `look` returns its result and the problems that it found.
-#[doc(hidden)]
-pub fn verify_for<T: Default, E: Problem>(
+pub(crate) fn verify_for<T: Default, E: Problem>(
     disk: &Arc<dyn Disk>,
     options: &Options,
     progress: impl FnMut(VerifyProgress),
@@ -117,8 +116,7 @@ impl<T, E: Problem> Pass<T, E> {
 }
 
 /// An error that a read pass over the groups can report.
-#[doc(hidden)]
-pub trait Problem: fmt::Display + From<LogError> {
+pub(crate) trait Problem: fmt::Display + From<LogError> {
     /// The underlying WAL error, if this is one.
     fn below(&self) -> Option<&LogError>;
 }

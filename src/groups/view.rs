@@ -121,18 +121,15 @@ impl GroupView {
 
     // For protocol layers, which check their own rules on the groups.
 
-    #[doc(hidden)]
-    pub fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {
+    pub(crate) fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {
         self.groups.iter().map(|(id, contents)| (*id, contents))
     }
 
-    #[doc(hidden)]
-    pub fn get(&self, group: u64) -> Option<&Contents> {
+    pub(crate) fn get(&self, group: u64) -> Option<&Contents> {
         self.groups.get(&group)
     }
 
-    #[doc(hidden)]
-    pub fn remove(&mut self, group: u64) {
+    pub(crate) fn remove(&mut self, group: u64) {
         self.groups.remove(&group);
     }
 }

@@ -189,8 +189,8 @@ impl WriteBatch {
     }
 
     /// Without this on the disk no snapshot can be saved, and nothing compacted.
-    pub(crate) fn lead_to_room(&mut self) {
-        self.groups.lead_to_room();
+    pub(crate) fn allow_reserve(&mut self) {
+        self.groups.allow_reserve();
     }
 
     /// Stages the trace of a recovery.

@@ -334,7 +334,7 @@ impl RaftLog {
 
     /// Opens a log that is locked, without a thread that purges.
     pub(super) fn open_offline(log: OfflineLog, options: &RaftOptions, view: &LogView) -> Result<RaftLog> {
-        let options = options.clone().purged_by_hand();
+        let options = options.clone().without_background_purge();
         let shared = RaftShared::open(&options, |below, summarizer, accept| {
             log.open(below, view, summarizer, accept)
         })?;

@@ -145,8 +145,8 @@ impl RaftOptions {
     }
 
     /// Without a thread that purges.
-    pub(crate) fn purged_by_hand(mut self) -> Self {
-        self.groups = self.groups.purged_by_hand();
+    pub(crate) fn without_background_purge(mut self) -> Self {
+        self.groups = self.groups.without_background_purge();
         self
     }
 

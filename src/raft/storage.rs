@@ -395,7 +395,7 @@ fn collect_beside_writer(group: &Group, wanted: Wanted) -> Result<Vec<Entry>> {
 /// Entries of a range in the log, as many as raft's limit allows.
 fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Vec<Entry>> {
     let most = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(CAPACITY).min(CAPACITY);
-    group.at_one_moment(|| {
+    group.read_consistent(|| {
         let (mut limit, mut entries) = (SizeLimit::new(max_size), Vec::with_capacity(most));
         group.read_each(range.clone(), |read| {
             let (index, lsn) = (read.index, read.record.lsn());

@@ -116,7 +116,8 @@ impl Draft {
 
     fn cut(&mut self, from: u64) -> Result<()> {
         self.last = match from.checked_sub(1) {
-            // The group may no longer have that entry if it changed after the batch first touched it.
+            // The group may no longer have that entry if it changed after the batch first touched
+            // it.
             Some(index) => match self.term(index) {
                 Some(term) => Some(Position { index, term }),
                 None => return Err(Error::BatchConflict { group: self.id() }),
@@ -129,7 +130,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Removes entries up to and including `to`, which may lie beyond the last one; returns whether anything changes.
+    /// Removes entries up to and including `to`, which may lie beyond the last one; returns whether
+    /// anything changes.
     pub(in crate::groups) fn purge(&mut self, to: Position) -> Result<bool> {
         let (group, Position { index, term }) = (self.id(), to);
         if index < self.start.first {

@@ -13,7 +13,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result};
-use super::index::contents::{Contents, SharedGroup, ConflictSet, Touched};
+use super::index::contents::{ConflictSet, Contents, SharedGroup, Touched};
 use super::inner::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
 use super::summary::changes::Change;
@@ -75,7 +75,8 @@ impl WriteBatch {
         self.staged.records.size_in_log()
     }
 
-    /// Stages a new group whose log begins after the entry `after`, or at index 0 if that is `None`.
+    /// Stages a new group whose log begins after the entry `after`, or at index 0 if that is
+    /// `None`.
     ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::IndexExhausted`].
@@ -107,8 +108,8 @@ impl WriteBatch {
         self.staged.note(nth, &Change::Remove, Touched::LOG_AND_PURGE)
     }
 
-    /// Starts appending consecutive entries at `first`. Existing entries from the first new one on are replaced;
-    /// nothing is replaced before the first one is pushed.
+    /// Starts appending consecutive entries at `first`. Existing entries from the first new one on
+    /// are replaced; nothing is replaced before the first one is pushed.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Gap`], [`Error::BelowFirst`], [`Error::IndexExhausted`].
@@ -118,9 +119,8 @@ impl WriteBatch {
     }
 
     /// Like [`WriteBatch::append`], for a slot from [`WriteBatch::existing`].
-    #[doc(hidden)]
     #[inline]
-    pub fn append_to(&mut self, nth: usize, first: u64) -> Result<Appender<'_>> {
+    pub(crate) fn append_to(&mut self, nth: usize, first: u64) -> Result<Appender<'_>> {
         let draft = self.draft(nth)?;
         draft.exists()?;
         draft.check_append(first)?;
@@ -146,8 +146,8 @@ impl WriteBatch {
     /// nothing.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::TermMismatch`] when the log has an entry of another term there;
-    /// [`Error::IndexExhausted`].
+    /// [`Error::NoSuchGroup`]; [`Error::TermMismatch`] when the log has an entry of another term
+    /// there; [`Error::IndexExhausted`].
     pub fn purge(&mut self, group: u64, to: Position) -> Result<()> {
         let nth = self.existing(group)?;
         let draft = &mut self.staged.at_mut(nth)?.draft;
@@ -174,8 +174,8 @@ impl WriteBatch {
         self.staged.note(nth, &Change::Set(field, at, bytes), Touched::only(ConflictSet::of(field)))
     }
 
-    /// Stages a restart of the group's log after the entry `after`, or at index 0: all entries are removed, and this
-    /// state replaces the present one.
+    /// Stages a restart of the group's log after the entry `after`, or at index 0: all entries are
+    /// removed, and this state replaces the present one.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::IndexExhausted`].
@@ -202,9 +202,9 @@ impl WriteBatch {
     /// staged for it, the batch refreshes its draft.
     ///
     /// # Errors
-    /// [`Error::BatchConflict`] if its log has changed and something is staged; [`Error::NoSuchGroup`] if it was removed.
-    #[doc(hidden)]
-    pub fn look<T>(&mut self, nth: usize, look: impl FnOnce(&Contents) -> T) -> Result<T> {
+    /// [`Error::BatchConflict`] if its log has changed and something is staged;
+    /// [`Error::NoSuchGroup`] if it was removed.
+    pub(crate) fn look<T>(&mut self, nth: usize, look: impl FnOnce(&Contents) -> T) -> Result<T> {
         if let Ok(contents) = self.before(nth) {
             return Ok(look(&contents));
         }
@@ -223,8 +223,7 @@ impl WriteBatch {
     ///
     /// # Errors
     /// [`Error::BatchConflict`] if its entries have changed since the batch first read it.
-    #[doc(hidden)]
-    pub fn before(&self, nth: usize) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn before(&self, nth: usize) -> Result<RwLockReadGuard<'_, Contents>> {
         let in_batch = self.staged.at(nth)?;
         let group = &in_batch.draft.group;
         let contents = group.contents.read();
@@ -236,16 +235,14 @@ impl WriteBatch {
 
     /// The term of an entry, or of the last purged entry, of the group in slot `nth`, including
     /// this batch's changes.
-    #[doc(hidden)]
-    pub fn term(&self, nth: usize, index: u64) -> Option<u64> {
+    pub(crate) fn term(&self, nth: usize, index: u64) -> Option<u64> {
         self.draft(nth).ok()?.term(index)
     }
 
     /// The last purged entry and the last entry of the group in slot `nth`, including this batch's
     /// changes.
-    #[doc(hidden)]
     #[inline]
-    pub fn ends(&self, nth: usize) -> Result<(Option<Position>, Option<Position>)> {
+    pub(crate) fn ends(&self, nth: usize) -> Result<(Option<Position>, Option<Position>)> {
         Ok(self.draft(nth)?.ends())
     }
 
@@ -256,9 +253,8 @@ impl WriteBatch {
     }
 
     /// The group's slot in this batch. Fails if the group does not exist or the batch removes it.
-    #[doc(hidden)]
     #[inline]
-    pub fn existing(&mut self, group: u64) -> Result<usize> {
+    pub(crate) fn existing(&mut self, group: u64) -> Result<usize> {
         self.store.check_opener()?;
         let nth = match self.staged.nth_of(group) {
             Some(nth) => nth,
@@ -278,9 +274,8 @@ impl WriteBatch {
     }
 
     /// The number of groups that the batch has read, which is also the next slot.
-    #[doc(hidden)]
     #[must_use]
-    pub fn looked_at(&self) -> usize {
+    pub(crate) fn looked_at(&self) -> usize {
         self.staged.groups().len()
     }
 
@@ -295,8 +290,7 @@ impl WriteBatch {
 
     /// Lets the batch use the reserve on a full disk. The protocol must ensure that it can free
     /// space once the batch is durable.
-    #[doc(hidden)]
-    pub fn lead_to_room(&mut self) {
+    pub(crate) fn allow_reserve(&mut self) {
         self.allows_reserve = true;
     }
 
@@ -323,8 +317,7 @@ impl WriteBatch {
     /// Submits the batch unless one of its groups has a conflicting change. Returns `None` if the
     /// batch would block and `wait` does not. `lost` is called under the commit lock with each
     /// state that a reset or removal discards.
-    #[doc(hidden)]
-    pub fn submit(
+    pub(crate) fn submit(
         &self,
         how: SubmitOptions,
         wait: Wait<'_, '_>,
@@ -359,8 +352,8 @@ impl WriteBatch {
                 return Err(Error::NoSuchGroup { group });
             }
             // A concurrent purge conflicts only if it removed entries that this batch replaces.
-            let purged_under_batch =
-                !in_batch.depends.has(ConflictSet::Purge) && in_batch.draft.reaches_below(contents.first_index());
+            let purged_under_batch = !in_batch.depends.has(ConflictSet::Purge)
+                && in_batch.draft.reaches_below(contents.first_index());
             if purged_under_batch || contents.versions.differ(in_batch.versions, in_batch.depends) {
                 return Err(Error::BatchConflict { group });
             }

@@ -12,12 +12,12 @@
 use std::sync::Arc;
 
 use super::draft::Draft;
-use super::prefetch::{Prefetcher, GroupAddresses};
+use super::prefetch::{GroupAddresses, Prefetcher};
 use crate::groups::codec::root::encode_root;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::ids::ById;
-use crate::groups::index::contents::{Contents, Seen, SharedGroup, ConflictSet, Touched, Versions};
+use crate::groups::index::contents::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::summary::changes::{Change, Changes};
@@ -144,7 +144,10 @@ impl Staged {
 
     /// Adds a group that the batch creates.
     pub(in crate::groups) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
-        self.add(InBatch::created(group, root, replaces), GroupAddresses { id: group, ..GroupAddresses::default() })
+        self.add(
+            InBatch::created(group, root, replaces),
+            GroupAddresses { id: group, ..GroupAddresses::default() },
+        )
     }
 
     #[inline(always)]

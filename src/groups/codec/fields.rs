@@ -5,16 +5,15 @@ use byteorder::{ByteOrder as _, LittleEndian};
 use crate::groups::error::ContentProblem;
 
 /// A bounds-checked reader of consecutive fields.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
-pub struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Cursor<'a> {
     /// A cursor at the start of `bytes`.
     #[must_use]
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Cursor { rest: bytes }
     }
 
@@ -22,7 +21,7 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// [`ContentProblem::Short`] if too few bytes remain.
-    pub fn bytes(&mut self, len: usize) -> Result<&'a [u8], ContentProblem> {
+    pub(crate) fn bytes(&mut self, len: usize) -> Result<&'a [u8], ContentProblem> {
         let (head, rest) = self.rest.split_at_checked(len).ok_or(ContentProblem::Short)?;
         self.rest = rest;
         Ok(head)
@@ -32,7 +31,7 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// As [`Cursor::bytes`].
-    pub fn u8(&mut self) -> Result<u8, ContentProblem> {
+    pub(crate) fn u8(&mut self) -> Result<u8, ContentProblem> {
         self.bytes(1)?.first().copied().ok_or(ContentProblem::Short)
     }
 
@@ -44,7 +43,7 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// As [`Cursor::bytes`].
-    pub fn u32(&mut self) -> Result<u32, ContentProblem> {
+    pub(crate) fn u32(&mut self) -> Result<u32, ContentProblem> {
         Ok(LittleEndian::read_u32(self.bytes(4)?))
     }
 
@@ -52,7 +51,7 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// As [`Cursor::bytes`].
-    pub fn u64(&mut self) -> Result<u64, ContentProblem> {
+    pub(crate) fn u64(&mut self) -> Result<u64, ContentProblem> {
         Ok(LittleEndian::read_u64(self.bytes(8)?))
     }
 
@@ -61,7 +60,7 @@ impl<'a> Cursor<'a> {
     /// # Errors
     /// As [`Cursor::bytes`]; [`ContentProblem::Field`].
     #[inline]
-    pub fn varint(&mut self) -> Result<u64, ContentProblem> {
+    pub(crate) fn varint(&mut self) -> Result<u64, ContentProblem> {
         match self.rest.split_first() {
             // Most numbers are small.
             Some((byte, rest)) if *byte < 0x80 => {
@@ -100,13 +99,13 @@ impl<'a> Cursor<'a> {
 
     /// Number of remaining bytes.
     #[must_use]
-    pub fn left(&self) -> usize {
+    pub(crate) fn left(&self) -> usize {
         self.rest.len()
     }
 
     /// Whether none remain.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
@@ -119,14 +118,13 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// [`ContentProblem::Trailing`].
-    pub fn finish(&self) -> Result<(), ContentProblem> {
+    pub(crate) fn finish(&self) -> Result<(), ContentProblem> {
         if self.rest.is_empty() { Ok(()) } else { Err(ContentProblem::Trailing) }
     }
 }
 
 /// Appends fields to a buffer.
-#[doc(hidden)]
-pub trait Put {
+pub(crate) trait Put {
     /// Appends these bytes.
     fn put(&mut self, bytes: &[u8]);
 

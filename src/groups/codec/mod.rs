@@ -29,8 +29,8 @@ use super::error::ContentProblem;
 use super::state::{EntryKind, Field, Position};
 use crate::Label;
 
-/// The label kinds ([`Label::kind`](crate::Label::kind)) of records of groups. Other users of the same log must use
-/// lower ones, or none.
+/// The label kinds ([`Label::kind`](crate::Label::kind)) of records of groups. Other users of the
+/// same log must use lower ones, or none.
 pub const LABEL_KINDS: RangeInclusive<u8> = 0x80..=0xff;
 
 const ENTRY: u8 = 0x80;
@@ -44,9 +44,8 @@ const RESET: u8 = 0xe2;
 const REMOVED: u8 = 0xe3;
 
 /// The kind of a record.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// An entry.
     Entry(EntryKind),
     /// An entry rewritten unchanged so that its old segment can be released. It replaces nothing.
@@ -64,9 +63,8 @@ pub enum Kind {
 }
 
 /// The effect of a State record on the group's earlier records.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateKind {
+pub(crate) enum StateKind {
     /// Repeats the current state so that old segments can be released.
     Restated,
     /// Creates a group, discarding any earlier group with this id.
@@ -116,7 +114,7 @@ impl Kind {
 
     /// The kind of a record with this label, if it is known and belongs to this layer.
     #[must_use]
-    pub fn of(label: Label) -> Option<Kind> {
+    pub(crate) fn of(label: Label) -> Option<Kind> {
         Kind::from_u8(label.kind).ok().flatten()
     }
 }

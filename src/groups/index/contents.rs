@@ -57,9 +57,8 @@ impl ConflictSet {
 
 /// A version per conflict set, incremented when the set changes. Creating, resetting and removing a
 /// group increment all of them.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Versions([u64; 3]);
+pub(crate) struct Versions([u64; 3]);
 
 impl Versions {
     pub(in crate::groups) fn raise(&mut self, touched: Touched) {
@@ -105,9 +104,8 @@ impl Touched {
 }
 
 /// The authoritative in-memory state of a group.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
-pub struct Contents {
+pub(crate) struct Contents {
     pub(in crate::groups) root: Root,
     pub(in crate::groups) terms: Terms,
     pub(in crate::groups) positions: Positions,
@@ -221,9 +219,9 @@ impl Contents {
         self.terms.push(entries.first, term);
     }
 
-    /// Adds entries at the end whose positions are in a segment's summary. During replay they may leave a gap: the
-    /// missing entries were in released segments and were relocated to later ones, or a purge that covers them
-    /// follows.
+    /// Adds entries at the end whose positions are in a segment's summary. During replay they may
+    /// leave a gap: the missing entries were in released segments and were relocated to later ones,
+    /// or a purge that covers them follows.
     pub(in crate::groups) fn push_mapped(&mut self, range: &EntryRange, from: &Arc<SegmentPositions>) {
         self.positions.push_mapped(range.slice, from);
         for (index, term) in &range.terms {
@@ -296,61 +294,61 @@ impl Contents {
     /// Changes with every modification. Data cached about the group is valid while this is
     /// unchanged.
     #[must_use]
-    pub fn versions(&self) -> Versions {
+    pub(crate) fn versions(&self) -> Versions {
         self.versions
     }
 
     /// The terms of the entries.
     #[must_use]
-    pub fn terms(&self) -> &Terms {
+    pub(crate) fn terms(&self) -> &Terms {
         &self.terms
     }
 
     /// Whether the group was removed; there may still be handles on it.
     #[must_use]
-    pub fn is_gone(&self) -> bool {
+    pub(crate) fn is_gone(&self) -> bool {
         self.gone
     }
 
     /// The fields of the group's state.
-    pub fn state(&self) -> &State {
+    pub(crate) fn state(&self) -> &State {
         &self.root.state
     }
 
     /// The last purged entry; `None` if the log begins at index 0.
-    pub fn before(&self) -> Option<Position> {
+    pub(crate) fn before(&self) -> Option<Position> {
         self.root.start.before()
     }
 
     /// The LSN of the group's newest State record.
-    pub fn state_lsn(&self) -> Lsn {
+    pub(crate) fn state_lsn(&self) -> Lsn {
         self.record.map_or(Lsn::ZERO, |record| record.lsn)
     }
 
     /// The LSN of an entry's record.
-    pub fn lsn(&self, index: u64) -> Option<Lsn> {
+    pub(crate) fn lsn(&self, index: u64) -> Option<Lsn> {
         self.positions.lsn(index)
     }
 
     /// Whether all these entries are in segments without a footer, and so probably in the page
     /// cache.
-    pub fn are_recent(&self, range: &Range<u64>) -> bool {
+    pub(crate) fn are_recent(&self, range: &Range<u64>) -> bool {
         self.positions.are_in_memory(range)
     }
 
     /// The index of the first entry, or of the next one.
-    pub fn first_index(&self) -> u64 {
+    pub(crate) fn first_index(&self) -> u64 {
         self.root.start.first
     }
 
     /// The index after the last one.
-    pub fn end_index(&self) -> u64 {
+    pub(crate) fn end_index(&self) -> u64 {
         self.positions.end().unwrap_or(self.root.start.first)
     }
 
-    /// The last entry, or the last removed one if there are no entries; `None` in an empty log that begins at index
-    /// 0.
-    pub fn last(&self) -> Option<Position> {
+    /// The last entry, or the last removed one if there are no entries; `None` in an empty log that
+    /// begins at index 0.
+    pub(crate) fn last(&self) -> Option<Position> {
         debug_assert_eq!(
             self.positions.end().is_some(),
             self.terms.last().is_some(),
@@ -363,7 +361,7 @@ impl Contents {
     }
 
     /// The term of an entry or of the last purged entry.
-    pub fn term(&self, index: u64) -> Option<u64> {
+    pub(crate) fn term(&self, index: u64) -> Option<u64> {
         match self.root.start.before() {
             Some(before) if index == before.index => Some(before.term),
             _ if index < self.first_index() || index >= self.end_index() => None,
@@ -511,7 +509,8 @@ mod tests {
         assert_eq!(group.lowest_lsn(), Some(Lsn::new(1)));
     }
 
-    /// The released segments held entries 5 and 6 of term 1; entry 5 of term 2 replaced them and was relocated.
+    /// The released segments held entries 5 and 6 of term 1; entry 5 of term 2 replaced them and
+    /// was relocated.
     #[test]
     fn relocated_last_entry_keeps_its_term() {
         let mut group = with_entries(1, 1..5);
@@ -543,7 +542,8 @@ mod tests {
         assert_eq!(group.durable_below, 0);
     }
 
-    /// The remains of several segments are relocated together, and an older segment may hold the later entry.
+    /// The remains of several segments are relocated together, and an older segment may hold the
+    /// later entry.
     #[test]
     fn entries_relocated_in_any_order_stay_durable() {
         let mut group = with_entries(1, 1..10);

@@ -324,8 +324,8 @@ impl Positions {
         *self = Positions::default();
     }
 
-    /// Replaces the positions kept of one segment by a slice of the segment's own array. Positions that the array
-    /// does not confirm stay as they are.
+    /// Replaces the positions kept of one segment by a slice of the segment's own array. Positions
+    /// that the array does not confirm stay as they are.
     pub(super) fn adopt(&mut self, slice: Slice, from: &Arc<SegmentPositions>) {
         self.change(|runs| adopt(runs, slice, from));
     }
@@ -375,7 +375,8 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
     // array first, because entries relocated since may form a different run with the same indexes.
     let first = runs.partition_point(|run| run.first < slice.first);
     let its = runs.iter_mut().skip(first).take_while(|run| run.end() <= array.end());
-    its.filter(|run| run.is_mapped_from(from) && run.bytes().is_none()).for_each(|run| run.copy_size_from(&array));
+    its.filter(|run| run.is_mapped_from(from) && run.bytes().is_none())
+        .for_each(|run| run.copy_size_from(&array));
 }
 
 pub(super) mod contents;

@@ -476,7 +476,8 @@ impl Run {
         (0 < below && below < distances.len()).then_some(self.first + below as u64)
     }
 
-    /// The indexes whose records lie in the segment of `from`: one range, because LSNs rise within a memory run.
+    /// The indexes whose records lie in the segment of `from`: one range, because LSNs rise within
+    /// a memory run.
     pub(in crate::groups) fn indexes_in(&self, from: &SegmentPositions) -> Option<(u64, u64)> {
         match &self.addresses {
             Addresses::Mapped { from: old, .. } => {

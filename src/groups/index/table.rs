@@ -20,9 +20,8 @@ use crate::util::yielding::yielding;
 use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// The groups of one log.
-#[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct Groups {
+pub(crate) struct Groups {
     by_id: RwLock<ById<Arc<SharedGroup>>>,
     pub(in crate::groups) recent: Recent,
     /// The number of batches that have been applied to groups.
@@ -75,7 +74,7 @@ impl Groups {
     }
 
     /// Calls `look` on each group, by ascending id, and collects the results.
-    pub fn find<T>(&self, look: impl Fn(u64, &Contents) -> Option<T>) -> Vec<T> {
+    pub(crate) fn find<T>(&self, look: impl Fn(u64, &Contents) -> Option<T>) -> Vec<T> {
         self.all().iter().filter_map(|group| look(group.id, &group.contents.read())).collect()
     }
 

@@ -5,9 +5,8 @@ use thin_vec::ThinVec;
 
 /// The first index and the term of each run of entries. The owner tracks the range of valid indexes
 /// and queries only within it.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Terms {
+pub(crate) struct Terms {
     /// Usually the only run. It is stored inline because every append reads it.
     last: Option<(u64, u64)>,
     earlier: ThinVec<(u64, u64)>,
@@ -28,8 +27,9 @@ impl Terms {
         }
     }
 
-    /// Sets the terms of the entries in `[first, end)` to these runs, the first of which begins at `first`; all
-    /// others keep theirs. During replay there may be gaps between entries, where no term is known.
+    /// Sets the terms of the entries in `[first, end)` to these runs, the first of which begins at
+    /// `first`; all others keep theirs. During replay there may be gaps between entries, where no
+    /// term is known.
     pub(in crate::groups) fn put(&mut self, first: u64, end: u64, runs: &[(u64, u64)]) {
         let after = self.get(end);
         let mut merged = Terms::default();
@@ -46,7 +46,7 @@ impl Terms {
     }
 
     /// The term at `index`.
-    pub fn get(&self, index: u64) -> Option<u64> {
+    pub(crate) fn get(&self, index: u64) -> Option<u64> {
         let (first, term) = self.last?;
         if first <= index {
             return Some(term);

@@ -173,8 +173,8 @@ fn an_array_replaces_an_earlier_copy_of_itself() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Entries are appended, cut, compacted and relocated; segments end every `span` bytes, and each is adopted
-    /// at some later point with what it held when it ended.
+    /// Entries are appended, cut, compacted and relocated; segments end every `span` bytes, and
+    /// each is adopted at some later point with what it held when it ended.
     #[test]
     fn positions_are_those_of_a_plain_list(
         ops in proptest::collection::vec((0u8..9, 0u64..40), 1..120),

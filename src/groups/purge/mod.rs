@@ -82,7 +82,8 @@ pub struct PurgeReport {
     pub entries_relocated: usize,
     /// Bytes of those States and entries.
     pub bytes_relocated: u64,
-    /// Bytes appended to the log since it was opened, headers and padding included, without relocation.
+    /// Bytes appended to the log since it was opened, headers and padding included, without
+    /// relocation.
     pub total_appended: u64,
     /// Bytes of all records relocated since the log was opened.
     pub total_relocated: u64,

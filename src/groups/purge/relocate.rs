@@ -349,8 +349,8 @@ impl Content {
         }
     }
 
-    /// Estimated size of the rewritten record, decoded and encoded again, possibly with another codec. The exact size
-    /// is known when it is framed.
+    /// Estimated size of the rewritten record, decoded and encoded again, possibly with another
+    /// codec. The exact size is known when it is framed.
     fn likely_bytes(&self) -> u64 {
         let payload = match self {
             Content::Decoded(record) => (record.payload().len() as u64).max(record.stored_len().into()),
@@ -399,7 +399,8 @@ impl Restated<'_> {
     }
 }
 
-/// Index, term and position of the entries that a group has in this part of the log, ascending by index.
+/// Index, term and position of the entries that a group has in this part of the log, ascending by
+/// index.
 fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<(u64, u64, Lsn)> {
     let contents = group.contents.read();
     if contents.gone {

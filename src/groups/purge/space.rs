@@ -257,7 +257,8 @@ pub(in crate::groups) fn span(segment: &SegmentInfo) -> u64 {
     segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0)
 }
 
-/// Size of the segment files without their footers, which are an index: a few bytes per entry and group.
+/// Size of the segment files without their footers, which are an index: a few bytes per entry and
+/// group.
 pub(in crate::groups) fn disk_bytes(segments: &[SegmentInfo]) -> u64 {
     segments.iter().map(|s| s.file_bytes.saturating_sub(s.footer_bytes)).sum()
 }

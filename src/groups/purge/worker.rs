@@ -24,7 +24,8 @@ use crate::io::Opener;
 use crate::util::trace::event;
 use crate::{Lsn, Wal};
 
-/// Delay between a batch that frees space and the purge it triggers; batches in between share the purge.
+/// Delay between a batch that frees space and the purge it triggers; batches in between share the
+/// purge.
 const DELAY: Duration = Duration::from_millis(500);
 
 /// The handle to the purge thread. Dropping it stops the thread.

@@ -54,8 +54,8 @@ pub struct DropPlan {
 }
 
 impl DropPlan {
-    /// Examines the log of groups in `disk` and determines which groups would be dropped. Takes no lock and changes
-    /// nothing. Uses the owner and the codecs of `options`.
+    /// Examines the log of groups in `disk` and determines which groups would be dropped. Takes no
+    /// lock and changes nothing. Uses the owner and the codecs of `options`.
     ///
     /// # Errors
     /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot
@@ -103,9 +103,10 @@ impl DropPlan {
         self.damage.groups.keys().copied().filter(|id| !self.damage.lost.contains_key(id))
     }
 
-    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new directory `repair-<n>`
-    /// in the log's directory, then removes the groups. [`undo`](crate::repair::undo) restores the earlier state, as
-    /// long as the log has not released anything that was not copied.
+    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new
+    /// directory `repair-<n>` in the log's directory, then removes the groups.
+    /// [`undo`](crate::repair::undo) restores the earlier state, as long as the log has not
+    /// released anything that was not copied.
     ///
     /// # Errors
     /// [`LogError::Locked`] while a writer has the log open. [`LogError::Repair`] when the log has
@@ -123,21 +124,20 @@ impl DropPlan {
 }
 
 /// The corruption in a log, and the groups that it affects.
-#[doc(hidden)]
 #[derive(Debug)]
-pub struct Damage {
+pub(crate) struct Damage {
     disk: Arc<dyn Disk>,
     options: Options,
     /// The log, as it was found.
-    pub view: LogView,
+    pub(crate) view: LogView,
     /// The corruption that was found.
-    pub problems: Vec<Corruption>,
+    pub(crate) problems: Vec<Corruption>,
     /// The files that neither this repair nor later use of the log writes to.
     untouched: Vec<String>,
     /// All groups, as an open would find them.
-    pub groups: BTreeMap<u64, Contents>,
+    pub(crate) groups: BTreeMap<u64, Contents>,
     /// The unreadable entries of the affected groups.
-    pub lost: BTreeMap<u64, Vec<LostEntries>>,
+    pub(crate) lost: BTreeMap<u64, Vec<LostEntries>>,
 }
 
 impl Damage {
@@ -145,7 +145,7 @@ impl Damage {
     ///
     /// # Errors
     /// When the log cannot be read or repaired, or belongs to another owner.
-    pub fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<Damage> {
+    pub(crate) fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<Damage> {
         let report = verify_on(disk)?;
         // Check the owner now: open would do so only after all files were copied.
         options.check_owner(disk.path(), report.owner)?;
@@ -176,7 +176,7 @@ impl Damage {
     }
 
     /// Whether both describe the same corruption in the same log.
-    pub fn is_same(&self, other: &Damage) -> bool {
+    pub(crate) fn is_same(&self, other: &Damage) -> bool {
         let places = |damage: &Damage| -> Vec<(PathBuf, u64)> {
             damage.problems.iter().map(|p| (p.file.clone(), p.offset)).collect()
         };
@@ -193,13 +193,13 @@ impl Damage {
     }
 
     /// The error for a log that has changed since the plan was made.
-    pub fn changed(&self) -> LogError {
+    pub(crate) fn changed(&self) -> LogError {
         LogError::Repair { path: self.disk.path().to_owned(), problem: RepairProblem::Changed }
     }
 
     /// Saves undo copies of the files that may change, including those in the auxiliary
     /// `directories`, then removes `groups`.
-    pub fn drop_groups(
+    pub(crate) fn drop_groups(
         &self,
         log: OfflineLog,
         undo_dir: Option<&Arc<dyn Disk>>,

@@ -34,9 +34,7 @@ pub(in crate::groups) fn summarize_changes(
     let mut groups = preallocated_for(changes);
     for (group, change) in giving_way(changes.iter().flat_map(Changes::iter)) {
         let done = groups.entry(group).or_default().add(change);
-        done.map_err(|_| {
-            Error::internal("the changes that are cached of a segment contradict each other")
-        })?;
+        done.map_err(|_| Error::internal("the changes that are cached of a segment contradict each other"))?;
     }
     assemble(groups, segment)
 }
@@ -49,7 +47,8 @@ fn preallocated_for(changes: &[Changes]) -> ById<EffectBuilder> {
             *appended.entry(group).or_default() += sizes.len();
         }
     }
-    let with_capacity = |count| EffectBuilder { appended: Vec::with_capacity(count), ..EffectBuilder::default() };
+    let with_capacity =
+        |count| EffectBuilder { appended: Vec::with_capacity(count), ..EffectBuilder::default() };
     appended.into_iter().map(|(group, count)| (group, with_capacity(count))).collect()
 }
 
@@ -61,7 +60,8 @@ pub(in crate::groups) fn summarize(segment: &SegmentReader) -> Result<SegmentSum
     summarize_piece(segment, &(segment.first_lsn()..segment.end_lsn()))
 }
 
-/// The summary of some blocks of a sealed segment; several of these in sequence can stand for a segment.
+/// The summary of some blocks of a sealed segment; several of these in sequence can stand for a
+/// segment.
 ///
 /// # Errors
 /// As [`summarize`].
@@ -76,8 +76,8 @@ pub(in crate::groups) fn summarize_piece(
     assemble(groups, segment)
 }
 
-/// Like [`summarize`], but skips what cannot be read or contradicts earlier records: the summary of the rest, and the
-/// problems, only the first for each group.
+/// Like [`summarize`], but skips what cannot be read or contradicts earlier records: the summary of
+/// the rest, and the problems, only the first for each group.
 ///
 /// # Errors
 /// Errors not caused by the segment's bytes.
@@ -158,7 +158,8 @@ fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<Segm
 #[derive(Debug, Default)]
 struct EffectBuilder {
     effect: Effect,
-    /// Older segments' entries from here on are gone; the first entry appended in this segment has this index.
+    /// Older segments' entries from here on are gone; the first entry appended in this segment has
+    /// this index.
     cut: Option<u64>,
     /// Terms of the appended entries.
     terms: Terms,
@@ -264,8 +265,8 @@ impl EffectBuilder {
         Ok(())
     }
 
-    /// A relocated entry comes from an older segment, so it was neither appended in this one nor already relocated
-    /// into it.
+    /// A relocated entry comes from an older segment, so it was neither appended in this one nor
+    /// already relocated into it.
     fn relocate(&mut self, at: Position, record: Stored) -> Result<(), ContentProblem> {
         check_index(at.index)?;
         let replaced = self.cut.is_some_and(|first| at.index >= first);
@@ -291,8 +292,8 @@ impl EffectBuilder {
         self.effect = Effect { before, root: Some((record, root.clone())), ..Effect::default() };
     }
 
-    /// The segment's effect on the end of the group's log; the positions of its entries begin at number `at`.
-    /// [`assemble`] has checked that a `u32` can number all entries.
+    /// The segment's effect on the end of the group's log; the positions of its entries begin at
+    /// number `at`. [`assemble`] has checked that a `u32` can number all entries.
     fn suffix(&self, at: usize) -> Suffix {
         let Some(first) = self.cut else { return Suffix::Unchanged };
         if self.appended.is_empty() {
@@ -344,7 +345,13 @@ mod tests {
     const ENTRY: Kind = Kind::Entry(ZERO);
     const MOVED: Kind = Kind::Relocated(ZERO);
 
-    fn feed(group: &mut EffectBuilder, kind: Kind, index: u64, term: u64, lsn: u64) -> Result<(), ContentProblem> {
+    fn feed(
+        group: &mut EffectBuilder,
+        kind: Kind,
+        index: u64,
+        term: u64,
+        lsn: u64,
+    ) -> Result<(), ContentProblem> {
         let label = Label { kind: kind.to_u8(), stream: 1, sequence: index, extra: term };
         let payload = if matches!(kind, Kind::State(_)) { encode_root(&Root::default()) } else { Vec::new() };
         group.add_record(kind, label, Stored { lsn: Lsn::new(lsn), bytes: 48 }, &payload)

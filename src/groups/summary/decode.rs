@@ -1,8 +1,8 @@
 //! The streaming decoder for summaries.
 //!
-//! A footer may hold hundreds of thousands of groups, so an open reads them in place in the mapping without building
-//! a tree first. Values are checked as they are read: ids ascend, and everything that readers rely on holds for every
-//! range.
+//! A footer may hold hundreds of thousands of groups, so an open reads them in place in the mapping
+//! without building a tree first. Values are checked as they are read: ids ascend, and everything
+//! that readers rely on holds for every range.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -193,7 +193,8 @@ fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, Cont
     Ok(effect)
 }
 
-/// The ranges ascend, are disjoint, and only the last one may have been appended; readers rely on this.
+/// The ranges ascend, are disjoint, and only the last one may have been appended; readers rely on
+/// this.
 fn take_ranges(
     cursor: &mut Cursor<'_>,
     ranges: u32,

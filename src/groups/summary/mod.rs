@@ -23,12 +23,14 @@
 //! (FRESH drops all of it; RESET drops its entries). The fields apply in the order State, ranges or
 //! cut, purged, fields. All but the first describe changes after the State.
 //!
-//! A group's ranges are disjoint and ascend. The last one may have the flag CUTS: its entries were appended in the
-//! segment, and existing entries from its first index on are gone. There is only one such range, because within a
-//! segment an append either continues the range or cuts into it. If nothing was appended after a truncation, there is
-//! no such range; instead the group has the flag CUT with the first removed index. All other ranges are of relocated
-//! entries: they replace the same entries in older segments and nothing else. They lie below the appended range,
-//! because what is relocated into a segment comes from an older one and existed before any append in this one.
+//! A group's ranges are disjoint and ascend. The last one may have the flag CUTS: its entries were
+//! appended in the segment, and existing entries from its first index on are gone. There is only
+//! one such range, because within a segment an append either continues the range or cuts into it.
+//! If nothing was appended after a truncation, there is no such range; instead the group has the
+//! flag CUT with the first removed index. All other ranges are of relocated entries: they replace
+//! the same entries in older segments and nothing else. They lie below the appended range, because
+//! what is relocated into a segment comes from an older one and existed before any append in this
+//! one.
 
 pub(super) mod builder;
 pub(super) mod changes;

@@ -11,7 +11,8 @@ use crate::{Placement, SegmentId};
 /// reallocated under the commit lock as it grows.
 const PIECE: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 
-/// Maximum number of pieces for a segment. That is enough for a million entries, or for 250,000 records of different groups.
+/// Maximum number of pieces for a segment. That is enough for a million entries, or for 250,000
+/// records of different groups.
 const MAX_PIECES: usize = 64;
 
 /// The cached changes, by segment.

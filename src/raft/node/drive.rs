@@ -289,7 +289,7 @@ impl Node {
             self.stage_bookkeeping(&mut batch)?;
             match compact {
                 Some(index) => batch.compact(self.group, index)?,
-                None => batch.lead_to_room(),
+                None => batch.allow_reserve(),
             }
             match log.submit(batch) {
                 Ok(ticket) => {
