@@ -32,9 +32,9 @@ pub(in crate::groups) fn summarize_changes(
     changes: &[Changes],
 ) -> Result<SegmentSummary> {
     let mut groups = preallocated_for(changes);
-    for (group, change) in giving_way(changes.iter().flat_map(Changes::iter)) {
+    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
         let done = groups.entry(group).or_default().add(change);
-        done.map_err(|_| Error::internal("the changes that are cached of a segment contradict each other"))?;
+        done.map_err(|_| Error::internal("the cached changes of a segment contradict each other"))?;
     }
     assemble(groups, segment)
 }
@@ -70,7 +70,7 @@ pub(in crate::groups) fn summarize_piece(
     blocks: &Range<Lsn>,
 ) -> Result<SegmentSummary> {
     let mut groups: ById<EffectBuilder> = ById::default();
-    for head in giving_way(segment.heads_within(blocks)) {
+    for head in yielding(segment.heads_within(blocks)) {
         add(&mut groups, segment, &head?)?;
     }
     assemble(groups, segment)
