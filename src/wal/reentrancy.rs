@@ -1,19 +1,21 @@
-//! What a log waits for a thread to do. If the program's code runs on that thread (a callback, a waker, an observer), it must not
-//! wait for the log in turn: neither would ever go on.
+//! The re-entrancy guard. User callbacks (completion callbacks, wakers, observers) can run on a
+//! thread that the log is waiting for. If such a callback waited for the log in turn, it would
+//! deadlock, so the call is refused.
 //!
 //! ```text
-//!  the thread                                   refused there, with Error::InCallback
-//!   flushes: Duty::Flush                         what waits for durability or for room, and close
-//!   is the segment manager: Duty::Segments       what waits for the next segment, and close
-//!   is the committer: Duty::End                  close
-//!   tells an observer of hangs: Duty::Report     close
+//!  role of the thread    refused on it with Error::InCallback
+//!   FlushLeader           waiting for durability or buffer space; close
+//!   SegmentManager        waiting for the next segment; close
+//!   Committer             close
+//!   StallReporter         close
 //! ```
 //!
-//! Dropping the last handle closes the log, and a drop cannot be refused. So that close is put off until the thread has no duty
-//! left ([`Opener::close_when_safe`]).
+//! Dropping the last handle closes the log, and a drop cannot be refused. That close is therefore
+//! deferred until the thread has no role left ([`Opener::close_when_safe`]).
 //!
-//! **Invariants.** A duty lasts as long as its guard, which stays on its thread. Whoever begins one is inside [`Opener::closing`],
-//! or has a handle, so that no close is put off for ever.
+//! **Invariants.** A role lasts as long as its guard, which stays on its thread. A thread that
+//! enters a role either is inside an [`Opener::close_scope`] or holds a handle, so no close is
+//! deferred forever.
 
 use std::cell::RefCell;
 
@@ -21,34 +23,36 @@ use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::util::sync::thread_local;
 
-/// What a log waits for.
+/// A role in which the log waits for the current thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
-    /// That what is staged becomes durable.
-    Flush,
-    /// The next segment.
-    Segments,
-    /// That the thread ends.
-    End,
-    /// That an observer has been told of a call that hangs, or has returned.
-    Report,
+pub(crate) enum ThreadRole {
+    /// The log waits for this thread to make staged blocks durable.
+    FlushLeader,
+    /// The log waits for this thread to prepare the next segment.
+    SegmentManager,
+    /// Closing the log joins this thread.
+    Committer,
+    /// This thread is notifying the observer that a disk call has stalled or resumed.
+    StallReporter,
 }
 
-/// What is known of a thread. A log is meant by where the path of its directory is in memory, which all its handles share.
+/// The per-thread state. A log is identified by the memory address of its directory path, which all
+/// of its handles share.
 #[derive(Default)]
-struct Mine {
-    duties: Vec<(usize, Duty)>,
-    /// Closes that are put off.
-    closes: Vec<(usize, Box<dyn FnOnce()>)>,
+struct Local {
+    roles: Vec<(usize, ThreadRole)>,
+    /// Closes to run once this thread has no role in that log.
+    deferred_closes: Vec<(usize, Box<dyn FnOnce()>)>,
 }
 
 thread_local! {
-    static MINE: RefCell<Mine> = const { RefCell::new(Mine { duties: Vec::new(), closes: Vec::new() }) };
+    static LOCAL: RefCell<Local> = const { RefCell::new(Local { roles: Vec::new(), deferred_closes: Vec::new() }) };
 }
 
-/// `None` on a thread that is ending: it has no duties, and runs nothing of the program but destructors.
-fn mine<T>(look: impl FnOnce(&mut Mine) -> T) -> Option<T> {
-    MINE.try_with(|mine| look(&mut mine.borrow_mut())).ok()
+/// Returns `None` on an exiting thread, which has no roles and runs no user code except
+/// destructors.
+fn with_local<T>(f: impl FnOnce(&mut Local) -> T) -> Option<T> {
+    LOCAL.try_with(|local| f(&mut local.borrow_mut())).ok()
 }
 
 impl Opener {
@@ -56,25 +60,26 @@ impl Opener {
         self.dir().as_os_str().as_encoded_bytes().as_ptr().addr()
     }
 
-    /// From now on, and until the guard is dropped, the log waits for this thread.
-    pub(crate) fn on_duty(&self, duty: Duty) -> OnDuty {
-        OnDuty { noted: mine(|mine| mine.duties.push((self.id(), duty))).is_some() }
+    /// Gives this thread a role until the guard is dropped.
+    pub(crate) fn enter_role(&self, role: ThreadRole) -> RoleGuard {
+        RoleGuard { entered: with_local(|local| local.roles.push((self.id(), role))).is_some() }
     }
 
-    /// Refuses to wait for something that this thread must do itself.
-    pub(crate) fn may_wait_for(&self, duty: Duty) -> Result<()> {
-        match mine(|mine| mine.duties.contains(&(self.id(), duty))) {
+    /// Fails if this thread has `role`, and so would wait for itself.
+    pub(crate) fn may_wait_for(&self, role: ThreadRole) -> Result<()> {
+        match with_local(|local| local.roles.contains(&(self.id(), role))) {
             Some(true) => Err(self.in_callback()),
             _ => Ok(()),
         }
     }
 
-    /// Refuses to close the log while it waits for this thread; for a layer above that has parts of its own to close first.
+    /// Fails if this thread has a role in the log, so that closing would deadlock. For a higher
+    /// layer that must close its own parts first.
     ///
     /// # Errors
     /// [`Error::InCallback`].
     pub fn may_close(&self) -> Result<()> {
-        match mine(|mine| mine.duties.iter().any(|(id, _)| *id == self.id())) {
+        match with_local(|local| local.roles.iter().any(|(id, _)| *id == self.id())) {
             Some(true) => Err(self.in_callback()),
             _ => Ok(()),
         }
@@ -85,50 +90,51 @@ impl Opener {
         Error::InCallback { dir: self.dir().to_owned() }
     }
 
-    /// Closes the log: now or, if it waits for this thread, as soon as it does not.
+    /// Runs `close` now, or as soon as this thread has no role in the log.
     pub(crate) fn close_when_safe(&self, close: impl FnOnce() + 'static) {
         match self.may_close() {
             Ok(()) => close(),
-            Err(_) => drop(mine(|mine| mine.closes.push((self.id(), Box::new(close))))),
+            Err(_) => drop(with_local(|local| local.deferred_closes.push((self.id(), Box::new(close))))),
         }
     }
 
-    /// Whether this thread is to close the log as soon as it has no duty left.
-    pub(crate) fn must_close(&self) -> bool {
-        mine(|mine| mine.closes.iter().any(|(id, _)| *id == self.id())).unwrap_or(false)
+    /// Whether this thread must close the log once it has no role left.
+    pub(crate) fn has_deferred_close(&self) -> bool {
+        with_local(|local| local.deferred_closes.iter().any(|(id, _)| *id == self.id())).unwrap_or(false)
     }
 
-    /// When this is dropped, and the thread has no duty left, it closes the log if that was put off.
-    pub(crate) fn closing(&self) -> Closing<'_> {
-        Closing(self)
+    /// A guard that runs the deferred close, if any, when it is dropped and the thread has no role
+    /// left.
+    pub(crate) fn close_scope(&self) -> CloseScope<'_> {
+        CloseScope(self)
     }
 }
 
-/// See [`Opener::on_duty`].
+/// See [`Opener::enter_role`].
 #[must_use]
-pub(crate) struct OnDuty {
-    noted: bool,
+pub(crate) struct RoleGuard {
+    entered: bool,
 }
 
-impl Drop for OnDuty {
+impl Drop for RoleGuard {
     fn drop(&mut self) {
-        if self.noted {
-            mine(|mine| mine.duties.pop());
+        if self.entered {
+            with_local(|local| local.roles.pop());
         }
     }
 }
 
-/// See [`Opener::closing`].
+/// See [`Opener::close_scope`].
 #[must_use]
-pub(crate) struct Closing<'a>(&'a Opener);
+pub(crate) struct CloseScope<'a>(&'a Opener);
 
-impl Drop for Closing<'_> {
+impl Drop for CloseScope<'_> {
     fn drop(&mut self) {
         let id = self.0.id();
-        let close = mine(|mine| {
-            let at = mine.closes.iter().position(|(of, _)| *of == id)?;
-            let is_free = !mine.duties.iter().any(|(of, _)| *of == id);
-            is_free.then(|| mine.closes.remove(at).1)
+        let close = with_local(|local| {
+            let at = local.deferred_closes.iter().position(|(of, _)| *of == id)?;
+            let has_no_role = !local.roles.iter().any(|(of, _)| *of == id);
+            has_no_role.then(|| local.deferred_closes.remove(at).1)
         });
         if let Some(Some(close)) = close {
             close();

@@ -1,31 +1,35 @@
-//! What a log knows about its own health, noted by the threads that do the work, and the reporting of calls that
-//! hang.
+//! Detection and reporting of stalled disk calls, and the health state of a log.
 //!
-//! Each party that calls the disk makes one call at a time and has a [`CallTracker`], which notes the call before it is
-//! made and after it has returned. A thread that hangs in a call cannot report it, so another thread watches.
+//! Each source of disk I/O makes one call at a time and has a [`CallTracker`], which records the
+//! start and the end of that call. A thread that is stuck in a call cannot report it, so another
+//! thread watches.
 //!
 //! ```text
-//!  who can hang                           CallTracker        who watches
-//!  the flush, by a caller's thread        flush         the committer
-//!  the flush, by the committer            flush         the manager
-//!  the manager: the next segment, footers  background    the committer
-//!  the thread that writes the superblock  superblock    the committer, or the manager
-//!  a caller that releases segments        release       the committer, or the manager
-//!  a caller that writes without a sync    early         the committer
+//!  source of I/O                           tracker       watcher
+//!  a flush led by a caller                 flush         the committer
+//!  a flush led by the committer            flush         the manager
+//!  the manager: preallocation, footers     background    the committer
+//!  the thread that writes the superblock   superblock    the committer or the manager
+//!  a caller that releases segments         release       the committer or the manager
+//!  a caller that writes without sync       unsynced      the committer
 //! ```
 //!
-//! The manager is the segment manager's thread.
+//! "Manager" means the segment manager's thread.
 //!
-//! **Who watches, and when.** Committer and manager sleep without limit while the log is idle. A thread that begins
-//! something that may hang wakes one of them, unless one is already watching with a timeout; so not every flush wakes
-//! it. From then on, until the log is idle again, that thread sleeps no longer than until the next call would be
-//! overdue ([`Monitor::next_check_in`]). If both hang, callers of [`Wal::health`](crate::Wal::health) watch. A third thread that does nothing
-//! but watch would cost every log, of which a process may have many, one more stack in the process and in the kernel. Only a log with
-//! a standby has one, which takes the committer's place when that hangs: [`Watchdog`](crate::io::Watchdog).
+//! **Watching.** While the log is idle, the committer and the manager sleep without a timeout. A
+//! thread that begins I/O wakes one of them, unless one is already sleeping with a timeout, so most
+//! flushes wake nobody. Until the log is idle again, the watcher sleeps no longer than until the
+//! oldest call would count as stalled ([`Monitor::next_check_in`]). If both threads are stuck,
+//! callers of [`Wal::health`](crate::Wal::health) report the stall.
 //!
-//! **Invariants.** The locks here are held for a few instructions, never during a disk call. The exception is
-//! `telling`, which is held while the observer is called and taken only by reporters. So for each call, the hang is
-//! reported before the return, each once, and neither under a lock that the log's work needs.
+//! A dedicated watcher thread would cost a user stack and a kernel stack for every log, and a
+//! process may have many logs. Only a log with a standby has one, because it must replace a stalled
+//! committer: see [`Watchdog`](crate::io::Watchdog).
+//!
+//! **Invariants.** The locks here are held for a few instructions, and never during a disk call.
+//! The exception is `reporting`, which only reporters take and which is held while the observer
+//! runs. So each call's stall is reported before its return, both exactly once, and neither under a
+//! lock that the log needs to make progress.
 
 use std::io;
 use std::path::Path;
@@ -42,36 +46,35 @@ use crate::wal::observe::health::{DiskCall, Health};
 use crate::wal::observe::observer::Observed;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
-use crate::wal::reentrancy::Duty;
+use crate::wal::reentrancy::ThreadRole;
 
-/// A call is not reported and does not make the log busy before it has lasted this long, whatever the options say:
-/// watchers do not check more often.
-const LEAST: Duration = Duration::from_millis(5);
+/// The lowest stall threshold, whatever the options say. It bounds how often watchers wake up.
+const MIN_THRESHOLD: Duration = Duration::from_millis(5);
 
-/// A party that calls the disk, one call at a time.
+/// Tracks the disk calls of one source of I/O, which makes one call at a time.
 #[derive(Debug)]
 pub(crate) struct CallTracker {
-    call: Mutex<Noted>,
-    /// `Noted::returned` is not empty.
+    call: Mutex<CallState>,
+    /// Whether `CallState::returned` is non-empty, readable without the lock.
     returned: AtomicBool,
 }
 
-/// The call under way, or the last one.
+/// The call in progress, or the last one.
 #[derive(Debug)]
-struct Noted {
+struct CallState {
     op: &'static str,
     file: Arc<Path>,
-    /// `None` once it has returned.
+    /// When the call began, or `None` once it has returned.
     since: Option<Instant>,
-    /// The hang was reported.
-    told: bool,
-    /// Calls reported as hanging that have returned; the return is still to be reported.
+    /// The call has been reported as stalled.
+    reported: bool,
+    /// Stalled calls whose return has not been reported yet.
     returned: Vec<DiskCall>,
 }
 
-impl Noted {
+impl CallState {
     /// The call, if it has not returned.
-    fn under_way(&self) -> Option<DiskCall> {
+    fn in_progress(&self) -> Option<DiskCall> {
         let since = self.since?;
         Some(DiskCall { op: self.op, file: Arc::clone(&self.file), since, lasts: since.elapsed() })
     }
@@ -80,132 +83,133 @@ impl Noted {
 impl Default for CallTracker {
     fn default() -> Self {
         let file = Path::new("").into();
-        let noted = Noted { op: "", file, since: None, told: false, returned: Vec::new() };
-        CallTracker { call: Mutex::new(noted), returned: AtomicBool::new(false) }
+        let state = CallState { op: "", file, since: None, reported: false, returned: Vec::new() };
+        CallTracker { call: Mutex::new(state), returned: AtomicBool::new(false) }
     }
 }
 
 impl CallTracker {
-    /// Makes a call and notes it while it lasts. Its error names call and file.
+    /// Makes a tracked call. An error is annotated with the operation and the file.
     pub(crate) fn call<T>(
         &self,
         op: &'static str,
         file: &Path,
         call: impl FnOnce() -> io::Result<T>,
     ) -> Result<T> {
-        let _noted = self.begin(op, file, Instant::now());
+        let _guard = self.begin(op, file, Instant::now());
         call().map_err(Error::at(op, file))
     }
 
-    /// Notes the start of a call; it ends when the guard is dropped.
+    /// Records the start of a call. Dropping the guard records its end.
     #[inline]
-    pub(crate) fn begin(&self, op: &'static str, file: &Path, now: Instant) -> InCall<'_> {
-        let mut noted = self.call.lock();
+    pub(crate) fn begin(&self, op: &'static str, file: &Path, now: Instant) -> CallGuard<'_> {
+        let mut state = self.call.lock();
         // Compared as bytes: comparing path components would take longer than everything else here.
-        if noted.file.as_os_str() != file.as_os_str() {
-            noted.file = file.into();
+        if state.file.as_os_str() != file.as_os_str() {
+            state.file = file.into();
         }
-        // Left over by a thread that hangs, and has lost its place to this one.
-        self.end(&mut noted);
-        (noted.op, noted.since) = (op, Some(now));
-        drop(noted);
-        InCall { caller: self, since: now }
+        // A stalled thread that this one has replaced may have left its call behind.
+        self.end(&mut state);
+        (state.op, state.since) = (op, Some(now));
+        drop(state);
+        CallGuard { tracker: self, since: now }
     }
 
     #[inline]
-    fn end(&self, noted: &mut Noted) {
-        if std::mem::take(&mut noted.told)
-            && let Some(call) = noted.under_way()
+    fn end(&self, state: &mut CallState) {
+        if std::mem::take(&mut state.reported)
+            && let Some(call) = state.in_progress()
         {
-            noted.returned.push(call);
+            state.returned.push(call);
             self.returned.store(true, Ordering::Release);
         }
-        noted.since = None;
+        state.since = None;
     }
 
-    /// Returns the call if it hangs and was not reported yet: the caller must report it.
+    /// Returns the call if it has stalled and is unreported. The caller must then report it.
     fn claim(&self, limit: Duration) -> Option<DiskCall> {
-        let mut noted = self.call.lock();
-        if noted.told {
+        let mut state = self.call.lock();
+        if state.reported {
             return None;
         }
-        let call = noted.under_way().filter(|call| call.lasts >= limit)?;
-        noted.told = true;
+        let call = state.in_progress().filter(|call| call.lasts >= limit)?;
+        state.reported = true;
         Some(call)
     }
 
-    /// Start of a call whose hang was not reported yet.
-    fn untold_since(&self) -> Option<Instant> {
-        let noted = self.call.lock();
-        noted.since.filter(|_| !noted.told)
+    /// When the call in progress began, unless it has been reported as stalled.
+    fn unreported_since(&self) -> Option<Instant> {
+        let state = self.call.lock();
+        state.since.filter(|_| !state.reported)
     }
 
     fn take_returned(&self) -> Vec<DiskCall> {
-        let mut noted = self.call.lock();
+        let mut state = self.call.lock();
         self.returned.store(false, Ordering::Relaxed);
-        std::mem::take(&mut noted.returned)
+        std::mem::take(&mut state.returned)
     }
 }
 
-/// A call that is under way.
-pub(crate) struct InCall<'a> {
-    caller: &'a CallTracker,
+/// A call in progress.
+pub(crate) struct CallGuard<'a> {
+    tracker: &'a CallTracker,
     since: Instant,
 }
 
-impl InCall<'_> {
-    /// The call has returned and another one on the same file begins.
+impl CallGuard<'_> {
+    /// Ends the call, and begins another one on the same file.
     pub(crate) fn then(&mut self, op: &'static str, now: Instant) {
-        let mut noted = self.caller.call.lock();
-        self.caller.end(&mut noted);
-        (noted.op, noted.since) = (op, Some(now));
+        let mut state = self.tracker.call.lock();
+        self.tracker.end(&mut state);
+        (state.op, state.since) = (op, Some(now));
         self.since = now;
     }
 }
 
-impl Drop for InCall<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let mut noted = self.caller.call.lock();
-        if noted.since == Some(self.since) {
-            self.caller.end(&mut noted);
+        let mut state = self.tracker.call.lock();
+        if state.since == Some(self.since) {
+            self.tracker.end(&mut state);
         }
     }
 }
 
-/// What is known about the health of one log.
+/// The health state of one log.
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    /// The owner of the flush.
+    /// The flush leader.
     pub(crate) flush: CallTracker,
-    /// The segment manager, or the thread that does its work where the log has no threads.
+    /// The segment manager, or the thread that does its work in a log without threads.
     pub(crate) background: CallTracker,
-    /// The thread that holds the superblock.
+    /// The thread that holds the superblock's lock.
     superblock: Arc<CallTracker>,
     /// A caller that releases segments.
     pub(crate) release: CallTracker,
-    /// A caller that writes what need not be durable yet.
-    pub(crate) early: CallTracker,
-    /// Number of other parties at work that may hang: the committer while it flushes, the segment manager, callers
-    /// that release segments.
+    /// A caller that writes without sync.
+    pub(crate) unsynced: CallTracker,
+    /// The number of threads doing work that could stall: the committer while it flushes, the
+    /// segment manager, and callers that release segments.
     working: AtomicUsize,
     oldest_write: Mutex<Option<Instant>>,
     poison: OnceLock<Error>,
     full: Mutex<Option<Error>>,
-    /// Duration from which a call hangs.
+    /// The stall threshold: a call that lasts this long counts as stalled.
     limit: Duration,
-    /// Where the log has gone on since that was last told, and whether it has.
-    moves: Mutex<Vec<Arc<Path>>>,
-    has_moved: AtomicBool,
-    telling: Mutex<()>,
+    /// The targets of failovers and failbacks that have not been reported yet, and whether there
+    /// are any.
+    directory_changes: Mutex<Vec<Arc<Path>>>,
+    has_changed_directory: AtomicBool,
+    reporting: Mutex<()>,
     opener: Opener,
     observed: Observed,
     counters: Arc<Counters>,
 }
 
-/// Marks a party as working until dropped.
-pub(crate) struct AtWork<'a>(&'a AtomicUsize);
+/// Counts a thread as working until it is dropped.
+pub(crate) struct WorkGuard<'a>(&'a AtomicUsize);
 
-impl Drop for AtWork<'_> {
+impl Drop for WorkGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -223,74 +227,76 @@ impl Monitor {
             background: CallTracker::default(),
             superblock,
             release: CallTracker::default(),
-            early: CallTracker::default(),
+            unsynced: CallTracker::default(),
             working: AtomicUsize::new(0),
             oldest_write: Mutex::new(None),
             poison: OnceLock::new(),
             full: Mutex::new(None),
-            limit: options.slow_sync.max(LEAST),
-            moves: Mutex::default(),
-            has_moved: AtomicBool::new(false),
-            telling: Mutex::new(()),
+            limit: options.slow_sync.max(MIN_THRESHOLD),
+            directory_changes: Mutex::default(),
+            has_changed_directory: AtomicBool::new(false),
+            reporting: Mutex::new(()),
             opener,
             observed: options.observed.clone(),
             counters,
         }
     }
 
-    fn callers(&self) -> [&CallTracker; 5] {
-        [&self.flush, &self.background, &*self.superblock, &self.release, &self.early]
+    fn trackers(&self) -> [&CallTracker; 5] {
+        [&self.flush, &self.background, &*self.superblock, &self.release, &self.unsynced]
     }
 
-    /// Duration from which a call hangs.
+    /// The stall threshold: a call that lasts this long counts as stalled.
     pub(crate) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Marks a party as working, in calls that come and go. `wake` wakes a thread that watches, if it sleeps without
-    /// limit.
-    pub(crate) fn begin_work(&self, wake: impl FnOnce()) -> AtWork<'_> {
+    /// Counts this thread as working across a series of disk calls. `wake` must wake a watcher that
+    /// sleeps without a timeout.
+    pub(crate) fn begin_work(&self, wake: impl FnOnce()) -> WorkGuard<'_> {
         self.working.fetch_add(1, Ordering::AcqRel);
-        let at_work = AtWork(&self.working);
+        let guard = WorkGuard(&self.working);
         wake();
-        at_work
+        guard
     }
 
-    /// How long a watcher may sleep before a call may have to be reported; `None` when the log is idle.
+    /// How long a watcher may sleep before a call could count as stalled, or `None` if the log is
+    /// idle.
     pub(crate) fn next_check_in(&self) -> Option<Duration> {
-        let calls = self.callers().into_iter().filter_map(CallTracker::untold_since);
+        let calls = self.trackers().into_iter().filter_map(CallTracker::unreported_since);
         let oldest = calls.min().map(|since| self.limit.saturating_sub(since.elapsed()));
         let work = (self.working.load(Ordering::Acquire) > 0).then_some(self.limit);
         oldest.into_iter().chain(work).min()
     }
 
-    /// Reports each hanging call, once. No lock of the log may be held.
+    /// Reports each stalled call once. The caller must not hold any of the log's locks.
     pub(crate) fn report_stalls(&self) {
-        if self.next_check_in() != Some(Duration::ZERO) || self.is_telling() {
+        if self.next_check_in() != Some(Duration::ZERO) || self.is_reporting() {
             return;
         }
-        self.tell_claimed(self.telling.lock());
+        self.report_claimed(self.reporting.lock());
     }
 
-    /// Like [`Monitor::report_stalls`], for a caller that only asks, possibly from inside an observer: if another
-    /// thread is reporting at this moment, it is left to that thread.
+    /// Like [`Monitor::report_stalls`], but does nothing if a report is in progress. For health
+    /// queries, which may come from inside an observer.
     pub(crate) fn try_report_stalls(&self) {
         if self.next_check_in() != Some(Duration::ZERO) {
             return;
         }
-        if let Some(in_order) = self.telling.try_lock() {
-            self.tell_claimed(in_order);
+        if let Some(in_order) = self.reporting.try_lock() {
+            self.report_claimed(in_order);
         }
     }
 
-    /// Whether an observer that this thread is telling made the present call. The rest is told when it returns.
-    fn is_telling(&self) -> bool {
-        self.opener.may_wait_for(Duty::Report).is_err()
+    /// Whether this thread is inside an observer that it is reporting to. Further reports then wait
+    /// until the observer has returned.
+    fn is_reporting(&self) -> bool {
+        self.opener.may_wait_for(ThreadRole::StallReporter).is_err()
     }
 
-    fn tell_claimed(&self, _in_order: MutexGuard<'_, ()>) {
-        let _duty = self.opener.on_duty(Duty::Report);
-        for call in self.callers().into_iter().filter_map(|caller| caller.claim(self.limit)) {
+    fn report_claimed(&self, _in_order: MutexGuard<'_, ()>) {
+        let _role = self.opener.enter_role(ThreadRole::StallReporter);
+        for call in self.trackers().into_iter().filter_map(|tracker| tracker.claim(self.limit)) {
             self.counters.stalls.add(1);
             event!(
                 warn,
@@ -303,31 +309,32 @@ impl Monitor {
         }
     }
 
-    /// Notes that the log goes on in another directory.
+    /// Records that the log has failed over or back to directory `to`.
     pub(crate) fn note_directory_change(&self, to: &Path) {
-        self.moves.lock().push(to.into());
-        self.has_moved.store(true, Ordering::Release);
+        self.directory_changes.lock().push(to.into());
+        self.has_changed_directory.store(true, Ordering::Release);
     }
 
-    /// Whether there is something for [`Monitor::report_resumed`].
-    pub(crate) fn has_returned(&self) -> bool {
-        self.has_moved.load(Ordering::Acquire)
-            || self.callers().into_iter().any(|caller| caller.returned.load(Ordering::Acquire))
+    /// Whether [`Monitor::report_resumed`] has anything to report.
+    pub(crate) fn has_resumed(&self) -> bool {
+        self.has_changed_directory.load(Ordering::Acquire)
+            || self.trackers().into_iter().any(|tracker| tracker.returned.load(Ordering::Acquire))
     }
 
-    /// Reports the return of each call that had been reported as hanging, and where the log has gone. No lock of the log may be held.
+    /// Reports stalled calls that have returned, and changes of directory. The caller must not hold
+    /// any of the log's locks.
     #[inline]
     pub(crate) fn report_resumed(&self) {
-        if self.has_returned() && !self.is_telling() {
-            self.tell_returns();
+        if self.has_resumed() && !self.is_reporting() {
+            self.report_resumed_now();
         }
     }
 
     #[cold]
-    fn tell_returns(&self) {
-        let _in_order = self.telling.lock();
-        let _duty = self.opener.on_duty(Duty::Report);
-        for call in self.callers().into_iter().flat_map(CallTracker::take_returned) {
+    fn report_resumed_now(&self) {
+        let _in_order = self.reporting.lock();
+        let _role = self.opener.enter_role(ThreadRole::StallReporter);
+        for call in self.trackers().into_iter().flat_map(CallTracker::take_returned) {
             self.counters.stalls_ended.add(1);
             event!(
                 warn,
@@ -338,50 +345,50 @@ impl Monitor {
             );
             self.observed.notify(|o| o.resumed(&call));
         }
-        if self.has_moved.swap(false, Ordering::AcqRel) {
-            let moves = std::mem::take(&mut *self.moves.lock());
-            moves.iter().for_each(|to| self.observed.notify(|o| o.changed_directory(to)));
+        if self.has_changed_directory.swap(false, Ordering::AcqRel) {
+            let directory_changes = std::mem::take(&mut *self.directory_changes.lock());
+            directory_changes.iter().for_each(|to| self.observed.notify(|o| o.changed_directory(to)));
         }
     }
 
-    /// Notes since when the oldest non-durable write has waited.
+    /// Records when the oldest write that is not durable began to wait.
     pub(crate) fn note_oldest_write(&self, since: Option<Instant>) {
         *self.oldest_write.lock() = since;
     }
 
-    /// Whether a write has been staged, or waits for a segment, and is not durable.
+    /// Whether a write is staged or waiting for a segment, and is not durable yet.
     pub(crate) fn has_unfinished_write(&self) -> bool {
         self.oldest_write.lock().is_some()
     }
 
-    /// Notes that nothing is acknowledged any more.
+    /// Records that the log is poisoned.
     pub(crate) fn note_poison(&self, why: &Error) {
-        // The first error stays: it is the cause.
+        // Keep the first error, which is the root cause.
         drop(self.poison.set(why.clone()));
     }
 
-    /// Notes that an ordinary segment was made, or could not be made.
+    /// Records the outcome of preparing an ordinary segment, which shows whether the disk is full.
     pub(crate) fn note_segment(&self, failed: Option<&Error>) {
         match failed {
             None => *self.full.lock() = None,
             Some(e) if e.is_full() => *self.full.lock() = Some(e.clone()),
-            // This says nothing about space.
+            // Other errors say nothing about disk space.
             Some(_) => {}
         }
     }
 
-    /// The call under way that has lasted longest.
+    /// The oldest call in progress.
     pub(crate) fn longest_call(&self) -> Option<DiskCall> {
-        let calls = self.callers().into_iter().filter_map(|caller| caller.call.lock().under_way());
+        let calls = self.trackers().into_iter().filter_map(|tracker| tracker.call.lock().in_progress());
         calls.min_by_key(|call| call.since)
     }
 
-    /// Whether a call has lasted for the limit or longer.
+    /// Whether a call in progress has reached the stall threshold.
     pub(crate) fn is_busy(&self) -> bool {
         self.longest_call().is_some_and(|call| call.lasts >= self.limit)
     }
 
-    /// Why nothing is acknowledged any more, if so.
+    /// The error that has poisoned the log, if any.
     pub(crate) fn poisoned(&self) -> Option<Error> {
         self.poison.get().cloned()
     }
@@ -407,9 +414,9 @@ mod tests {
     use crate::wal::options::Options;
 
     #[derive(Default)]
-    struct Told(Mutex<Vec<(&'static str, &'static str)>>);
+    struct Recorder(Mutex<Vec<(&'static str, &'static str)>>);
 
-    impl Observer for Told {
+    impl Observer for Recorder {
         fn stalled(&self, call: &DiskCall) {
             self.0.lock().push(("stalled", call.op));
         }
@@ -418,10 +425,10 @@ mod tests {
         }
     }
 
-    fn monitor(limit: Duration) -> (Monitor, Arc<Told>) {
-        let told = Arc::new(Told::default());
-        let checked = Options::new().slow_sync(limit).observer(told.clone()).check().unwrap();
-        (Monitor::new(Opener::of(Path::new("log")), &checked, Arc::default(), Arc::default()), told)
+    fn monitor(limit: Duration) -> (Monitor, Arc<Recorder>) {
+        let reported = Arc::new(Recorder::default());
+        let checked = Options::new().slow_sync(limit).observer(reported.clone()).check().unwrap();
+        (Monitor::new(Opener::of(Path::new("log")), &checked, Arc::default(), Arc::default()), reported)
     }
 
     const FILE: &str = "a file";
@@ -431,14 +438,14 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_hangs_is_told_once_and_so_is_its_return() {
-        let (monitor, told) = monitor(Duration::from_secs(1));
+    fn a_stall_and_its_end_are_each_reported_once() {
+        let (monitor, reported) = monitor(Duration::from_secs(1));
         let second = Duration::from_secs(1);
         let mut call = monitor.flush.begin("write", Path::new(FILE), ago(2 * second));
         monitor.report_stalls();
         monitor.report_stalls();
-        assert_eq!(*told.0.lock(), [("stalled", "write")]);
-        assert_eq!(monitor.next_check_in(), None, "a reported call needs no further look");
+        assert_eq!(*reported.0.lock(), [("stalled", "write")]);
+        assert_eq!(monitor.next_check_in(), None, "a reported call needs no further check");
         call.then("fdatasync", ago(second));
         monitor.report_resumed();
         monitor.report_stalls();
@@ -447,15 +454,15 @@ mod tests {
         monitor.report_resumed();
         let all =
             [("stalled", "write"), ("resumed", "write"), ("stalled", "fdatasync"), ("resumed", "fdatasync")];
-        assert_eq!(*told.0.lock(), all);
+        assert_eq!(*reported.0.lock(), all);
         let stats = monitor.counters.read();
         assert_eq!((stats.stalls, stats.stalls_ended), (2, 2));
         assert!(monitor.longest_call().is_none());
     }
 
     #[test]
-    fn a_quick_call_is_told_to_nobody() {
-        let (monitor, told) = monitor(Duration::from_secs(60));
+    fn a_fast_call_is_not_reported() {
+        let (monitor, reported) = monitor(Duration::from_secs(60));
         let failed = monitor.background.call("fsync", Path::new(FILE), || {
             monitor.report_stalls();
             assert!(monitor.next_check_in().is_some_and(|left| left > Duration::from_secs(30)));
@@ -465,12 +472,14 @@ mod tests {
         monitor.report_resumed();
         assert!(matches!(failed, Err(Error::Io { op: "fsync", path, .. }) if path == Path::new(FILE)));
         assert!(
-            told.0.lock().is_empty() && monitor.longest_call().is_none() && monitor.next_check_in().is_none()
+            reported.0.lock().is_empty()
+                && monitor.longest_call().is_none()
+                && monitor.next_check_in().is_none()
         );
     }
 
     #[test]
-    fn one_looks_as_long_as_anybody_works_and_when_the_oldest_call_is_overdue() {
+    fn the_next_check_follows_active_work_and_the_oldest_call() {
         let (monitor, _) = monitor(Duration::from_secs(60));
         assert_eq!(monitor.next_check_in(), None);
         let work = monitor.begin_work(|| {});
@@ -486,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn full_stays_until_a_segment_was_made() {
+    fn disk_full_is_reported_until_a_segment_is_prepared() {
         let (monitor, _) = monitor(Duration::from_secs(1));
         let error = |kind: io::ErrorKind| Error::io("allocate", FILE, kind.into());
         monitor.note_segment(Some(&error(io::ErrorKind::Other)));

@@ -173,7 +173,7 @@ fn functions_have_at_most_70_lines() {
 fn the_way_of_a_record_can_be_followed() {
     let read = |file: &str| std::fs::read_to_string(root().join("src/wal/commit").join(file)).unwrap();
     let text = read("mod.rs").replace("\n//!   ", "");
-    let way = text.split("**The way of a record**").nth(1).unwrap().split("**Invariants**").next().unwrap();
+    let way = text.split("**The path of a record**").nth(1).unwrap().split("**Invariants**").next().unwrap();
     let mut seen = 0;
     for step in way.split("\n//! ").filter(|line| line.starts_with(char::is_numeric)) {
         let words = step.split('`').skip(1).step_by(2);

@@ -1,25 +1,27 @@
-//! Batches: records framed and checksummed on the caller's thread, before their addresses are known.
+//! Batches: records that are framed and checksummed on the caller's thread, before they have LSNs.
 
 use std::num::NonZeroU16;
 
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
-use crate::lsn::{Label, Lsn};
+use crate::lsn::{Label, Lsn, SegmentId};
 use crate::wal::codec::Encoder;
 use crate::wal::segment::StoredRecord;
 
-/// Records that are committed together: after a crash either all of them are there or none.
+/// Records that are committed atomically: after a crash, either all of them are in the log or none
+/// is.
 ///
-/// Building a batch takes no lock. A batch can be submitted by value or by reference, and a reference more than once.
+/// Building a batch takes no lock. A batch can be submitted by value or by reference, and by
+/// reference more than once.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// Whole records; their header checksums are not yet bound to an address.
+    /// Complete records, whose header checksums are not yet bound to an LSN.
     body: Vec<u8>,
     records: usize,
-    /// The largest payload pushed.
+    /// The size of the largest payload pushed.
     largest: u64,
-    /// Encodes payloads: the codec of the log that the batch is for.
+    /// The codec of the log that the batch is for.
     encoder: Encoder,
-    /// The encoded payload, before its length is known.
+    /// Scratch space for an encoded payload, whose length the record header needs.
     encoded: Vec<u8>,
 }
 
@@ -35,10 +37,49 @@ impl RecordOffset {
         self.0
     }
 
-    /// The record's address if the batch's first record has address `first`.
+    /// The record's LSN, given the LSN of the batch's first record.
     #[must_use]
     pub const fn from_first(self, first: Lsn) -> Lsn {
         first.plus(self.0)
+    }
+}
+
+/// The LSNs assigned to a batch. Its order in the log is fixed, but it is not durable yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Placement {
+    segment: Option<SegmentId>,
+    first: Lsn,
+    end: Lsn,
+}
+
+impl Placement {
+    pub(super) fn new(segment: Option<SegmentId>, first: Lsn, end: Lsn) -> Self {
+        Placement { segment, first, end }
+    }
+
+    /// The segment that holds the batch, or `None` if the batch has no records.
+    #[must_use]
+    pub fn segment(&self) -> Option<SegmentId> {
+        self.segment
+    }
+
+    /// The LSN of the batch's first record.
+    #[must_use]
+    pub fn lsn(&self) -> Lsn {
+        self.first
+    }
+
+    /// The LSN of one of the batch's records.
+    #[must_use]
+    pub fn lsn_of(&self, record: RecordOffset) -> Lsn {
+        record.from_first(self.first)
+    }
+
+    /// The LSN after the batch.
+    #[must_use]
+    pub fn end(&self) -> Lsn {
+        self.end
     }
 }
 
@@ -49,20 +90,22 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// An empty batch for a log without a codec; [`Wal::batch`](crate::Wal::batch) makes one for any log.
-    // Rust before 1.97 can take two inlined empty values for one, though both are moved into functions that change them.
-    // Safe code then frees memory twice (rust-lang/rust#158830).
+    /// An empty batch for a log without a codec. [`Wal::batch`](crate::Wal::batch) creates one for
+    /// any log.
+    // Not inlined: Rust before 1.97 can merge two inlined empty values even though both are moved
+    // into functions that modify them, which causes a double free in safe code
+    // (rust-lang/rust#158830).
     #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
-        Batch::through(Encoder::none())
+        Batch::with_encoder(Encoder::none())
     }
 
-    pub(crate) const fn through(encoder: Encoder) -> Self {
+    pub(crate) const fn with_encoder(encoder: Encoder) -> Self {
         Batch { body: Vec::new(), records: 0, largest: 0, encoder, encoded: Vec::new() }
     }
 
-    /// As [`Batch::new`], with room for `bytes` of payload and headers.
+    /// Like [`Batch::new`], with capacity for `bytes` of payloads and headers.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         let mut batch = Batch::new();
@@ -84,7 +127,8 @@ impl Batch {
         self.add(Some(label), parts)
     }
 
-    /// Adds a record that says again what others in the log say: [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
+    /// Adds a record that restates data already in the log, so
+    /// [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
     pub(crate) fn push_restated(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
         let largest = self.largest;
         let offset = self.push_labelled(label, parts);
@@ -94,12 +138,14 @@ impl Batch {
         offset
     }
 
-    /// Adds an existing record of a log again under another label, with its payload as stored: neither decoded nor
-    /// encoded. So its size does not change, whatever codec the log has by now. As it was accepted before,
-    /// [`Options::max_record_size`](crate::Options::max_record_size) does not apply again. `date` is when it was
-    /// written, unless it says so itself.
+    /// Adds a copy of an existing record under another label. The payload is copied as stored,
+    /// without decoding or encoding, so its size does not depend on the log's current codec. The
+    /// record was accepted before, so [`Options::max_record_size`](crate::Options::max_record_size)
+    /// does not apply. `date` is the time of the original write, used if the record has no
+    /// timestamp of its own.
     ///
-    /// The batch must be for the log that the record comes from, or for one that has the record's codec.
+    /// The batch must be for the log that the record comes from, or for one that has the record's
+    /// codec.
     #[doc(hidden)]
     pub fn push_stored(&mut self, label: Label, record: &StoredRecord, date: Option<u32>) -> RecordOffset {
         let offset = RecordOffset(self.body.len() as u64);
@@ -111,7 +157,7 @@ impl Batch {
         offset
     }
 
-    /// Adds a record that repeats an older one, written at this time in seconds since 1970.
+    /// Adds a copy of an older record that was written at `date`, in seconds since the Unix epoch.
     #[doc(hidden)]
     pub fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
         let offset = RecordOffset(self.body.len() as u64);
@@ -130,7 +176,7 @@ impl Batch {
         let date = date.to_le_bytes();
         match u32::try_from(stored.len() + date.len()) {
             Ok(len) => encode_dated(&mut self.body, label, codec, &[stored, &date], len),
-            // No log takes it, and it is refused as one that is too long.
+            // No log can store this record. Submitting the batch reports it as too large.
             Err(_) => self.largest = u64::MAX,
         }
     }
@@ -140,7 +186,7 @@ impl Batch {
         let offset = RecordOffset(self.body.len() as u64);
         self.records += 1;
         let given = match parts {
-            // Nearly all records: with one part and no codec, framing is a straight line.
+            // The fast path: nearly all records have one part and no codec.
             [payload] if self.encoder.is_none() => frame(&mut self.body, label, None, &[payload]),
             _ => self.encode_and_frame(label, parts),
         };
@@ -148,8 +194,9 @@ impl Batch {
         offset
     }
 
-    /// Returns the length to which the limit on records applies: that of the payload before encoding. A larger encoded form matters only if no log
-    /// could hold it.
+    /// Returns the length that the record size limit applies to, which is that of the payload
+    /// before encoding. The encoded length is returned only if it exceeds what the format can
+    /// store.
     #[inline(never)]
     fn encode_and_frame(&mut self, label: Option<Label>, parts: &[&[u8]]) -> u64 {
         let codec = self.encoder.encode(parts, &mut self.encoded);
@@ -172,7 +219,7 @@ impl Batch {
         self.records == 0
     }
 
-    /// Bytes that the batch takes in the log, not counting the block that it becomes part of.
+    /// The bytes that the batch occupies in the log, excluding the block's header and padding.
     #[must_use]
     pub fn size_in_log(&self) -> u64 {
         self.body.len() as u64
@@ -214,8 +261,8 @@ fn total(parts: &[&[u8]]) -> u64 {
     parts.iter().map(|p| p.len() as u64).sum()
 }
 
-/// Appends a record to `body`. A payload too large for any log is not copied: submitting the batch reports its
-/// length.
+/// Appends a record to `body` and returns its payload length. A payload that is too large for the
+/// format is not copied; submitting the batch reports its length.
 #[inline(always)]
 fn frame(body: &mut Vec<u8>, label: Option<Label>, codec: Option<NonZeroU16>, parts: &[&[u8]]) -> u64 {
     let len = total(parts);
@@ -239,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_are_where_the_records_lie() {
+    fn offsets_match_the_record_layout() {
         let mut batch = Batch::new();
         assert!(batch.is_empty());
         let a = batch.push(b"12345");

@@ -1,24 +1,27 @@
-//! The bytes of a block, padded with zeros, in reused memory.
+//! A reusable buffer for the bytes of one block, padded with zeros.
 //!
 //! ```text
 //!   header | records | zeros .............. |
 //!                    ^ end          ^ padded length
 //! ```
 //!
-//! **Every byte from `end` on is zero.** So padding a block costs nothing, and preparing the buffer for the next block
-//! clears what this one used: 100 bytes for a small record, not the 4096 that its block takes in the log.
+//! **Invariant: every byte from `end` on is zero.** Padding a block is therefore free, and reusing
+//! the buffer clears only the bytes that the last block used: about 100 for a small record, rather
+//! than the 4096 that its block occupies in the log.
 
 use crate::format::block::BLOCK_HEADER;
 
-/// A used buffer is cleared up to this length; a longer one is started over, which costs only the padding.
-const LITTLE: usize = 4096;
+/// A buffer that has used at most this many bytes is zeroed for reuse. A longer one is truncated
+/// instead, so that only the next block's padding has to be zeroed.
+const MAX_ZEROED: usize = 4096;
 
-/// Memory for a block that takes more than this is not kept for later ones: it would never be returned.
-pub(super) const MOST_KEPT: usize = 32 << 20;
+/// Buffers larger than this are freed rather than reused, so that one huge block does not pin
+/// memory.
+pub(super) const MAX_RETAINED: usize = 32 << 20;
 
 /// See the module's documentation.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Buffer {
+pub(crate) struct Buffer {
     bytes: Vec<u8>,
     end: usize,
     padded: usize,
@@ -27,7 +30,7 @@ pub(super) struct Buffer {
 impl Buffer {
     /// Empties the buffer except for the space for a header.
     pub(super) fn begin(&mut self) {
-        if self.end <= LITTLE {
+        if self.end <= MAX_ZEROED {
             self.bytes.split_at_mut(self.end).0.fill(0);
         } else {
             self.bytes.clear();
@@ -43,7 +46,7 @@ impl Buffer {
         self.end
     }
 
-    /// Appends these bytes; returns them in place.
+    /// Appends `more` and returns the appended range.
     pub(super) fn append(&mut self, more: &[u8]) -> &mut [u8] {
         let at = self.end;
         self.end += more.len();
@@ -52,12 +55,12 @@ impl Buffer {
             self.bytes.extend_from_slice(more);
             return self.bytes.split_at_mut(at).1;
         }
-        let place = self.bytes.split_at_mut(at).1.split_at_mut(more.len()).0;
-        place.copy_from_slice(more);
-        place
+        let appended = self.bytes.split_at_mut(at).1.split_at_mut(more.len()).0;
+        appended.copy_from_slice(more);
+        appended
     }
 
-    /// The records, in place.
+    /// The records, without the header.
     pub(super) fn body(&mut self) -> &mut [u8] {
         self.bytes.split_at_mut(self.end).0.split_at_mut(BLOCK_HEADER).1
     }
@@ -72,7 +75,7 @@ impl Buffer {
         self.padded = len;
     }
 
-    /// The block without padding. Its header is written last.
+    /// The block without padding. The header is valid only after [`Buffer::finish`].
     pub(super) fn used(&self) -> &[u8] {
         self.bytes.split_at(self.end).0
     }
@@ -82,7 +85,7 @@ impl Buffer {
         self.bytes.split_at(self.padded).0
     }
 
-    /// The same, to be changed.
+    /// The finished block, mutably.
     pub(super) fn block_mut(&mut self) -> &mut [u8] {
         self.bytes.split_at_mut(self.padded).0
     }
@@ -100,9 +103,10 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Whatever blocks it held before, a block consists of its header, the appended bytes, and zeros.
+        /// A block consists of its header, the appended bytes and zeros, whatever the buffer held
+        /// before.
         #[test]
-        fn nothing_of_an_earlier_block_is_left(
+        fn a_reused_buffer_leaks_no_earlier_bytes(
             blocks in proptest::collection::vec(
                 (proptest::collection::vec(proptest::collection::vec(1u8.., 0..3000), 0..5), 0usize..5000), 1..12),
         ) {

@@ -1,43 +1,49 @@
-//! The committer: a thread that flushes blocks no caller waits for, and writes a marker block when the log falls
-//! idle.
+//! The committer thread, and closing the log.
+//!
+//! The committer flushes blocks for which no caller leads, writes a marker block when the log falls
+//! idle, reports stalled disk calls, and schedules the periodic check of the log's files.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::flush::Flusher;
+use super::linger::linger;
 use super::pipeline::Pipeline;
-use super::staging::{BlockSeq, Rest, State};
-use super::waiter::{ForeignCalls, Waiters};
+use super::state::{BlockSeq, CommitterState, Flusher, StagedBlock, State};
+use super::waiter::{UserCalls, Waiters};
 use crate::error::Result;
 use crate::lsn::Lsn;
 use crate::util::sync::atomic::Ordering;
 use crate::util::sync::thread::{Builder, JoinHandle, current};
 use crate::util::sync::{Mutex, MutexGuard};
-use crate::wal::reentrancy::Duty;
+use crate::wal::reentrancy::ThreadRole;
 use crate::wal::segment::SegmentSource;
 
 const COMMITTER: &str = "seawall-commit";
-const DEPUTY: &str = "seawall-deputy";
 
-/// While blocks keep coming, the committer checks no more often than this.
-const LEAST_REST: Duration = Duration::from_millis(1);
+/// While blocks keep coming, the committer wakes up no more often than this.
+const MIN_SLEEP: Duration = Duration::from_millis(1);
 
-/// While something is written, the files of the log are checked this often.
-const CHECK_FILES: Duration = Duration::from_secs(1);
+/// How often the log's files are checked while it is being written to.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The last check of the log's files.
+/// The last check that the log's files still exist.
 #[derive(Clone, Copy)]
-struct LastCheck {
+struct FileCheck {
     at: Instant,
-    /// Where the log ended then.
+    /// The durable LSN at that time.
     end: Lsn,
 }
 
-impl LastCheck {
-    /// How long the next check has time; `None` if nothing was written since, and all directories are well.
+impl FileCheck {
+    fn now(state: &State) -> Self {
+        FileCheck { at: Instant::now(), end: state.staging().tip().end }
+    }
+
+    /// The time until the next check, or `None` if nothing has been written since the last one and
+    /// all directories are healthy.
     fn due_in(self, state: &State, segments: &dyn SegmentSource) -> Option<Duration> {
-        let is_due = state.tip.end > self.end || segments.is_degraded();
-        is_due.then(|| CHECK_FILES.saturating_sub(self.at.elapsed()))
+        let is_needed = state.staging().tip().end > self.end || segments.is_degraded();
+        is_needed.then(|| FILE_CHECK_INTERVAL.saturating_sub(self.at.elapsed()))
     }
 }
 
@@ -48,250 +54,239 @@ impl Pipeline {
         if self.committer_started.load(Ordering::Acquire) || !self.options.threads {
             return Ok(());
         }
-        self.start_committer_now()
+        self.spawn_committer()
     }
 
     #[cold]
-    fn start_committer_now(self: &Arc<Self>) -> Result<()> {
+    fn spawn_committer(self: &Arc<Self>) -> Result<()> {
         let mut handle = self.committer.lock();
         if handle.is_none() {
             let pipeline = Arc::clone(self);
             let spawned = Builder::new().name(COMMITTER.into()).spawn(move || {
-                let _closing = pipeline.opener.closing();
-                let _duty = pipeline.opener.on_duty(Duty::End);
-                pipeline.run(0);
+                let _closing = pipeline.opener.close_scope();
+                let _role = pipeline.opener.enter_role(ThreadRole::Committer);
+                pipeline.run_committer(0);
             });
-            *handle = Some(spawned.map_err(|e| self.no_thread(e))?);
+            *handle = Some(spawned.map_err(|e| self.spawn_error(e))?);
             self.committer_started.store(true, Ordering::Release);
         }
         Ok(())
     }
 
-    /// The work of the committer with this number. It ends with the log, or when the deputy has taken its place.
-    fn run(self: &Arc<Self>, number: u64) {
-        // Before the lock, so that it is dropped after it.
+    /// The committer's main loop. It ends when the log closes or the watchdog replaces this thread.
+    /// Every generation after the first begins by taking over its predecessor's flush.
+    pub(super) fn run_committer(self: &Arc<Self>, generation: u64) {
+        // Created before the lock is taken, so that it is dropped after the lock is released.
         let _guard = self.panic_guard(COMMITTER);
         let mut state = self.state.lock();
-        let mut seen = None;
-        let mut checked = LastCheck { at: Instant::now(), end: state.tip.end };
-        let mut takes_over = number > 0;
-        while state.committers == number && !state.stopping && !self.opener.must_close() {
-            let is_wanted = state.has_work() && !state.sync_can_wait();
+        let mut last_in_flight = None;
+        let mut checked = FileCheck::now(&state);
+        let mut takes_over = generation > 0;
+        let flusher = Flusher::Committer(generation);
+        while !state.leader().is_deposed(flusher)
+            && !state.status().is_stopped()
+            && !self.opener.has_deferred_close()
+        {
+            let is_due = state.staging().has_work() && !state.leader().sync_can_wait();
             if !takes_over && self.must_report() {
                 state = self.report(state);
             } else if !takes_over && checked.due_in(&state, &*self.segments) == Some(Duration::ZERO) {
-                checked = LastCheck { at: Instant::now(), end: state.tip.end };
+                checked = FileCheck::now(&state);
                 self.segments.request_file_check();
-            } else if takes_over || (state.poison.is_none() && !state.flushing && is_wanted) {
-                state.flushing = true;
-                let _at_work = self.monitor.begin_work(|| self.segments.watch_for_stalls());
+            } else if takes_over || (!state.status().is_poisoned() && !state.leader().is_held() && is_due) {
+                state.leader_mut().acquire();
+                let _work = self.monitor.begin_work(|| self.segments.watch_for_stalls());
                 if !takes_over {
-                    self.have_deputy(&mut state);
+                    self.ensure_watchdog(&mut state);
                 }
-                let by = Flusher::Committer(number);
-                state = self.flush_all(state, by, std::mem::take(&mut takes_over), Some(checked));
+                state = self.flush_all(state, flusher, std::mem::take(&mut takes_over), Some(checked));
             } else {
-                let due = checked.due_in(&state, &*self.segments).filter(|_| state.poison.is_none());
-                self.rest(&mut state, &mut seen, due);
+                let due = checked.due_in(&state, &*self.segments).filter(|_| !state.status().is_poisoned());
+                self.sleep(&mut state, &mut last_in_flight, due);
             }
         }
     }
 
-    /// Whether the observer must hear of a call that hangs, or that has hung.
+    /// Whether the observer must be notified that a disk call has stalled or resumed.
     fn must_report(&self) -> bool {
-        self.monitor.has_returned() || self.monitor.next_check_in() == Some(Duration::ZERO)
+        self.monitor.has_resumed() || self.monitor.next_check_in() == Some(Duration::ZERO)
     }
 
-    /// Reports such calls. Meanwhile threads that wait flush by themselves: an observer is foreign code.
+    /// Reports stalled and resumed calls. The observer is user code and may take long, so waiting
+    /// threads lead their own flushes meanwhile.
     fn report<'a>(&'a self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
-        state.committer = Rest::Away;
-        if std::mem::replace(&mut state.flushing, true) {
-            drop(state);
-        } else {
+        state.leader_mut().suspend_committer(CommitterState::InCallback);
+        if state.leader_mut().try_acquire() {
             self.hand_over(state, &mut Waiters::default());
+        } else {
+            drop(state);
         }
         self.monitor.report_stalls();
         self.monitor.report_resumed();
         let mut state = self.state.lock();
-        state.committer = Rest::Short;
+        state.leader_mut().resume_committer();
         state
     }
 
-    /// Flushes until nothing is staged that somebody wants to be durable, or the committer has to look at something else, as the owner; then gives up
-    /// the flush. `takes_over` if there is a block in flight whose flusher hangs.
+    /// Flushes as the leader until no block is due or the committer has other work, then releases
+    /// leadership. `takes_over` means that a stalled committer has left a block in flight.
     fn flush_all<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
-        by: Flusher,
+        flusher: Flusher,
         mut takes_over: bool,
-        checked: Option<LastCheck>,
+        checked: Option<FileCheck>,
     ) -> MutexGuard<'a, State> {
-        let _duty = self.opener.on_duty(Duty::Flush);
-        let mut news = Vec::new();
-        let committers = state.committers;
+        let _role = self.opener.enter_role(ThreadRole::FlushLeader);
+        let mut events = Vec::new();
+        let generation = state.leader().generation();
         loop {
             let begun = Instant::now();
-            let must_look = |checked: LastCheck| {
+            let has_other_work = |checked: FileCheck| {
                 let is_due = checked.due_in(&state, &*self.segments) == Some(Duration::ZERO);
-                is_due || self.must_report() || self.opener.must_close()
+                is_due || self.must_report() || self.opener.has_deferred_close()
             };
             let done = if std::mem::take(&mut takes_over) {
-                self.flush_again(&mut state, by, &mut news)
-            } else if checked.is_some_and(must_look) {
+                self.take_over_flush(&mut state, flusher, &mut events)
+            } else if checked.is_some_and(has_other_work) {
                 None
-            } else if state.closed || !state.sync_can_wait() {
-                self.flush_next(&mut state, by, &mut news)
+            } else if state.status().is_closed() || !state.leader().sync_can_wait() {
+                self.flush_next(&mut state, flusher, &mut events)
             } else {
                 None
             };
             let Some(done) = done else { break };
-            if !done.is_empty() || !news.is_empty() {
-                let (took, waits_begun) = (begun.elapsed(), self.waits_begun());
-                let (is_crowded, mut habit) = (state.is_crowded, state.habit);
+            if !done.is_empty() || !events.is_empty() {
+                let (took, waits_before) = (begun.elapsed(), self.waits.get());
+                let is_concurrent = state.leader().has_concurrent_writers();
+                let mut backoff = state.leader().begin_linger();
                 MutexGuard::unlocked(&mut state, || {
-                    let woken = if is_crowded { done.threads() } else { 0 };
-                    done.done();
-                    self.options.observed.notify_all(&news);
-                    self.gather(woken, waits_begun, took, &mut habit);
+                    let woken = if is_concurrent { done.threads() } else { 0 };
+                    done.wake_durable();
+                    self.options.observed.notify_all(&events);
+                    linger(&self.waits, waits_before, woken, took, &mut backoff);
                 });
-                state.habit = habit;
-                news.clear();
+                state.leader_mut().end_linger(backoff);
+                events.clear();
             }
         }
-        if state.committers == committers {
-            self.release_flush(&mut state);
+        // If this committer has been replaced, leadership has passed to its successor.
+        if state.leader().generation() == generation {
+            self.release_leadership(&mut state);
         }
         state
     }
 
-    /// Starts a deputy, if calls can be left behind. Without one the committer has others make them.
-    #[inline]
-    fn have_deputy(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
-        if state.next_is_limited() && !self.watch.is_running() {
-            MutexGuard::unlocked(state, || self.start_deputy());
-        }
-    }
-
-    #[cold]
-    fn start_deputy(self: &Arc<Self>) {
-        let mut handle = self.deputy.lock();
-        let pipeline = Arc::clone(self);
-        let spawned = Builder::new().name(DEPUTY.into()).spawn(move || {
-            let _closing = pipeline.opener.closing();
-            let _duty = pipeline.opener.on_duty(Duty::End);
-            pipeline.deputize();
-        });
-        if let Ok(thread) = spawned {
-            *handle = Some(thread);
-            self.watch.mark_running();
-        }
-    }
-
-    /// Watches the committer's calls. If one hangs, this thread becomes the committer, and the other one ends when its call has returned.
-    fn deputize(self: &Arc<Self>) {
-        while self.watch.wait_for_overdue_call() {
-            let mut state = self.state.lock();
-            let mut committer = self.committer.lock();
-            if self.watch.abandon_overdue_call() {
-                *committer = self.deputy.lock().take();
-                state.committers += 1;
-                let number = state.committers;
-                drop((committer, state));
-                return self.run(number);
-            }
-        }
-    }
-
-    /// Sleeps while there is nothing to do; stages a marker block if the log has been idle long enough. `seen` is the
-    /// block that was in flight when the committer last fell asleep; `check` is the time left until the files of the log are
-    /// checked.
+    /// Sleeps while there is nothing to do, and stages a marker block if the log has been idle long
+    /// enough. `last_in_flight` is the block that was in flight when the committer last went to
+    /// sleep. `file_check` is the time until the next file check.
     ///
     /// ```text
-    ///  situation                         how long it sleeps
-    ///  idle log, no marker due           without limit, until woken
-    ///  blocks keep coming                slightly longer than the idle time, not woken by blocks
-    ///  one block takes longer            until that block is overdue or arrives
-    ///  a marker may be due               the rest of the idle time
-    ///  something was written early       until it must be synced
-    ///  other threads at work             until one of their calls is overdue
-    ///  something was written, or a
-    ///  directory is not well             until the next check of the log's files
+    ///  situation                           sleeps
+    ///  idle log, no marker due             until woken
+    ///  blocks keep coming                  slightly longer than the idle time; blocks do not wake it
+    ///  one block is slow                   until that block is durable or counts as stalled
+    ///  a marker may be due                 for the rest of the idle time
+    ///  data was written without sync       until the sync deadline
+    ///  other threads are doing I/O         until one of their calls counts as stalled
+    ///  data was written, or a directory
+    ///  is unhealthy                        until the next file check
     /// ```
-    fn rest(&self, state: &mut MutexGuard<'_, State>, seen: &mut Option<BlockSeq>, check: Option<Duration>) {
-        let (before, flight) = (state.next_seq, state.flight.as_ref().map(|f| f.seq));
-        let lasts = flight.is_some() && *seen == flight;
-        *seen = flight;
-        let (idle, limit) = (self.options.idle_marker, self.monitor.limit());
-        // A sync that takes an eighth of the idle time then still causes no extra wake-up before the marker block.
-        let soon = idle.max(LEAST_REST).saturating_add(idle / 8).min(limit);
-        // What waits for its sync will be the witness.
-        let due = state.unwitnessed && !state.sync_can_wait() && state.poison.is_none() && !state.closed;
-        let time = match state.flushing {
-            true if !lasts => Some(soon),
-            // The call may not have begun yet.
-            true => Some(self.monitor.next_check_in().unwrap_or(limit)),
+    fn sleep(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        last_in_flight: &mut Option<BlockSeq>,
+        file_check: Option<Duration>,
+    ) {
+        let (newest, in_flight) =
+            (state.staging().newest(), state.staging().in_flight().map(StagedBlock::seq));
+        let is_slow = in_flight.is_some() && *last_in_flight == in_flight;
+        *last_in_flight = in_flight;
+        let (idle, threshold) = (self.options.idle_marker, self.monitor.limit());
+        // With the extra eighth, a sync of up to that length causes no extra wake-up before the
+        // marker.
+        let short = idle.max(MIN_SLEEP).saturating_add(idle / 8).min(threshold);
+        // A block with a delayed sync will supply the durability evidence, so it replaces the
+        // marker.
+        let needs_marker = state.idle_marker().is_needed()
+            && !state.leader().sync_can_wait()
+            && state.status().is_writable();
+        let timeout = match state.leader().is_held() {
+            true if !is_slow => Some(short),
+            // The disk call may not have begun yet.
+            true => Some(self.monitor.next_check_in().unwrap_or(threshold)),
             false => {
-                let marker = due.then(|| idle.saturating_sub(state.arrived.elapsed()).max(LEAST_REST));
-                let flush = state.sync_by.filter(|_| state.poison.is_none());
-                let flush = flush.map(|until| until.saturating_duration_since(Instant::now()));
-                marker.into_iter().chain(self.monitor.next_check_in()).chain(check).chain(flush).min()
+                let marker =
+                    needs_marker.then(|| idle.saturating_sub(state.idle_marker().idle_time()).max(MIN_SLEEP));
+                let sync = state.leader().sync_deadline().filter(|_| !state.status().is_poisoned());
+                let sync = sync.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+                marker.into_iter().chain(self.monitor.next_check_in()).chain(file_check).chain(sync).min()
             }
         };
-        state.committer = match time {
-            Some(time) if time <= soon => Rest::Short,
-            Some(time) if time <= limit => Rest::Long,
-            _ => Rest::Endless,
-        };
-        let timed_out = match time {
-            Some(time) => self.work.wait_for(state, time).timed_out(),
+        state.leader_mut().suspend_committer(match timeout {
+            Some(timeout) if timeout <= short => CommitterState::Active,
+            Some(timeout) if timeout <= threshold => CommitterState::Sleeping,
+            _ => CommitterState::Parked,
+        });
+        let timed_out = match timeout {
+            Some(timeout) => self.work.wait_for(state, timeout).timed_out(),
             None => {
                 self.work.wait(state);
                 false
             }
         };
-        state.committer = Rest::Short;
-        let quiet = timed_out && before == state.next_seq && state.arrived.elapsed() >= idle;
-        if quiet && !state.flushing && state.poison.is_none() && !state.closed {
+        state.leader_mut().resume_committer();
+        let is_idle =
+            timed_out && newest == state.staging().newest() && state.idle_marker().idle_time() >= idle;
+        if is_idle && !state.leader().is_held() && state.status().is_writable() {
             self.stage_marker(state);
         }
     }
 
-    /// Flushes what is staged, writes a final marker block, and ends the threads; the segment manager first finishes
-    /// what was asked of it. Later calls find nothing to do.
+    /// Stages a marker block if one is needed and fits. Returns whether it did.
+    fn stage_marker(&self, state: &mut State) -> bool {
+        let is_staged = state.stage_marker();
+        if is_staged {
+            self.monitor.note_oldest_write(state.oldest_write());
+        }
+        is_staged
+    }
+
+    /// Flushes the staged blocks, writes a final marker block, and stops the threads. The segment
+    /// manager first finishes its pending work. Later calls find nothing to do.
     pub(crate) fn close(&self) -> Result<()> {
         self.opener.check()?;
         let _guard = self.panic_guard("the thread that closed the log");
         let mut state = self.state.lock();
-        state.closed = true;
+        let queued = state.begin_close();
         self.changed.notify_all();
-        let line = state.line.take_all();
-        if !line.is_empty() {
-            MutexGuard::unlocked(&mut state, || ForeignCalls::wake(line));
+        if !queued.is_empty() {
+            MutexGuard::unlocked(&mut state, || UserCalls::wake(queued));
         }
-        while state.poison.is_none() {
-            if state.flushing {
+        while !state.status().is_poisoned() {
+            if state.leader().is_held() {
                 self.changed.wait(&mut state);
                 continue;
             }
-            if !state.has_work() && !self.stage_marker(&mut state) {
+            if !state.staging().has_work() && !self.stage_marker(&mut state) {
                 break;
             }
-            state.flushing = true;
+            state.leader_mut().acquire();
             state = self.flush_all(state, Flusher::Caller, false, None);
         }
-        state.stopping = true;
+        let subscribers = state.finish_close();
         self.work.notify_all();
-        let result = state.poison.clone().map_or(Ok(()), Err);
-        let followers = state.followers.take_all();
+        let result = state.status().poison().cloned().map_or(Ok(()), Err);
         drop(state);
-        followers.wake();
+        subscribers.wake();
         self.monitor.report_resumed();
-        self.watch.stop();
-        // A write that hangs in a log that has failed may still reach its file. Nobody else may use that before.
-        drop(self.pen.0.lock());
+        self.watchdog.stop();
+        // In a poisoned log a stalled write may still reach its file. Wait for it, so that the file
+        // is not reopened before then.
+        drop(self.write_lock.lock());
         join(&self.committer);
-        join(&self.deputy);
-        self.packing.end();
+        join(&self.watchdog_thread);
+        self.compressor.stop();
         self.segments.stop();
         if !join(&self.manager) {
             self.manage_pending();
@@ -300,13 +295,14 @@ impl Pipeline {
     }
 }
 
-/// Waits for the thread to end. `false` if it is the calling one, which closes the log as the last thing that it does.
+/// Waits for a thread to exit. Returns `false` if it is the calling thread, which happens when one
+/// of the log's own threads runs a deferred close as its last action.
 fn join(thread: &Mutex<Option<JoinHandle<()>>>) -> bool {
     let handle = thread.lock().take();
     match handle {
         Some(handle) if handle.thread().id() == current().id() => false,
         Some(handle) => {
-            // If it panicked, `PanicGuard` has already informed all waiters.
+            // If the thread panicked, its panic guard has already woken all waiters.
             drop(handle.join());
             true
         }

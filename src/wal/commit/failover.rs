@@ -1,122 +1,116 @@
-//! Goes on in the log's other directory when the disk of this one fails or hangs.
+//! Failover: continues in the log's second directory when the active disk fails or stalls.
 //!
 //! ```text
-//!  segment 7, first disk    |====durable====|xx in flight xx|.. staged ..|
-//!  segment 9, standby                       |== the same ===|== blocks ==|.......
-//!                                           ^ its header ends segment 7 here
+//!  segment 7, primary    |====durable====|xx in flight xx|.. staged ..|
+//!  segment 9, standby                    |== the same ===|== blocks ==|.......
+//!                                        ^ its header seals segment 7 here
 //! ```
 //!
-//! The blocks keep their addresses and records; only what binds them to the file changes. So nobody who waits for them notices.
+//! The blocks keep their LSNs and records, and only the checksums that bind them to a file change,
+//! so their waiters notice nothing but a delay.
+//!
+//! A thread cannot get out of a stalled system call. With a standby the committer therefore does
+//! all flushes, and a watchdog thread becomes the new committer if one of its calls times out.
 //!
 //! **Invariants**
 //!
-//! 1. The first disk may still finish what it was told, or lose it: all of that lies behind the end of its segment and counts for nothing.
-//! 2. What was written early, and is not durable yet, is in the new segment before its header is: a killed process loses none of it.
-//! 3. Segments have rising numbers. So a block that was staged for a segment prepared earlier than the new one moves, too, when its turn comes.
+//! 1. The old disk may still complete or lose its outstanding writes. They all lie after the sealed
+//!    end of its segment, and are ignored.
+//! 2. Data that was written without sync and is not durable yet reaches the new segment before that
+//!    segment's header does, so a killed process loses none of it.
+//! 3. Segment ids increase along the log. A block that was staged for a segment prepared before the
+//!    failover is therefore moved as well, when its flush begins.
 
 use std::sync::Arc;
 
-use super::flush::Departure;
+use super::flush::InFlightBlock;
 use super::pipeline::Pipeline;
-use super::staging::{Next, State};
-use super::write_lock::Writing;
+use super::state::State;
+use super::unsynced::WriteGuard;
 use crate::error::{Error, Result};
-use crate::format::block::BlockHeader;
 use crate::io::write_all_at;
-use crate::lsn::Lsn;
-use crate::wal::segment::{Segment, SpacePool, Tip, move_block};
+use crate::util::sync::MutexGuard;
+use crate::util::sync::thread::Builder;
+use crate::wal::reentrancy::ThreadRole;
+
+/// The watchdog thread's name, as operators see it.
+const WATCHDOG: &str = "seawall-deputy";
 
 impl Pipeline {
-    /// Moves the block in flight, and what is staged behind it, to a segment in the other directory. `why` is what happened here.
+    /// Moves the block in flight, and the blocks staged after it in the same segment, to a new
+    /// segment on the other disk. `cause` is the error on the active disk.
     ///
     /// # Errors
-    /// `why`, if there is no other directory or it fails too.
+    /// `cause`, if there is no standby or it fails too.
     #[cold]
     pub(super) fn fail_over<'a>(
         &'a self,
-        d: &mut Departure,
-        pen: &mut Option<Writing<'a>>,
-        mut why: Option<Error>,
+        block: &mut InFlightBlock,
+        write_guard: &mut Option<WriteGuard<'a>>,
+        mut cause: Option<Error>,
     ) -> Result<()> {
-        self.packing.forget();
+        self.compressor.reset();
         loop {
-            let segment = match self.segments.fail_over(&d.segment, d.lsn) {
+            let segment = match self.segments.fail_over(block.segment(), block.lsn()) {
                 Some(Ok(segment)) => segment,
-                Some(Err(e)) => return Err(why.unwrap_or(e)),
+                Some(Err(e)) => return Err(cause.unwrap_or(e)),
                 None => {
-                    return Err(why.unwrap_or_else(|| Error::internal("a segment has too low a number")));
+                    let outdated = || Error::internal("a segment's id is lower than its predecessor's");
+                    return Err(cause.unwrap_or_else(outdated));
                 }
             };
-            // Nobody may write for the old segment any more.
-            let pen = pen.get_or_insert_with(|| self.pen.0.lock());
-            d.move_to(&segment)?;
+            // From here on nobody may write to the old segment.
+            let scratch = write_guard.get_or_insert_with(|| self.write_lock.lock());
+            block.move_to(&segment)?;
             let mut state = self.state.lock();
-            let written = state.move_to(d, &segment, pen);
-            self.renew_next(&mut state);
+            let rewrite = block.move_state(&mut state, scratch);
+            let tail = state.staging().tail();
+            state.rotation_mut().renew_next(tail, &*self.segments);
             drop(state);
-            let Some(lsn) = written else { return Ok(()) };
-            match write_all_at(&*segment.file, pen, segment.offset(lsn)) {
+            let Some(lsn) = rewrite else { return Ok(()) };
+            match write_all_at(&*segment.file, scratch, segment.offset(lsn)) {
                 Ok(()) => return Ok(()),
-                Err(e) => why = why.or_else(|| Some(Error::io("write", &segment.path, e))),
+                Err(e) => cause = cause.or_else(|| Some(Error::io("write", &segment.path, e))),
             }
         }
     }
 
-    /// The next segment was prepared too early: another one is made in its place.
-    fn renew_next(&self, state: &mut State) {
-        let first = state.current.as_ref().map_or(state.tail, |segment| segment.limit());
-        match std::mem::replace(&mut state.next, Next::Wanted) {
-            Next::Ready(next) => {
-                self.segments.discard_later(vec![next]);
-                self.segments.request(first, SpacePool::Ordinary);
-            }
-            Next::Wanted | Next::Doubtful => state.next = Next::Doubtful,
-            next @ (Next::Later | Next::Failed(_)) => state.next = next,
+    /// Starts the watchdog if the next flush can time out and none is running. If it cannot be
+    /// started, the I/O layer runs the committer's disk calls on a background thread instead.
+    #[inline]
+    pub(super) fn ensure_watchdog(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
+        if state.staging().next_has_timeout() && !self.watchdog.is_running() {
+            MutexGuard::unlocked(state, || self.start_watchdog());
         }
     }
-}
 
-impl Departure {
-    /// Whether its segment was prepared before the one that it would follow.
-    pub(super) fn comes_too_late(&self) -> bool {
-        self.starts_segment() && self.before.segment > Some(self.segment.id())
-    }
-
-    fn move_to(&mut self, segment: &Arc<Segment>) -> Result<()> {
-        let (old, new) = (&self.segment.identity, &segment.identity);
-        // A copy: the block in flight has them, too, and may be read.
-        let bytes = Arc::make_mut(&mut self.bytes);
-        let header = bytes.block().first_chunk().map(|header| BlockHeader::decode(header, old, self.lsn));
-        let Some(Ok(header)) = header else {
-            return Err(Error::internal("a block in flight has no header"));
-        };
-        let digest = move_block(bytes.block_mut(), header, old, new, self.before.digest);
-        self.after = Tip { segment: Some(segment.id()), digest, ..self.after };
-        self.segment = Arc::clone(segment);
-        (self.early, self.is_moved) = (None, true);
-        Ok(())
-    }
-}
-
-impl State {
-    /// Moves all blocks of the segment in flight. If one of those that are staged was written early, `bytes` gets it as it must be written again, and
-    /// its address is returned.
-    fn move_to(&mut self, d: &Departure, segment: &Arc<Segment>, bytes: &mut Vec<u8>) -> Option<Lsn> {
-        let flight = self.flight.as_mut()?;
-        let old = std::mem::replace(&mut flight.segment, Arc::clone(segment));
-        flight.bytes = Arc::clone(&d.bytes);
-        if let Some(current) = self.current.as_mut().filter(|current| current.id() == old.id()) {
-            *current = Arc::clone(segment);
+    #[cold]
+    fn start_watchdog(self: &Arc<Self>) {
+        let mut handle = self.watchdog_thread.lock();
+        let pipeline = Arc::clone(self);
+        let spawned = Builder::new().name(WATCHDOG.into()).spawn(move || {
+            let _closing = pipeline.opener.close_scope();
+            let _role = pipeline.opener.enter_role(ThreadRole::Committer);
+            pipeline.run_watchdog();
+        });
+        if let Ok(thread) = spawned {
+            *handle = Some(thread);
+            self.watchdog.mark_running();
         }
-        let mut early = None;
-        let staged = self.queue.iter_mut().chain(&mut self.open).filter(|b| b.segment.id() == old.id());
-        for block in staged {
-            block.move_to(segment);
-            if block.early.is_some() && early.is_none() {
-                block.regrow(bytes, d.before.end, d.after.digest);
-                early = Some(block.lsn);
+    }
+
+    /// Watches the committer's disk calls. If one times out, this thread becomes the committer, and
+    /// the old one exits when its call returns.
+    fn run_watchdog(self: &Arc<Self>) {
+        while self.watchdog.wait_for_overdue_call() {
+            let mut state = self.state.lock();
+            let mut committer = self.committer.lock();
+            if self.watchdog.abandon_overdue_call() {
+                *committer = self.watchdog_thread.lock().take();
+                let generation = state.leader_mut().replace_committer();
+                drop((committer, state));
+                return self.run_committer(generation);
             }
         }
-        early
     }
 }

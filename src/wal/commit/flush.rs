@@ -1,532 +1,529 @@
-//! The flush: what its owner does with a block, and how ownership is passed on.
+//! The flush: how the leader writes and syncs a block, and how leadership is handed over.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::buffer::Buffer;
-use super::pipeline::{Pipeline, marker_len};
-use super::staging::{Next, Rest, StagedBlock, State};
-use super::waiter::{Durable, Failed, ForeignCalls, Waiters};
-use super::write_lock::{Early, Writing, write_block, write_header_page};
+use super::pipeline::Pipeline;
+use super::state::{CommitterState, Flusher, StagedBlock, State};
+use super::unsynced::{WriteGuard, WrittenPrefix, write_block, write_header_page};
+use super::waiter::{UserCalls, Waiters, WakeOnDrop};
 use crate::error::{Error, Result};
-use crate::format::block::{BLOCK_HEADER, BlockKind};
+use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::io::{Urgent, Watched, extend_timeouts};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 use crate::wal::observe::observer::{Event, Flushed};
-use crate::wal::reentrancy::Duty;
-use crate::wal::segment::{Segment, SpacePool, Tip};
+use crate::wal::reentrancy::ThreadRole;
+use crate::wal::segment::{Segment, Tip, move_block};
 
-/// A block on its way to disk.
-pub(super) struct Departure {
-    pub(super) segment: Arc<Segment>,
-    pub(super) lsn: Lsn,
+/// The leader's view of the block in flight, which it uses without the commit lock.
+pub(super) struct InFlightBlock {
+    segment: Arc<Segment>,
+    lsn: Lsn,
     kind: BlockKind,
-    pub(super) bytes: Arc<Buffer>,
-    /// What the file has of them already.
-    pub(super) early: Option<Early>,
-    /// It was to go into another segment.
-    pub(super) is_moved: bool,
+    bytes: Arc<Buffer>,
+    /// The part that is already in the file, written without sync.
+    prefix: Option<WrittenPrefix>,
+    /// Failover has moved the block to another segment.
+    is_moved: bool,
     records: u32,
     batches: u32,
-    /// When its first batch was staged.
-    staged: Instant,
-    /// End of the log before the block.
-    pub(super) before: Tip,
-    /// End of the log once the block is durable.
-    pub(super) after: Tip,
-    pub(super) by: Flusher,
+    /// When the first batch was staged.
+    staged_at: Instant,
+    /// The end of the log before the block.
+    before: Tip,
+    /// The end of the log once the block is durable.
+    after: Tip,
+    flusher: Flusher,
 }
 
-/// Who owns the flush.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flusher {
-    /// A thread of the program.
-    Caller,
-    /// The committer with this number.
-    Committer(u64),
-}
+impl InFlightBlock {
+    /// Puts the oldest staged block in flight and encodes its header.
+    #[inline(always)]
+    fn begin(state: &mut State, flusher: Flusher, durable: Lsn, now: u32) -> Option<Self> {
+        let before = state.staging().tip();
+        let block = state.begin_flush()?;
+        block.stamp(now);
+        let prefix = WrittenPrefix::of(block, durable, before.digest);
+        let digest = block.close(mutant!(durable, DurableInBlock => Lsn::ZERO), before.digest);
+        let after = Tip { segment: Some(block.segment().id()), end: block.padded_end(), digest };
+        Some(InFlightBlock { prefix, ..InFlightBlock::of(block, flusher, before, after) })
+    }
 
-impl Departure {
-    /// A closed block, of which the file has nothing yet.
+    /// A view of a closed block that is to be written in full.
     #[inline]
-    fn of(block: &StagedBlock, by: Flusher, before: Tip, after: Tip) -> Self {
-        Departure {
-            segment: Arc::clone(&block.segment),
-            lsn: block.lsn,
-            kind: block.kind,
-            bytes: Arc::clone(&block.bytes),
-            early: None,
+    fn of(block: &StagedBlock, flusher: Flusher, before: Tip, after: Tip) -> Self {
+        InFlightBlock {
+            segment: Arc::clone(block.segment()),
+            lsn: block.lsn(),
+            kind: block.kind(),
+            bytes: Arc::clone(block.bytes()),
+            prefix: None,
             is_moved: false,
-            records: block.records,
-            batches: block.batches,
-            staged: block.staged,
+            records: block.records(),
+            batches: block.batches(),
+            staged_at: block.staged_at(),
             before,
             after,
-            by,
+            flusher,
         }
     }
 
-    /// Whether this is its segment's first block.
-    pub(super) fn starts_segment(&self) -> bool {
+    pub(super) fn segment(&self) -> &Arc<Segment> {
+        &self.segment
+    }
+
+    pub(super) fn lsn(&self) -> Lsn {
+        self.lsn
+    }
+
+    /// Whether this is the first block of its segment.
+    fn starts_segment(&self) -> bool {
         self.before.segment != self.after.segment
     }
 
-    fn flushed(&self, written: &Timing) -> Flushed {
+    /// Whether the block's segment has a lower id than its predecessor, because it was prepared
+    /// before a failover.
+    fn has_outdated_segment(&self) -> bool {
+        self.starts_segment() && self.before.segment > Some(self.segment.id())
+    }
+
+    /// Re-encodes the block for another segment that covers its LSNs.
+    pub(super) fn move_to(&mut self, segment: &Arc<Segment>) -> Result<()> {
+        let (old, new) = (&self.segment.identity, &segment.identity);
+        // This copies the buffer, which staging shares for readers.
+        let bytes = Arc::make_mut(&mut self.bytes);
+        let header = bytes.block().first_chunk().map(|header| BlockHeader::decode(header, old, self.lsn));
+        let Some(Ok(header)) = header else {
+            return Err(Error::internal("a block in flight has no header"));
+        };
+        let digest = move_block(bytes.block_mut(), header, old, new, self.before.digest);
+        self.after = Tip { segment: Some(segment.id()), digest, ..self.after };
+        self.segment = Arc::clone(segment);
+        (self.prefix, self.is_moved) = (None, true);
+        Ok(())
+    }
+
+    /// After [`InFlightBlock::move_to`], moves everything in `state` that refers to the old
+    /// segment. If a staged block has been written without sync, `out` receives the bytes to write
+    /// again, and their LSN is returned.
+    pub(super) fn move_state(&self, state: &mut State, out: &mut Vec<u8>) -> Option<Lsn> {
+        let old = state.staging_mut().move_in_flight(&self.segment, &self.bytes)?;
+        state.rotation_mut().replace_current(old, &self.segment);
+        state.staging_mut().move_staged(old, &self.segment, out, self.before.end, self.after.digest)
+    }
+
+    /// Writes `bytes`, the block's final encoding, and the segment's header page if the block is
+    /// the first in its segment.
+    #[inline]
+    fn write_to_file(&self, bytes: &[u8]) -> Result<()> {
+        let header =
+            || if self.starts_segment() { write_header_page(&self.segment, self.before) } else { Ok(()) };
+        if !self.is_moved {
+            header()?;
+        }
+        write_block(&self.segment, self.lsn, bytes, self.prefix.as_ref())?;
+        // After a failover the header page goes last. It seals the old segment, which may hold the
+        // only copy of this block if the process is killed.
+        if self.is_moved { header() } else { Ok(()) }
+    }
+
+    fn flushed(&self, timing: &Timing) -> Flushed {
         Flushed {
             lsn: self.lsn,
             end: self.after.end,
-            bytes: written.bytes,
+            bytes: timing.bytes,
             records: self.records,
             batches: self.batches,
-            write: written.write,
-            sync: written.sync,
-            commit: written.at.duration_since(self.staged),
+            write: timing.write,
+            sync: timing.sync,
+            commit: timing.durable_at.duration_since(self.staged_at),
         }
     }
 }
 
-/// How long it took to make a block durable, and when.
+/// Measurements of one flush.
 struct Timing {
     bytes: u64,
     write: Duration,
     sync: Duration,
-    at: Instant,
+    durable_at: Instant,
 }
 
+/// Leadership.
 impl Pipeline {
-    /// Flushes until everything below `end` is durable, then passes the flush on. The caller must have become its
-    /// owner, and everything up to `end` must have been staged.
+    /// Flushes until everything below `end` is durable, then hands leadership over. The caller must
+    /// be the leader, and everything up to `end` must have been staged.
     pub(super) fn lead<'a>(&'a self, state: MutexGuard<'a, State>, end: Lsn) -> Result<()> {
-        // A waiting ticket is no handle, and the last handle may be dropped in a callback below.
-        let _closing = self.opener.closing();
-        let (mut done, mut news) = (Durable::default(), Vec::new());
-        let result = self.flush_until(state, end, &mut done.0, &mut news);
-        done.tell();
-        self.options.observed.notify_all(&news);
+        // A ticket does not keep the log open, and a callback below may drop the last handle.
+        let _closing = self.opener.close_scope();
+        let (mut done, mut events) = (WakeOnDrop::default(), Vec::new());
+        let result = self.flush_until(state, end, done.waiters(), &mut events);
+        done.wake();
+        self.options.observed.notify_all(&events);
         self.monitor.report_resumed();
         result
     }
 
-    /// Like [`Pipeline::lead`]; collects in `done` the tasks to wake and in `news` the events to report.
+    /// The part of [`Pipeline::lead`] that runs as the leader. Leaves the tasks to wake in `done`,
+    /// and the events to report in `events`.
     fn flush_until<'a>(
         &'a self,
         state: MutexGuard<'a, State>,
         end: Lsn,
         done: &mut Waiters,
-        news: &mut Vec<Event>,
+        events: &mut Vec<Event>,
     ) -> Result<()> {
-        let _duty = self.opener.on_duty(Duty::Flush);
+        let _role = self.opener.enter_role(ThreadRole::FlushLeader);
         let _guard = self.panic_guard("a caller's thread that flushed");
+        // Rebound, so that the lock is released before the panic guard runs.
         let mut state = state;
-        while self.durable() < end && state.poison.is_none() {
+        while self.durable() < end && !state.status().is_poisoned() {
             if !done.is_empty() {
-                // A waker is foreign code: it is never called under the lock.
-                MutexGuard::unlocked(&mut state, || std::mem::take(done).done());
+                // Wakers are user code and never run under the lock.
+                MutexGuard::unlocked(&mut state, || std::mem::take(done).wake_durable());
             }
-            *done = match self.flush_next(&mut state, Flusher::Caller, news) {
+            *done = match self.flush_next(&mut state, Flusher::Caller, events) {
                 Some(waiters) => waiters,
                 None => break,
             };
         }
-        let result = match &state.poison {
+        let result = match state.status().poison() {
             _ if self.durable() >= end => Ok(()),
             Some(poison) => Err(poison.clone()),
-            None => Err(self.broken(&mut state, "everything staged is durable, but a batch is not")),
+            None => Err(self.poison_internal(&mut state, "everything staged is durable, but a batch is not")),
         };
         self.hand_over(state, done);
         result
     }
 
-    /// Passes the flush to a thread that waits for the next block, else to the committer; if nothing is left, to
-    /// nobody.
+    /// Hands leadership to a thread that waits for a staged block. If there is none, or the
+    /// committer should lead, releases it.
     ///
-    /// Threads whose block is durable are woken first: what they submit next then goes into the block that the heir
-    /// flushes, not into the one after, which would split the writers into two halves waiting for each other. Tasks
-    /// are woken afterwards: a waker is foreign code and may take any time.
+    /// The threads in `done` are woken first, so that their next batches join the block that the
+    /// new leader flushes. Otherwise the writers would split into two groups that wait for each
+    /// other's syncs. The caller wakes the tasks afterwards, because a waker may take arbitrarily
+    /// long.
     pub(super) fn hand_over(&self, mut state: MutexGuard<'_, State>, done: &mut Waiters) {
         if !done.is_empty() {
-            MutexGuard::unlocked(&mut state, || done.threads_done());
+            MutexGuard::unlocked(&mut state, || done.wake_durable_threads());
         }
-        let heir = match self.is_left_to_committer(&state) {
+        let next_leader = match self.committer_should_lead(&state) {
             true => None,
-            false => state.heir(),
+            false => state.staging_mut().choose_leader(),
         };
-        if heir.is_none() {
-            mutant!(self.release_flush(&mut state), HandOver => ());
+        if next_leader.is_none() {
+            mutant!(self.release_leadership(&mut state), HandOver => ());
         }
         drop(state);
-        if let Some(heir) = heir {
-            heir.lead();
+        if let Some(next_leader) = next_leader {
+            next_leader.promote_one();
         }
     }
 
-    /// Gives up the flush; if there is work, the committer must take it.
-    pub(super) fn release_flush(&self, state: &mut State) {
-        state.flushing = false;
-        if state.has_work() && state.poison.is_none() {
+    /// Releases leadership, and wakes the committer if blocks remain staged.
+    pub(super) fn release_leadership(&self, state: &mut State) {
+        state.leader_mut().release();
+        if state.staging().has_work() && !state.status().is_poisoned() {
             self.work.notify_one();
         }
-        if state.closed {
+        if state.status().is_closed() {
             self.changed.notify_all();
         }
     }
 
-    /// Flushes the next block, as the owner of the flush; `None` if there is none, or nothing may be written any more. Returns its waiters; after
-    /// a failure none, because all have been woken. Events for an observer are added to `news`, to be reported when no lock is held.
+    /// Whether the committer should lead even though threads are waiting. It does so under
+    /// concurrent writers, to linger for them, and when the log has a standby, because only the
+    /// committer can be replaced if the disk stalls.
+    #[inline]
+    pub(super) fn committer_should_lead(&self, state: &State) -> bool {
+        self.options.threads
+            && state.leader().committer() != CommitterState::InCallback
+            && (state.leader().has_concurrent_writers() || state.staging().next_has_timeout())
+    }
+
+    /// Decides whether the writers count as concurrent, now that `block` is durable: several
+    /// threads wait for it or for the next block, and no user callback could delay the committer.
+    /// With a standby one thread is enough, because the committer leads anyway.
+    fn update_concurrency(&self, state: &mut State, done: &Waiters, block: &InFlightBlock) {
+        let leader = usize::from(block.flusher == Flusher::Caller);
+        let next = state.staging().next_to_flush().map_or(0, |next| next.waiters().threads());
+        let are_several = leader + done.threads() + next > 1;
+        let has_callbacks = done.has_callbacks() || self.options.observed.is_set();
+        let would_help = !has_callbacks && (are_several || block.segment.file.is_limited());
+        state.leader_mut().update_concurrency(would_help);
+    }
+
+    /// Whether the flusher must stop, because it has been replaced or the log is poisoned.
+    fn is_deposed(&self, flusher: Flusher) -> bool {
+        let state = self.state.lock();
+        state.status().is_poisoned() || state.leader().is_deposed(flusher)
+    }
+}
+
+/// Flushing one block.
+impl Pipeline {
+    /// Flushes the next block as the leader, and returns its waiters. After a failure the list is
+    /// empty, because they have been woken already. Returns `None` if nothing is staged or this
+    /// thread may no longer write. Adds observer events to `events`, to be reported without a lock.
     pub(super) fn flush_next(
         &self,
         state: &mut MutexGuard<'_, State>,
-        by: Flusher,
-        news: &mut Vec<Event>,
+        flusher: Flusher,
+        events: &mut Vec<Event>,
     ) -> Option<Waiters> {
-        let pen = Some(self.take_pen(state));
-        if state.poison.is_some() {
+        let write_guard = Some(self.write_lock.lock_as_leader(state));
+        if state.status().is_poisoned() {
             return None;
         }
-        let departure = state.depart(by, self.durable(), self.options.clock.now())?;
-        self.count_begun(&departure);
-        let called = state.call_line(self.options.max_staged);
-        if state.committer != Rest::Short {
-            // The committer must notice if this hangs, and when the log falls idle.
+        let block = InFlightBlock::begin(state, flusher, self.durable(), self.options.clock.now())?;
+        self.count_submitted(&block);
+        let woken = state.wake_queued(self.options.max_staged);
+        if state.leader().committer() != CommitterState::Active {
+            // The committer must notice if this flush stalls, and when the log falls idle.
             self.work.notify_one();
         }
-        if !called.is_empty() {
-            MutexGuard::unlocked(state, || ForeignCalls::wake(called));
+        if !woken.is_empty() {
+            MutexGuard::unlocked(state, || UserCalls::wake(woken));
         }
-        self.deliver(state, departure, pen, None, news)
+        self.flush_in_flight(state, block, write_guard, None, events)
     }
 
-    /// Flushes the block in flight, whose flusher hangs: this thread has its place now.
+    /// Takes over the block in flight from a committer that has stalled, and fails over.
     #[cold]
-    pub(super) fn flush_again(
+    pub(super) fn take_over_flush(
         &self,
         state: &mut MutexGuard<'_, State>,
-        by: Flusher,
-        news: &mut Vec<Event>,
+        flusher: Flusher,
+        events: &mut Vec<Event>,
     ) -> Option<Waiters> {
-        let block = state.flight.as_ref().filter(|_| state.poison.is_none())?;
-        let hangs = std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk does not answer");
-        let why = Error::io("write and sync", &block.segment.path, hangs);
-        let departure = Departure::of(block, by, state.tip, block.tip());
-        self.deliver(state, departure, None, Some(why), news)
+        let staged = state.staging().in_flight().filter(|_| !state.status().is_poisoned())?;
+        let timeout = std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk does not answer");
+        let failure = Error::io("write and sync", &staged.segment().path, timeout);
+        let block = InFlightBlock::of(staged, flusher, state.staging().tip(), staged.tip());
+        self.flush_in_flight(state, block, None, Some(failure), events)
     }
 
-    /// Makes the block in flight durable, in the other directory if `why` says what is wrong with this one.
+    /// Makes the block in flight durable, or poisons the log. Fails over first if `failure` is set.
     #[inline]
-    fn deliver<'a>(
+    fn flush_in_flight<'a>(
         &'a self,
         state: &mut MutexGuard<'_, State>,
-        mut departure: Departure,
-        mut pen: Option<Writing<'a>>,
-        why: Option<Error>,
-        news: &mut Vec<Event>,
+        mut block: InFlightBlock,
+        mut write_guard: Option<WriteGuard<'a>>,
+        failure: Option<Error>,
+        events: &mut Vec<Event>,
     ) -> Option<Waiters> {
         let written: Result<Option<Instant>> = MutexGuard::unlocked(state, || {
-            let Some(written) = self.write(&mut departure, &mut pen, why)? else { return Ok(None) };
-            self.account(&departure, &written, news);
-            Ok(Some(written.at))
+            let Some(timing) = self.write(&mut block, &mut write_guard, failure)? else { return Ok(None) };
+            self.record_flush(&block, &timing, events);
+            Ok(Some(timing.durable_at))
         });
         Some(match written {
             Ok(None) => return None,
-            // All waiters were told so, and the log may have been opened anew before the call returned.
-            _ if state.poison.is_some() => Waiters::default(),
-            Ok(Some(at)) => self.arrive(state, departure, at),
+            // The waiters already have the error, and the log may have been reopened meanwhile.
+            _ if state.status().is_poisoned() => Waiters::default(),
+            Ok(Some(at)) => self.complete_flush(state, block, at),
             Err(e) => {
-                self.options.observed.keep(news, || Event::Poisoned(e.clone()));
-                let failed = self.fail(state, &e);
-                // Until the log is poisoned, nobody may write behind a block that was not written.
-                drop(pen);
-                // A waker is foreign code: it is never called under the lock.
-                MutexGuard::unlocked(state, || failed.tell());
+                self.options.observed.keep(events, || Event::Poisoned(e.clone()));
+                let waiters = self.poison_locked(state, &e);
+                // Held until the log is poisoned, so that nobody writes after the failed block.
+                drop(write_guard);
+                // Wakers are user code and never run under the lock.
+                MutexGuard::unlocked(state, || waiters.wake());
                 Waiters::default()
             }
         })
     }
 
-    /// Makes a block durable: here, or in the log's other directory if `why` says what is wrong with this one. `None` if this thread has lost its
-    /// place meanwhile.
+    /// Writes and syncs a block, failing over after each error, and first of all if `failure` is
+    /// set. Returns `None` if this thread has been deposed meanwhile.
     fn write<'a>(
         &'a self,
-        d: &mut Departure,
-        pen: &mut Option<Writing<'a>>,
-        mut why: Option<Error>,
+        block: &mut InFlightBlock,
+        write_guard: &mut Option<WriteGuard<'a>>,
+        mut failure: Option<Error>,
     ) -> Result<Option<Timing>> {
         let _urgent = Urgent::begin();
-        if d.comes_too_late() && why.is_none() {
-            self.fail_over(d, pen, None)?;
+        if block.has_outdated_segment() && failure.is_none() {
+            self.fail_over(block, write_guard, None)?;
         }
-        let mut was_moved = false;
+        let mut has_failed_over = false;
         loop {
-            if why.is_some() {
-                if std::mem::replace(&mut was_moved, true) {
+            if failure.is_some() {
+                if std::mem::replace(&mut has_failed_over, true) {
                     extend_timeouts();
                 }
-                self.fail_over(d, pen, why)?;
+                self.fail_over(block, write_guard, failure)?;
             }
-            match self.write_here(d, pen) {
-                Ok(written) => return Ok(Some(written)),
-                Err(_) if self.has_lost_its_place(d.by) => return Ok(None),
-                Err(e) => why = Some(e),
+            match self.write_and_sync(block, write_guard) {
+                Ok(timing) => return Ok(Some(timing)),
+                Err(_) if self.is_deposed(block.flusher) => return Ok(None),
+                Err(e) => failure = Some(e),
             }
         }
     }
 
-    /// Whether another thread is the committer now, or nothing more may be written.
-    fn has_lost_its_place(&self, flusher: Flusher) -> bool {
-        let state = self.state.lock();
-        state.poison.is_some() || matches!(flusher, Flusher::Committer(number) if number != state.committers)
-    }
-
-    /// Writes a block and syncs.
+    /// Writes a block to its segment and syncs it.
     ///
-    /// A write that found the disk full is made again if there may be room now. Nothing but a part of this block was written to the file since
-    /// it was last synced, so whatever the first attempt left in the page cache is written again, and the sync that follows
-    /// covers it. After a failed sync only that is tried again: other pages that were lost may count as written.
+    /// A write that fails with `ENOSPC` is retried if space can be freed. That is safe: since the
+    /// last sync only parts of this block have been written to the file, so the retry overwrites
+    /// whatever the first attempt left in the page cache, and the sync covers it. A failed sync is
+    /// never retried, because the OS may have marked lost pages as clean.
     ///
-    /// Gives the pen back when the block is written: the next one can grow while this one is synced.
-    fn write_here(&self, d: &Departure, pen: &mut Option<Writing<'_>>) -> Result<Timing> {
-        let segment = &*d.segment;
-        // What the file has of a block already is not packed.
-        let may_pack = d.early.is_none().then_some(self.options.compression);
-        let mut packing = may_pack.and_then(|when| self.packing.begin(segment, &d.bytes, when));
-        let packed =
-            packing.as_mut().and_then(|packing| packing.pack(segment, d.lsn, &d.bytes, self.options.threads));
-        let block = packed.unwrap_or(d.bytes.block());
-        let (bytes, begun) = (block.len() as u64, Instant::now());
+    /// Releases the write lock after the write, so that the next block can be written without sync
+    /// while this one is synced.
+    fn write_and_sync(
+        &self,
+        block: &InFlightBlock,
+        write_guard: &mut Option<WriteGuard<'_>>,
+    ) -> Result<Timing> {
+        let segment = &*block.segment;
+        // A block that is partly in the file already cannot be compressed.
+        let mode = block.prefix.is_none().then_some(self.options.compression);
+        let mut session = mode.and_then(|mode| self.compressor.begin(segment, &block.bytes, mode));
+        let compressed = session
+            .as_mut()
+            .and_then(|session| session.compress(segment, block.lsn, &block.bytes, self.options.threads));
+        let encoded = compressed.unwrap_or(block.bytes.block());
+        let (bytes, begun) = (encoded.len() as u64, Instant::now());
         let mut call = self.monitor.flush.begin("write", &segment.path, begun);
-        let watched = self.watch_calls_of(d);
+        let watched = self.arm_watchdog(block);
         if watched.is_some() {
-            // Whoever takes this thread's place needs it. Until the block is written, nobody writes behind it: see `State::may_grow`.
-            *pen = None;
+            // If this thread stalls, its replacement needs the write lock. Nobody writes after this
+            // block before it is in the page cache: see `unsynced::is_in_flight_written`.
+            *write_guard = None;
         }
-        let put = put(d, block);
+        let result = block.write_to_file(encoded);
         drop(watched);
-        put.or_else(|e| self.put_on_full_disk(d, block, e))?;
-        self.progress.publish_delivered(d.after.end);
-        *pen = None;
+        result.or_else(|e| self.retry_on_full_disk(block, encoded, e))?;
+        self.progress.publish_delivered(block.after.end);
+        *write_guard = None;
         let written = Instant::now();
         call.then("fdatasync", written);
-        mutant!(PublishEarly => self.progress.publish(d.after.end));
-        let watched = self.watch_calls_of(d);
-        segment.file.sync_data().map_err(Error::at("fdatasync", &segment.path))?;
-        drop(watched);
-        let at = Instant::now();
-        if let Some(packing) = packing {
-            packing.end(at);
+        // The durable LSN is published only after this sync, in `complete_flush`. The code after
+        // the arrow is the opposite bug, compiled only for mutation testing.
+        mutant!(
+            self.sync(block),
+            PublishEarly => {
+                self.progress.publish(block.after.end);
+                self.sync(block)
+            }
+        )?;
+        let durable_at = Instant::now();
+        if let Some(session) = session {
+            session.finish(durable_at);
         }
-        Ok(Timing { bytes, write: written.duration_since(begun), sync: at.duration_since(written), at })
+        let (write, sync) = (written.duration_since(begun), durable_at.duration_since(written));
+        Ok(Timing { bytes, write, sync, durable_at })
     }
 
-    /// Has a deputy watch the calls of this thread, if it is the committer and has one.
+    #[inline(always)]
+    fn sync(&self, block: &InFlightBlock) -> Result<()> {
+        let _watched = self.arm_watchdog(block);
+        block.segment.file.sync_data().map_err(Error::at("fdatasync", &block.segment.path))
+    }
+
+    /// Puts this thread's disk calls under the watchdog, if it is the committer and has one.
     #[inline]
-    fn watch_calls_of(&self, d: &Departure) -> Option<Watched> {
-        // Of a block that was moved, `Progress::delivered` speaks too early.
-        let is_possible = d.by != Flusher::Caller && !d.is_moved && d.segment.file.is_limited();
-        is_possible.then(|| self.watch.watch_this_thread()).flatten()
+    fn arm_watchdog(&self, block: &InFlightBlock) -> Option<Watched> {
+        // A moved block must be written under the write lock: `Progress::delivered` may already
+        // cover it, from its write to the old segment.
+        let is_possible =
+            block.flusher != Flusher::Caller && !block.is_moved && block.segment.file.is_limited();
+        is_possible.then(|| self.watchdog.watch_this_thread()).flatten()
     }
 
-    /// Makes room for a block as long as that is why it could not be written.
+    /// Frees disk space and retries the write, for as long as it fails with `ENOSPC`.
     #[cold]
-    fn put_on_full_disk(&self, d: &Departure, block: &[u8], mut why: Error) -> Result<()> {
-        let mut room = None;
-        while why.is_full() {
-            room.get_or_insert_with(|| self.segments.pause_preallocation());
-            if !mutant!(self.make_room(), MakeRoom => false) {
+    fn retry_on_full_disk(&self, block: &InFlightBlock, encoded: &[u8], mut error: Error) -> Result<()> {
+        let mut no_preallocation = None;
+        while error.is_full() {
+            no_preallocation.get_or_insert_with(|| self.segments.pause_preallocation());
+            if !mutant!(self.free_disk_space(), MakeRoom => false) {
                 break;
             }
-            match put(d, block) {
+            match block.write_to_file(encoded) {
                 Ok(()) => return Ok(()),
-                Err(e) => why = e,
+                Err(e) => error = e,
             }
         }
-        Err(why)
+        Err(error)
     }
 
-    /// Makes room for the block in flight, at the cost of those to come. Returns whether there may be some now.
+    /// Frees space for the block in flight at the expense of later blocks. Returns whether a retry
+    /// could succeed.
     #[cold]
-    fn make_room(&self) -> bool {
-        let unused = self.state.lock().leave_segments();
-        unused.into_iter().for_each(|segment| self.segments.discard(segment));
+    fn free_disk_space(&self) -> bool {
+        let empty = self.state.lock().abandon_segments();
+        empty.into_iter().for_each(|segment| self.segments.discard(segment));
         self.segments.reclaim_space()
     }
 
-    /// Counts a durable block, and registers its segment if it is the first one there.
-    fn account(&self, d: &Departure, written: &Timing, news: &mut Vec<Event>) {
-        let flushed = d.flushed(written);
-        self.counters.flushed(&flushed);
-        self.options.observed.keep(news, || Event::Flushed(flushed));
-        if written.sync >= self.options.slow_sync {
-            self.slow_sync(&d.segment, written.sync, news);
+    /// Publishes the durable LSN of a block that was synced at `at`. Returns its waiters.
+    fn complete_flush(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        block: InFlightBlock,
+        at: Instant,
+    ) -> Waiters {
+        self.progress.publish(block.after.end);
+        let Some((buffer, done)) = state.complete_flush(block.kind, block.after, at) else {
+            drop(self.poison_internal(state, "a flush completed, but no block was in flight"));
+            return Waiters::default();
+        };
+        self.update_concurrency(state, &done, &block);
+        // Drop the other reference, so that the buffer can be reused without a copy.
+        drop(block.bytes);
+        state.staging_mut().recycle(buffer);
+        state.request_deferred_segment(&*self.segments);
+        self.monitor.note_oldest_write(state.oldest_write());
+        if state.leader().committer() != CommitterState::Active && state.idle_marker().is_needed() {
+            self.work.notify_one();
         }
-        if !d.starts_segment() {
+        self.changed.notify_all();
+        done
+    }
+}
+
+/// Statistics and events.
+impl Pipeline {
+    fn count_submitted(&self, block: &InFlightBlock) {
+        self.counters.batches.add(u64::from(block.batches));
+        self.counters.records.add(u64::from(block.records));
+        self.counters.batch_bytes.add((block.bytes.end() - BLOCK_HEADER) as u64);
+    }
+
+    /// Counts a durable block. If it is the first in its segment, registers the segment.
+    fn record_flush(&self, block: &InFlightBlock, timing: &Timing, events: &mut Vec<Event>) {
+        let flushed = block.flushed(timing);
+        self.counters.flushed(&flushed);
+        self.options.observed.keep(events, || Event::Flushed(flushed));
+        if timing.sync >= self.options.slow_sync {
+            self.record_slow_sync(&block.segment, timing.sync, events);
+        }
+        if !block.starts_segment() {
             return;
         }
-        let _span = span!(DEBUG, "rotation", segment = d.segment.id().get());
-        if d.before.segment.is_some() {
+        let _span = span!(DEBUG, "rotation", segment = block.segment.id().get());
+        if block.before.segment.is_some() {
             self.counters.rotations.add(1);
-            self.options.observed.keep(news, || Event::Rotated(d.segment.id()));
+            self.options.observed.keep(events, || Event::Rotated(block.segment.id()));
         }
-        self.segments.started(&d.segment, d.before);
+        self.segments.started(&block.segment, block.before);
     }
 
-    fn count_begun(&self, d: &Departure) {
-        self.counters.batches.add(u64::from(d.batches));
-        self.counters.records.add(u64::from(d.records));
-        self.counters.batch_bytes.add((d.bytes.end() - BLOCK_HEADER) as u64);
-    }
-
-    fn slow_sync(&self, segment: &Segment, took: Duration, news: &mut Vec<Event>) {
+    fn record_slow_sync(&self, segment: &Segment, took: Duration, events: &mut Vec<Event>) {
         self.counters.slow_syncs.add(1);
-        self.options.observed.keep(news, || Event::SlowSync(took));
+        self.options.observed.keep(events, || Event::SlowSync(took));
         event!(
             warn,
             file = segment.path.display().to_string(),
             milliseconds = took.as_millis(),
             "slow fdatasync"
         );
-    }
-
-    /// Publishes that the block is durable; returns its waiters.
-    fn arrive(&self, state: &mut MutexGuard<'_, State>, departure: Departure, at: Instant) -> Waiters {
-        let Departure { kind, after, .. } = departure;
-        state.tip = after;
-        state.arrived = at;
-        state.unwitnessed = kind == BlockKind::Data;
-        self.progress.publish(after.end);
-        let Some(StagedBlock { bytes, waiters: mut done, .. }) = state.flight.take() else {
-            drop(self.broken(state, "a block that was not in flight arrived"));
-            return Waiters::default();
-        };
-        done.add_tasks(state.followers.take(after.end.get()).0);
-        self.note_crowd(state, &done, &departure);
-        // Nobody else has them now.
-        drop(departure.bytes);
-        state.keep_buffer(bytes);
-        self.want_next(state);
-        self.monitor.note_oldest_write(state.oldest_write());
-        if state.committer != Rest::Short && state.unwitnessed {
-            self.work.notify_one();
-        }
-        self.changed.notify_all();
-        done
-    }
-
-    /// Requests the next segment, if that was put off.
-    #[inline]
-    pub(super) fn want_next(&self, state: &mut State) {
-        if matches!(state.next, Next::Later) {
-            state.next = Next::Wanted;
-            self.segments.request(state.tail, SpacePool::Ordinary);
-        }
-    }
-
-    /// Poisons the log. Returns all waiters, to be woken with the error.
-    fn fail(&self, state: &mut State, e: &Error) -> Failed {
-        self.counters.poisonings.add(1);
-        event!(error, error = e.to_string(), "the log is poisoned; nothing is acknowledged any more");
-        // What was submitted stays readable: `flight`, `queue` and `open` are left as they are.
-        let poison = e.poison(self.opener.dir());
-        self.monitor.note_poison(&poison);
-        state.poison = mutant!(Some(poison.clone()), Poison => None);
-        self.changed.notify_all();
-        self.work.notify_all();
-        let waiters = mutant!(
-            state.take_all_waiters(),
-            PoisonWakesFew => state.flight.take().into_iter().map(|flight| flight.waiters).collect()
-        );
-        Failed { poison, waiters, line: state.line.take_all() }
-    }
-
-    /// Poisons the log after a thread that it depends on has panicked, for example in an observer or a summarizer. No
-    /// one may wait for that thread.
-    pub(crate) fn abandon(&self, thread: &str) {
-        let mut state = self.state.lock();
-        state.flushing = false;
-        if state.poison.is_some() {
-            self.changed.notify_all();
-            return;
-        }
-        let panicked = std::io::Error::other(format!("{thread} panicked; the panic message says why"));
-        let why = Error::io("continue without a thread in", self.opener.dir(), panicked);
-        let failed = self.fail(&mut state, &why);
-        drop(state);
-        self.spread(failed, &why);
-    }
-
-    /// Poisons the log because of something that happened off the commit path.
-    pub(super) fn give_up(&self, why: &Error) {
-        let mut state = self.state.lock();
-        if state.poison.is_some() {
-            return;
-        }
-        let failed = self.fail(&mut state, why);
-        drop(state);
-        self.spread(failed, why);
-    }
-
-    /// Tells everyone that the log is poisoned; without a lock, because wakers and observers are foreign code.
-    fn spread(&self, failed: Failed, why: &Error) {
-        failed.tell_and(|| self.options.observed.notify(|o| o.poisoned(why)));
-    }
-
-    /// Poisons the log because an invariant of the commit path does not hold, so what is durable is no longer known.
-    /// Returns the error for callers.
-    #[cold]
-    pub(super) fn broken(&self, state: &mut MutexGuard<'_, State>, what: &'static str) -> Error {
-        if let Some(poison) = &state.poison {
-            return poison.clone();
-        }
-        let broken = Error::internal(what);
-        let failed = self.fail(state, &broken);
-        MutexGuard::unlocked(state, || self.spread(failed, &broken));
-        broken.poison(self.opener.dir())
-    }
-
-    /// Stages a marker block if the newest block needs one and there is room for it. Returns whether it did.
-    pub(super) fn stage_marker(&self, state: &mut State) -> bool {
-        if mutant!(!state.unwitnessed || state.has_work(), Marker => true) {
-            return false;
-        }
-        state.unwitnessed = false;
-        // Where the segment was left for want of room, the superblock says what is durable.
-        let Some(segment) = state.current.clone() else { return false };
-        if state.tail.plus(marker_len(&segment)) > segment.limit() {
-            return false;
-        }
-        let (seq, lsn, buffer) = (state.take_seq(), state.tail, state.buffer());
-        state.open = Some(StagedBlock::new(seq, BlockKind::Marker, segment, lsn, buffer));
-        // No batch may join it, whoever gets the lock before it is flushed.
-        state.close_open();
-        self.monitor.note_oldest_write(state.oldest_write());
-        true
-    }
-}
-
-/// Writes a block, preceded by its segment's header page if it is the first.
-#[inline]
-fn put(d: &Departure, block: &[u8]) -> Result<()> {
-    let header = || if d.starts_segment() { write_header_page(&d.segment, d.before) } else { Ok(()) };
-    if !d.is_moved {
-        header()?;
-    }
-    write_block(&d.segment, d.lsn, block, d.early.as_ref())?;
-    // It ends the segment in which a killed process would leave the same block.
-    if d.is_moved { header() } else { Ok(()) }
-}
-
-impl State {
-    /// Closes the next block and puts it in flight.
-    #[inline(always)]
-    fn depart(&mut self, by: Flusher, durable: Lsn, now: u32) -> Option<Departure> {
-        let before = self.tip;
-        let block = self.take_off()?;
-        block.time = block.segment.date(now);
-        let early = Early::of(block, durable, before.digest);
-        let digest = block.close(mutant!(durable, DurableInBlock => Lsn::ZERO), before.digest);
-        let after = Tip { segment: Some(block.segment.id()), end: block.padded_end(), digest };
-        Some(Departure { early, ..Departure::of(block, by, before, after) })
     }
 }

@@ -1,72 +1,129 @@
-//! Lets threads whose block has just become durable come back with their next batch before the next block leaves.
+//! Linger: after a flush, the committer briefly waits for the woken writers to submit again.
 //!
-//! Writers that do nothing else are back within microseconds. Without this they would split into two halves, each waiting for the other one's sync.
-//! The committer flushes for them: a caller that led would itself not be back.
+//! Writers in a tight loop are back within microseconds. Without the delay they would split into
+//! two groups, each waiting for the other's sync. The committer leads in this mode, because a
+//! caller that led could not submit its own next batch.
 //!
 //! ```text
-//!  sync of block 7   | wake 8 writers |.. they wait again ..| sync of block 8: all of them
-//!                                      <-- the committer yields its processor
+//!  sync of block 7   | wake 8 writers |.. they submit again ..| sync of block 8: all 8 writers
+//!                                      <-- the committer yields the CPU
 //! ```
 
 use std::time::{Duration, Instant};
 
-use super::flush::{Departure, Flusher};
-use super::linger_backoff::Habit;
-use super::pipeline::Pipeline;
-use super::staging::{Rest, State};
-use super::waiter::Waiters;
-use crate::util::sync::atomic::Ordering;
+use crate::util::sync::atomic::{AtomicU64, Ordering};
 use crate::util::sync::{has_passed, thread};
 
-/// Who has not come back after so long has something else to do.
-const MOMENT: Duration = Duration::from_micros(40);
+/// A writer that has not come back after this long is busy with something else.
+const WINDOW: Duration = Duration::from_micros(40);
 
-impl Pipeline {
-    /// Whether the committer flushes although threads wait: several of them, which then find each other in one block; or one that must not hang
-    /// with its disk, as the committer has a deputy.
+/// After each unsuccessful linger the backoff doubles, up to this many blocks.
+const MAX_BACKOFF: u32 = 1024;
+
+/// The minimum backoff, in blocks, when other threads compete for the CPU.
+const BUSY_BACKOFF: u32 = 64;
+
+/// Counts how often a thread has begun to wait for its block. Readable without a lock.
+#[derive(Debug, Default)]
+pub(super) struct WaitCounter(AtomicU64);
+
+impl WaitCounter {
+    /// The caller must hold the commit lock, which saves an atomic read-modify-write.
     #[inline]
-    pub(super) fn is_left_to_committer(&self, state: &State) -> bool {
-        self.options.threads && state.committer != Rest::Away && (state.is_crowded || state.next_is_limited())
+    pub(super) fn increment(&self) {
+        self.0.store(self.get() + 1, Ordering::Relaxed);
     }
 
-    /// Notes whether several threads, and nothing foreign, wait for this block, which is durable, and the next. Then the committer flushes for them, so
-    /// that they find each other in one block. With a standby one thread counts as several: the committer flushes for it anyway.
-    pub(super) fn note_crowd(&self, state: &mut State, done: &Waiters, durable: &Departure) {
-        let leader = usize::from(durable.by == Flusher::Caller);
-        let next = state.front_waiters().map_or(0, |next| next.threads());
-        let are_several = leader + done.threads() + next > 1;
-        let is_foreign = done.has_others() || self.options.observed.is_set();
-        let is_allowed = state.habit.allows_committer();
-        state.is_crowded = is_allowed && !is_foreign && (are_several || durable.segment.file.is_limited());
+    #[inline]
+    pub(super) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
+}
 
-    /// Number of times that a thread began to wait for its block.
-    pub(super) fn waits_begun(&self) -> u64 {
-        self.waits_begun.load(Ordering::Relaxed)
+/// Yields while the `woken` threads come back to wait for the next block, for at most `limit`.
+/// `before` is the value of `waits` before they were woken.
+pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Duration, backoff: &mut Backoff) {
+    if woken == 0 || !backoff.should_linger() {
+        return;
     }
-
-    /// Waits while the threads that were woken come back to wait again, but no longer than `most`. Before they were woken, `before` waits had begun.
-    pub(super) fn gather(&self, woken: usize, before: u64, most: Duration, habit: &mut Habit) {
-        if woken == 0 || !habit.is_worth_it() {
-            return;
+    let woken = woken as u64;
+    let (mut now, mut seen) = (Instant::now(), 0);
+    let (end, mut until) = (now + limit, now + WINDOW);
+    while seen < woken && !has_passed(until.min(end)) {
+        thread::yield_now();
+        let returned = waits.get() - before;
+        let (new, yielded_at) = (returned - seen, std::mem::replace(&mut now, Instant::now()));
+        let used_by_writers = WINDOW / 4 * u32::try_from(new).unwrap_or(u32::MAX);
+        if now.duration_since(yielded_at) > used_by_writers + 4 * WINDOW {
+            // Unrelated threads got the CPU, and they may keep it for longer than a sync takes.
+            return backoff.record(false, true);
         }
-        let woken = woken as u64;
-        let (mut now, mut seen) = (Instant::now(), 0);
-        let (end, mut until) = (now + most, now + MOMENT);
-        while seen < woken && !has_passed(until.min(end)) {
-            thread::yield_now();
-            let came = self.waits_begun() - before;
-            let (new, yielded) = (came - seen, std::mem::replace(&mut now, Instant::now()));
-            let theirs = MOMENT / 4 * u32::try_from(new).unwrap_or(u32::MAX);
-            if now.duration_since(yielded) > theirs + 4 * MOMENT {
-                // It was not they who had the processor. Others may keep it for longer than a sync takes.
-                return habit.learn(false, true);
-            }
-            if new > 0 {
-                // Without the last few the block may leave sooner.
-                (seen, until) = (came, now + if 4 * came >= 3 * woken { MOMENT / 4 } else { MOMENT });
+        if new > 0 {
+            // Once three quarters are back, wait less for the stragglers.
+            (seen, until) = (returned, now + if 4 * returned >= 3 * woken { WINDOW / 4 } else { WINDOW });
+        }
+    }
+    backoff.record(2 * seen >= woken, false);
+}
+
+/// Exponential backoff that suspends lingering while it does not pay.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Backoff {
+    /// The number of blocks until the next linger.
+    remaining: u32,
+    /// The length of the last backoff, in blocks.
+    length: u32,
+    /// The last linger found the CPUs busy with other threads.
+    is_busy: bool,
+}
+
+impl Backoff {
+    /// Counts a durable block. Returns whether the committer may lead the next flush for waiting
+    /// threads: on a busy machine, each extra thread that takes part in a flush delays it.
+    pub(super) fn tick(&mut self) -> bool {
+        self.remaining = self.remaining.saturating_sub(1);
+        self.remaining == 0 || !self.is_busy
+    }
+
+    fn should_linger(&self) -> bool {
+        self.remaining == 0
+    }
+
+    /// Records the outcome of a linger.
+    fn record(&mut self, came_back: bool, is_busy: bool) {
+        let longer = (self.length * 2).clamp(if is_busy { BUSY_BACKOFF } else { 2 }, MAX_BACKOFF);
+        self.length = if came_back && !is_busy { self.length / 2 } else { longer };
+        (self.remaining, self.is_busy) = (self.length, is_busy);
+    }
+}
+
+#[cfg(all(test, not(shuttle)))]
+mod tests {
+    use super::*;
+
+    /// Simulates 1000 blocks in which every linger has the given outcome. Returns the number of
+    /// lingers, and the number of blocks that the committer may lead.
+    fn simulate(backoff: &mut Backoff, came_back: bool, is_busy: bool) -> (usize, usize) {
+        let (mut lingers, mut allowed) = (0, 0);
+        for _ in 0..1000 {
+            allowed += usize::from(backoff.tick());
+            if backoff.should_linger() {
+                backoff.record(came_back, is_busy);
+                lingers += 1;
             }
         }
-        habit.learn(2 * seen >= woken, false);
+        (lingers, allowed)
+    }
+
+    #[test]
+    fn lingering_backs_off_while_it_does_not_pay() {
+        let mut backoff = Backoff::default();
+        assert_eq!(simulate(&mut backoff, true, false), (1000, 1000));
+        assert_eq!(simulate(&mut backoff, false, false), (9, 1000));
+        let mut backoff = Backoff::default();
+        assert_eq!(simulate(&mut backoff, false, true), (5, 5));
+        // Lingering resumes once the machine has been quiet for a while.
+        let [_, _, _, last] = [(); 4].map(|()| simulate(&mut backoff, true, false));
+        assert_eq!(last, (1000, 1000));
     }
 }

@@ -1,100 +1,97 @@
-//! The commit path of one log.
+//! The commit path of one log: its shared state, staging a batch, and waiting for durability.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Instant;
 
+use super::batch::{Batch, Placement};
+use super::compression::BlockCompressor;
+use super::linger::WaitCounter;
+use super::state::{Attempts, BlockSeq, CommitterState, Position, State, Subscriber};
+use super::unsynced::WriteLock;
+use super::waiter::Outcome;
 use crate::error::{Error, Result};
-use crate::format::align_up;
-use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::io::{Opener, Watchdog};
 use crate::lsn::Lsn;
 use crate::util::clock::Clock;
+use crate::util::sync::atomic::AtomicBool;
+use crate::util::sync::thread::JoinHandle;
+use crate::util::sync::{Condvar, Mutex, MutexGuard};
 use crate::wal::codec::Decoder;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
-use crate::wal::reentrancy::Duty;
+use crate::wal::reentrancy::ThreadRole;
 use crate::wal::segment::{Progress, Record, Segment, SegmentSource, SpacePool, Tip};
-use crate::wal::stall_detector::{AtWork, Monitor};
+use crate::wal::stall_detector::{Monitor, WorkGuard};
 
-use super::batch::Batch;
-use super::compression::Packing;
-use super::linger_backoff::Habit;
-use super::panic_guard::PanicGuard;
-use super::staging::{BlockSeq, Next, Rest, StagedBlock, State};
-use super::submit::{Placement, Tried};
-use super::subscribers::Subscribers;
-use super::wait_queue::{Line, Turn};
-use super::waiter::{Outcome, TaskSlot};
-use super::write_lock::Pen;
-use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::util::sync::thread::JoinHandle;
-use crate::util::sync::{Condvar, Mutex, MutexGuard};
+/// The internal error for a waiter whose block cannot be found.
+pub(super) const BATCH_LOST: &str = "a batch is neither durable nor in a block";
 
 /// The commit path of one log.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
+    /// The commit lock.
     pub(super) state: Mutex<State>,
-    pub(super) pen: Pen,
-    pub(super) packing: Packing,
-    /// Signalled when something changes that threads outside the waiter lists may wait for: space, the next segment,
-    /// the durable LSN, the end.
+    pub(super) write_lock: WriteLock,
+    pub(super) compressor: BlockCompressor,
+    /// Wakes threads that wait for something other than one block: buffer space, the next segment,
+    /// a higher durable LSN, or the end of the log.
     pub(super) changed: Condvar,
-    /// Signalled when the committer has something to do.
+    /// Wakes the committer.
     pub(super) work: Condvar,
     pub(super) progress: Arc<Progress>,
-    /// Number of times that a thread began to wait for its block; written under the commit lock.
-    pub(super) waits_begun: AtomicU64,
+    pub(super) waits: WaitCounter,
     pub(super) committer_started: AtomicBool,
     pub(super) committer: Mutex<Option<JoinHandle<()>>>,
-    /// Takes the committer's place if that hangs.
-    pub(super) deputy: Mutex<Option<JoinHandle<()>>>,
-    pub(super) watch: Arc<Watchdog>,
+    /// The thread that replaces the committer if that stalls.
+    pub(super) watchdog_thread: Mutex<Option<JoinHandle<()>>>,
+    pub(super) watchdog: Arc<Watchdog>,
     pub(super) options: Checked,
     pub(super) opener: Opener,
     pub(crate) counters: Arc<Counters>,
     pub(super) monitor: Arc<Monitor>,
-    /// The segment manager, held and run here: see [`SegmentSource`].
+    /// The segment manager, which the commit path owns and runs.
     pub(super) segments: Arc<dyn SegmentSource>,
     pub(super) manager: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The place of a batch, and the block that it is in.
+/// The LSNs assigned to a batch, and the block that holds it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Placed {
+pub(super) struct Assigned {
     pub(super) seq: BlockSeq,
     pub(super) at: Placement,
 }
 
-/// The outcome of an attempt to give a batch its place.
+/// The outcome of an attempt to stage a batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Staged {
-    Placed(Placed),
-    Lacks(Lack),
+    Assigned(Assigned),
+    Blocked(Blocked),
 }
 
-/// What a batch must wait for.
+/// The reason why a batch cannot be staged yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lack {
-    /// Tasks in the line come first.
-    Turn,
-    /// Too much is staged.
+pub(super) enum Blocked {
+    /// Tasks in the wait queue come first.
+    Queue,
+    /// The staging area is full.
     Space,
     /// The next segment is not ready.
     Segment,
 }
 
-/// The starting state of a commit path.
+/// The arguments of [`Pipeline::new`].
 pub(crate) struct PipelineParts {
     pub(crate) options: Checked,
     pub(crate) opener: Opener,
     pub(crate) counters: Arc<Counters>,
     pub(crate) monitor: Arc<Monitor>,
-    /// Has the same durable LSN as `tip`.
+    /// Must have the same durable LSN as `tip`.
     pub(crate) progress: Arc<Progress>,
     pub(crate) segments: Arc<dyn SegmentSource>,
-    /// Where the log continues: in `current`, if recovery left a writable segment, otherwise in the next one.
+    /// The end of the log.
     pub(crate) tip: Tip,
+    /// The segment to continue in, if recovery has left a writable one.
     pub(crate) current: Option<Arc<Segment>>,
 }
 
@@ -102,44 +99,17 @@ impl Pipeline {
     pub(crate) fn new(parts: PipelineParts) -> Self {
         let PipelineParts { options, opener, counters, monitor, progress, segments, tip, current } = parts;
         Pipeline {
-            state: Mutex::new(State {
-                tip,
-                flight: None,
-                queue: VecDeque::new(),
-                open: None,
-                current,
-                tail: tip.end,
-                submitted: tip.end,
-                next: Next::Wanted,
-                next_seq: BlockSeq(1),
-                staged: 0,
-                flushing: false,
-                sync_by: None,
-                unwitnessed: false,
-                poison: None,
-                closed: false,
-                stopping: false,
-                committer: Rest::Short,
-                committers: 0,
-                is_crowded: false,
-                habit: Habit::default(),
-                arrived: Instant::now(),
-                segment_missed: None,
-                tried: Tried::default(),
-                line: Line::default(),
-                followers: Subscribers::default(),
-                buffers: Vec::new(),
-            }),
-            pen: Pen::default(),
-            packing: Packing::default(),
+            state: Mutex::new(State::new(tip, current)),
+            write_lock: WriteLock::default(),
+            compressor: BlockCompressor::default(),
             changed: Condvar::new(),
             work: Condvar::new(),
             progress,
-            waits_begun: AtomicU64::new(0),
+            waits: WaitCounter::default(),
             committer_started: AtomicBool::new(false),
             committer: Mutex::new(None),
-            deputy: Mutex::new(None),
-            watch: Arc::default(),
+            watchdog_thread: Mutex::new(None),
+            watchdog: Arc::default(),
             options,
             opener,
             counters,
@@ -149,7 +119,7 @@ impl Pipeline {
         }
     }
 
-    /// Everything below is durable.
+    /// The durable LSN: everything below it is durable.
     #[inline]
     pub(crate) fn durable(&self) -> Lsn {
         self.progress.durable()
@@ -165,84 +135,27 @@ impl Pipeline {
         self.options.max_body
     }
 
-    /// The next record goes here or above.
+    /// A lower bound for the LSN of the next record.
     pub(crate) fn end(&self) -> Lsn {
-        if self.opener.is_here() { self.state.lock().end() } else { self.durable() }
+        if self.opener.is_here() { self.state.lock().staging().end() } else { self.durable() }
     }
 
     /// Bytes submitted and not yet written.
     pub(crate) fn staged_bytes(&self) -> u64 {
-        self.state.lock().staged
-    }
-
-    /// Hands over the requested segment, or the error that it could not be made. Returns the tasks that it serves, to be woken when nothing is
-    /// locked any more.
-    #[must_use]
-    pub(super) fn offer(&self, segment: Result<Arc<Segment>>) -> Vec<Arc<TaskSlot>> {
-        let mut state = self.state.lock();
-        if matches!(state.next, Next::Doubtful) {
-            state.next = Next::Wanted;
-            let first = state.current.as_ref().map_or(state.tail, |segment| segment.limit());
-            drop(state);
-            segment.into_iter().for_each(|segment| self.segments.discard(segment));
-            self.segments.request(first, SpacePool::Ordinary);
-            return Vec::new();
-        }
-        state.next = match segment {
-            Ok(segment) => Next::Ready(segment),
-            Err(e) => Next::Failed(e),
-        };
-        state.segment_missed = None;
-        self.monitor.note_oldest_write(state.oldest_write());
-        self.changed.notify_all();
-        state.call_line(self.options.max_staged)
-    }
-
-    /// The batch staged last need not be durable at once, unless an earlier one must be, or much has gathered.
-    pub(super) fn sync_later(&self, state: &mut State) {
-        if state.staged >= self.options.max_staged / 2 {
-            self.have_it_flushed(state);
-        } else if state.queue.is_empty() && state.open.as_ref().is_some_and(|open| open.batches == 1) {
-            state.sync_by = Some(Instant::now() + self.options.sync_every);
-            self.monitor.note_oldest_write(state.oldest_write());
-            // It sleeps until then.
-            self.work.notify_one();
-        } else if state.sync_by.is_none() {
-            // What it joins may have been submitted to wait for whoever comes next.
-            self.have_it_flushed(state);
-        }
-    }
-
-    /// Makes a batch durable and returns the address of its first record. A submit that is waited for does the same, but takes the lock
-    /// twice.
-    pub(crate) fn commit(self: &Arc<Self>, batch: &Batch) -> Result<Lsn> {
-        self.check(batch)?;
-        self.start_committer()?;
-        let mut state = self.state.lock();
-        self.may_wait(&state)?;
-        let placed = self.stage::<Error>(&mut state, batch, SpacePool::Ordinary, &mut || Ok(()))?;
-        self.wait_staged(state, placed.seq, placed.at.end)?;
-        self.run_inline();
-        Ok(placed.at.first)
-    }
-
-    pub(super) fn run_inline(&self) {
-        if !self.options.threads {
-            self.manage_pending();
-        }
+        self.state.lock().staging().bytes()
     }
 
     /// The record at `lsn`, if it is submitted and not yet durable.
     pub(crate) fn find_staged(&self, lsn: Lsn) -> Result<Option<Record>> {
-        // Decoded after the lock is released: a codec is foreign code.
         self.opener.check()?;
-        let found = self.state.lock().find(lsn);
+        let found = self.state.lock().staging().find(lsn);
+        // Decode after unlocking, because a codec is user code.
         found.map(|(record, segment)| segment.decode(record, &self.options.decoder)).transpose()
     }
 
-    /// An empty batch for the log's codec.
+    /// An empty batch that uses the log's codec.
     pub(crate) fn batch(&self) -> Batch {
-        Batch::through(self.options.encoder.clone())
+        Batch::with_encoder(self.options.encoder.clone())
     }
 
     pub(crate) fn decoder(&self) -> &Decoder {
@@ -253,39 +166,48 @@ impl Pipeline {
         &self.options.clock
     }
 
-    /// Whether this handle can still be written to.
+    /// Fails if the log is poisoned or closed, or belongs to another process.
     pub(crate) fn check_usable(&self) -> Result<()> {
         self.opener.check()?;
-        usable(&self.state.lock())
+        self.state.lock().status().check_writable()
     }
 
-    /// Announces work by a thread other than the committer, until the guard is dropped: one of the log's threads must
-    /// notice if it hangs.
-    pub(crate) fn begin_work(&self) -> AtWork<'_> {
+    /// Announces I/O by a thread other than the committer, until the guard is dropped, so that one
+    /// of the log's threads notices if it stalls.
+    pub(crate) fn begin_work(&self) -> WorkGuard<'_> {
         self.monitor.begin_work(|| {
             let state = self.state.lock();
-            if state.committer == Rest::Endless {
+            if state.leader().committer() == CommitterState::Parked {
                 self.work.notify_one();
             } else {
-                // It checks again by itself, unless it hangs.
+                // The committer will check by itself, unless it has stalled too.
                 self.segments.watch_for_stalls();
             }
         })
     }
 
-    /// Guard for a thread that others wait for: if the thread panics, the log is poisoned and all waiters are
-    /// informed. So an assertion about the commit path's own state poisons the log.
-    ///
-    /// Must be created before the commit lock is taken, so that it is dropped after the lock.
-    pub(super) fn panic_guard(&self, thread: &'static str) -> PanicGuard<impl FnMut()> {
-        PanicGuard { panicked: move || self.abandon(thread) }
-    }
-
-    /// The error if a thread could not be started.
-    pub(super) fn no_thread(&self, e: std::io::Error) -> Error {
+    /// The error for a thread that could not be started.
+    pub(super) fn spawn_error(&self, e: std::io::Error) -> Error {
         Error::io("start a thread for", self.opener.dir(), e)
     }
+}
 
+/// Staging a batch.
+impl Pipeline {
+    /// Makes a batch durable and returns the LSN of its first record. Equivalent to submitting it
+    /// and waiting for the ticket, but takes the commit lock once instead of twice.
+    pub(crate) fn commit(self: &Arc<Self>, batch: &Batch) -> Result<Lsn> {
+        self.check(batch)?;
+        self.start_committer()?;
+        let mut state = self.state.lock();
+        self.may_wait(&state)?;
+        let assigned = self.stage::<Error>(&mut state, batch, SpacePool::Ordinary, &mut || Ok(()))?;
+        self.wait_staged(state, assigned.seq, assigned.at.end())?;
+        self.manage_inline();
+        Ok(assigned.at.lsn())
+    }
+
+    /// Rejects a batch that this log can never accept.
     #[inline]
     pub(super) fn check(&self, batch: &Batch) -> Result<()> {
         self.opener.check()?;
@@ -303,25 +225,25 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Gives a batch its place, as [`Pipeline::try_stage`]; waits until that is possible.
+    /// Like [`Pipeline::try_stage`], but blocks until the batch can be staged.
     pub(super) fn stage<E: From<Error>>(
         &self,
         state: &mut MutexGuard<'_, State>,
         batch: &Batch,
         pool: SpacePool,
         admit: &mut impl FnMut() -> Result<(), E>,
-    ) -> Result<Placed, E> {
-        let mut tried = Tried::Nothing;
+    ) -> Result<Assigned, E> {
+        let mut attempts = Attempts::None;
         loop {
-            match self.try_stage(state, batch, pool, &mut tried, admit)? {
-                Staged::Placed(placed) => return Ok(placed),
-                Staged::Lacks(Lack::Turn | Lack::Space) => {
+            match self.try_stage(state, batch, pool, &mut attempts, admit)? {
+                Staged::Assigned(assigned) => return Ok(assigned),
+                Staged::Blocked(Blocked::Queue | Blocked::Space) => {
                     self.may_wait(state)?;
                     self.counters.space_waits.add(1);
                     self.wait_for_space(state);
                 }
-                Staged::Lacks(Lack::Segment) => {
-                    self.opener.may_wait_for(Duty::Segments)?;
+                Staged::Blocked(Blocked::Segment) => {
+                    self.opener.may_wait_for(ThreadRole::SegmentManager)?;
                     self.counters.segment_waits.add(1);
                     self.wait_for_segment(state);
                 }
@@ -329,147 +251,156 @@ impl Pipeline {
         }
     }
 
-    /// As [`Pipeline::try_stage`], for a caller that does not block: tasks that stand in the line before it are served first.
-    pub(super) fn stage_in_turn<E: From<Error>>(
+    /// Like [`Pipeline::try_stage`], but tasks that are ahead in the wait queue are served first.
+    pub(super) fn stage_in_order<E: From<Error>>(
         &self,
         state: &mut MutexGuard<'_, State>,
         batch: &Batch,
         pool: SpacePool,
-        position: Option<Turn>,
-        tried: &mut Tried,
+        position: Option<Position>,
+        attempts: &mut Attempts,
         admit: &mut impl FnMut() -> Result<(), E>,
     ) -> Result<Staged, E> {
-        usable(state)?;
-        if !batch.is_empty() && !state.line.is_turn_of(position) {
-            return Ok(Staged::Lacks(Lack::Turn));
+        state.status().check_writable()?;
+        if !batch.is_empty() && !state.wait_queue().may_proceed(position) {
+            return Ok(Staged::Blocked(Blocked::Queue));
         }
-        self.try_stage(state, batch, pool, tried, admit)
+        self.try_stage(state, batch, pool, attempts, admit)
     }
 
-    /// Copies a batch into the open block, opening a block or taking the next segment as needed, if all of that is
-    /// there. `admit` is called right before the copy. A batch that is not admitted opens no block. The lock is not
-    /// released, unless an invariant is broken.
+    /// Copies a batch into the open block, opening a block or rotating the segment as needed.
+    ///
+    /// `admit` is called right before the copy, and a batch that it rejects opens no block. The
+    /// commit lock is held throughout, unless an invariant is violated.
     #[inline]
     fn try_stage<E: From<Error>>(
         &self,
         state: &mut MutexGuard<'_, State>,
         batch: &Batch,
         pool: SpacePool,
-        tried: &mut Tried,
+        attempts: &mut Attempts,
         admit: &mut impl FnMut() -> Result<(), E>,
     ) -> Result<Staged, E> {
         let len = batch.size_in_log();
         loop {
-            usable(state)?;
+            state.status().check_writable()?;
             if batch.is_empty() {
                 admit()?;
-                // As durable as everything submitted before: it belongs to the newest block.
-                let at = Placement { segment: None, first: state.end(), end: state.submitted };
-                return Ok(Staged::Placed(Placed { seq: state.newest_seq(), at }));
+                let (seq, at) = state.staging().empty_batch();
+                return Ok(Staged::Assigned(Assigned { seq, at }));
             }
             if !self.has_space(state, len, pool) {
-                return Ok(Staged::Lacks(Lack::Space));
+                return Ok(Staged::Blocked(Blocked::Space));
             }
-            let open = state.open.as_mut().filter(|b| pool.may_use(b.segment.pool));
-            let copied = if let Some(open) = open.filter(|b| b.has_room(len, self.most_in_block(pool))) {
+            if state.staging().can_append(len, pool, self.max_block_body(pool)) {
                 admit()?;
-                open.append(batch).map(|first| (open.seq, first))
-            } else if let Some(segment) = self.segment_for_a_block(state, len, pool) {
+            } else if let Some(segment) = state.segment_for_new_block(len, pool) {
                 admit()?;
-                self.open_block(state, segment, batch)
-            } else if self.next_segment(state, len, pool, tried)? {
+                state.open_block(segment);
+                self.monitor.note_oldest_write(state.oldest_write());
+            } else if self.rotate(state, len, pool, attempts)? {
                 continue;
             } else {
-                return Ok(Staged::Lacks(Lack::Segment));
+                return Ok(Staged::Blocked(Blocked::Segment));
+            }
+            return match state.staging_mut().append(batch) {
+                Some((seq, at)) => Ok(Staged::Assigned(Assigned { seq, at })),
+                None => Err(self
+                    .poison_internal(state, "a batch's record count does not match its contents")
+                    .into()),
             };
-            let Some((seq, first)) = copied else {
-                return Err(self.broken(state, "a batch does not hold as many records as it counts").into());
-            };
-            state.staged += len;
-            state.submitted = first.plus(len);
-            let segment = state.open.as_ref().map(|block| block.segment.id());
-            let at = Placement { segment, first, end: first.plus(len) };
-            return Ok(Staged::Placed(Placed { seq, at }));
         }
     }
 
-    /// Whether a batch of `len` bytes may be staged. One that frees space is small, and does not wait behind those that fill the log: by then its
-    /// records would be out of date.
+    /// Whether a batch of `len` bytes may be staged. A batch that frees disk space is small and is
+    /// exempt from backpressure: its records would be out of date after waiting behind other
+    /// writers.
     fn has_space(&self, state: &State, len: u64, pool: SpacePool) -> bool {
-        pool == SpacePool::Reserve || state.has_space(len, self.options.max_staged)
+        pool == SpacePool::Reserve || state.staging().has_space(len, self.options.max_staged)
     }
 
-    /// What a block may hold for another batch to join it. On a full disk an open copies the last block into the reserve, which has room for as much
-    /// as is staged otherwise.
-    fn most_in_block(&self, pool: SpacePool) -> u64 {
+    /// The size up to which batches may join a block. On a full disk, recovery copies the last
+    /// block into the reserve, which is sized for `max_staged`; batches that are exempt from
+    /// backpressure must not grow a block beyond that.
+    fn max_block_body(&self, pool: SpacePool) -> u64 {
         match pool {
             SpacePool::Ordinary => self.options.max_body,
             SpacePool::Reserve => self.options.max_body.min(self.options.max_staged),
         }
     }
 
-    /// What is missing for a batch of `len` bytes, if anything is.
-    pub(super) fn lacks(
+    /// The reason why a batch of `len` bytes could not be staged now, if there is one.
+    pub(super) fn would_block(
         &self,
         state: &mut State,
         len: u64,
         pool: SpacePool,
-        tried: &mut Tried,
-    ) -> Result<Option<Lack>> {
+        attempts: &mut Attempts,
+    ) -> Result<Option<Blocked>> {
         if !self.has_space(state, len, pool) {
-            return Ok(Some(Lack::Space));
+            return Ok(Some(Blocked::Space));
         }
-        let open = state.open.as_ref();
-        let begin = open.map_or(state.tail, StagedBlock::padded_end);
-        let end = begin.plus(BLOCK_HEADER as u64 + len);
-        let in_open = open.is_some_and(|block| {
-            pool.may_use(block.segment.pool) && block.has_room(len, self.most_in_block(pool))
-        });
-        let in_current = state.current.as_ref().is_some_and(|s| pool.may_use(s.pool) && end <= s.limit());
-        let in_next = matches!(&state.next, Next::Ready(next) if holds_block(next, len));
-        if in_open || in_current || in_next {
-            return Ok(None);
-        }
-        let got = self.next_segment(state, len, pool, tried)?;
-        Ok((!got).then_some(Lack::Segment))
+        let (staging, rotation) = (state.staging(), state.rotation());
+        let fits = staging.can_append(len, pool, self.max_block_body(pool))
+            || rotation.current_with_space(staging.next_block_start(), len, pool).is_some()
+            || rotation.next_has_space(len);
+        Ok((!fits && !self.rotate(state, len, pool, attempts)?).then_some(Blocked::Segment))
     }
 
-    /// Refuses to wait for a flush that this thread owns: see [`Duty`].
+    /// Rotates to the next segment for a batch of `len` bytes. If that segment is not ready, raises
+    /// the priority of its preparation and returns `false`.
+    fn rotate(&self, state: &mut State, len: u64, pool: SpacePool, attempts: &mut Attempts) -> Result<bool> {
+        self.progress.note_batch(len);
+        if state.rotate(len, pool, attempts, &*self.segments)? {
+            return Ok(true);
+        }
+        self.monitor.note_oldest_write(state.oldest_write());
+        if self.options.threads {
+            self.progress.set_hurry(true);
+        }
+        Ok(false)
+    }
+
+    /// Wakes the committer to flush the staged blocks, unless there is a leader already.
+    pub(super) fn request_flush(&self, state: &mut State) {
+        state.leader_mut().cancel_sync_delay();
+        if !state.leader().is_held() && state.staging().has_work() {
+            self.work.notify_one();
+        }
+    }
+
+    /// Delays the sync of the batch staged last, unless an earlier batch needs it now or the
+    /// staging area is half full.
+    pub(super) fn request_delayed_flush(&self, state: &mut State) {
+        if state.staging().bytes() >= self.options.max_staged / 2 {
+            self.request_flush(state);
+        } else if state.staging().has_single_batch() {
+            state.leader_mut().delay_sync(Instant::now() + self.options.sync_every);
+            self.monitor.note_oldest_write(state.oldest_write());
+            // The committer must set its timeout to the new deadline.
+            self.work.notify_one();
+        } else if state.leader().sync_deadline().is_none() {
+            // The earlier batches may have been submitted with `Flush::WithNext`, so no flush is
+            // scheduled yet.
+            self.request_flush(state);
+        }
+    }
+}
+
+/// Waiting.
+impl Pipeline {
+    /// Fails if this thread is the flush leader, which would wait for itself: see [`ThreadRole`].
     pub(super) fn may_wait(&self, state: &State) -> Result<()> {
-        if state.flushing { self.opener.may_wait_for(Duty::Flush) } else { Ok(()) }
+        if state.leader().is_held() { self.opener.may_wait_for(ThreadRole::FlushLeader) } else { Ok(()) }
     }
 
     fn wait_for_space(&self, state: &mut MutexGuard<'_, State>) {
-        if self.options.threads || state.flushing {
-            // What is staged may have been submitted to be flushed by a caller that does not come.
-            self.have_it_flushed(state);
+        if self.options.threads || state.leader().is_held() {
+            // The staged batches may have been left to a caller that never waits for them.
+            self.request_flush(state);
             self.changed.wait(state);
         } else {
-            self.flush_here(state);
-        }
-    }
-
-    /// Waits until something is durable, or the log has ended. Without threads of its own, the log is flushed by whoever waits.
-    pub(super) fn wait_for_progress(&self, state: &mut MutexGuard<'_, State>) {
-        if self.options.threads || state.flushing || !state.has_work() {
-            self.changed.wait(state);
-        } else {
-            self.flush_here(state);
-        }
-    }
-
-    fn flush_here(&self, state: &mut MutexGuard<'_, State>) {
-        state.flushing = true;
-        let end = state.submitted;
-        // A failure reaches the caller as poison.
-        MutexGuard::unlocked(state, || drop(self.lead(self.state.lock(), end)));
-    }
-
-    /// Lets the committer flush what is staged, unless somebody flushes.
-    pub(super) fn have_it_flushed(&self, state: &mut State) {
-        state.sync_by = None;
-        if !state.flushing && state.has_work() {
-            self.work.notify_one();
+            self.flush_inline(state);
         }
     }
 
@@ -481,79 +412,25 @@ impl Pipeline {
         }
     }
 
-    /// Closes the open block. Gives the current segment, if it has room for a block with `len` bytes of records.
-    fn segment_for_a_block(&self, state: &mut State, len: u64, pool: SpacePool) -> Option<Arc<Segment>> {
-        state.close_open();
-        let end = state.tail.plus(BLOCK_HEADER as u64 + len);
-        state.current.clone().filter(|segment| pool.may_use(segment.pool) && end <= segment.limit())
-    }
-
-    /// Opens a block with its first batch; says where that lies.
-    #[inline]
-    fn open_block(&self, state: &mut State, segment: Arc<Segment>, batch: &Batch) -> Option<(BlockSeq, Lsn)> {
-        let (seq, lsn, buffer) = (state.take_seq(), state.tail, state.buffer());
-        state.sync_by = None;
-        let first =
-            state.open.insert(StagedBlock::new(seq, BlockKind::Data, segment, lsn, buffer)).append(batch)?;
-        self.monitor.note_oldest_write(state.oldest_write());
-        Some((seq, first))
-    }
-
-    /// Makes the next segment the current one, for a batch of `len` bytes. Returns whether it did; otherwise that segment is being made.
-    fn next_segment(&self, state: &mut State, len: u64, pool: SpacePool, tried: &mut Tried) -> Result<bool> {
-        self.progress.note_batch(len);
-        self.exchange(state, len, pool);
-        match std::mem::replace(&mut state.next, Next::Wanted) {
-            Next::Ready(segment) if pool.may_use(segment.pool) => {
-                state.tail = segment.first_lsn();
-                self.segments.request(segment.limit(), SpacePool::Ordinary);
-                state.current = Some(segment);
-                return Ok(true);
-            }
-            Next::Ready(segment) => {
-                let full = Error::io("allocate", &segment.path, std::io::ErrorKind::StorageFull.into());
-                state.next = Next::Ready(segment);
-                return Err(full);
-            }
-            Next::Failed(e) => {
-                let again = tried.after(&e, pool);
-                let first = state.current.as_ref().map_or(state.tail, |s| s.limit());
-                self.segments.request(first, again.unwrap_or(SpacePool::Ordinary));
-                if again.is_none() {
-                    return Err(e);
-                }
-            }
-            next @ (Next::Later | Next::Doubtful) => state.next = next,
-            Next::Wanted => {}
-        }
-        state.segment_missed.get_or_insert_with(Instant::now);
-        self.monitor.note_oldest_write(state.oldest_write());
-        if self.options.threads {
-            self.progress.set_hurry(true);
-        }
-        Ok(false)
-    }
-
-    /// Gives up the segments that have no block and are too small for this one, and asks for a larger one in their place. Left behind, they
-    /// would leave a gap between the addresses of two segments with blocks, which an open takes for a missing one.
-    fn exchange(&self, state: &mut State, len: u64, pool: SpacePool) {
-        let is_unused = |s: &Arc<Segment>| state.open.is_none() && s.first_lsn() == state.tail;
-        if state.current.as_ref().is_some_and(is_unused) {
-            self.segments.discard_later(state.leave_segments());
-            self.want_next(state);
-        } else if let Next::Ready(next) = &state.next
-            && pool.may_use(next.pool)
-            && !holds_block(next, len)
-        {
-            // Smaller batches still go into the segment in use.
-            let (first, next) = (next.first_lsn(), Arc::clone(next));
-            state.next = Next::Wanted;
-            self.segments.discard_later(vec![next]);
-            self.segments.request(first, SpacePool::Ordinary);
+    /// Waits until the state changes. In a log without threads, the waiting thread flushes instead.
+    fn wait_for_progress(&self, state: &mut MutexGuard<'_, State>) {
+        if self.options.threads || state.leader().is_held() || !state.staging().has_work() {
+            self.changed.wait(state);
+        } else {
+            self.flush_inline(state);
         }
     }
 
-    /// Blocks until block `seq`, which reaches at least to `end`, is durable; leads the flush if no thread does.
+    /// Flushes everything submitted so far on this thread. There must be no leader.
+    fn flush_inline(&self, state: &mut MutexGuard<'_, State>) {
+        state.leader_mut().acquire();
+        let end = state.staging().submitted();
+        // A failure poisons the log, which the caller checks next.
+        MutexGuard::unlocked(state, || drop(self.lead(self.state.lock(), end)));
+    }
+
+    /// Blocks until block `seq`, which extends at least to `end`, is durable. Leads the flush if
+    /// there is no leader.
     pub(super) fn wait_for(&self, seq: BlockSeq, end: Lsn) -> Result<()> {
         self.opener.check()?;
         if self.durable() >= end {
@@ -567,20 +444,20 @@ impl Pipeline {
         if self.durable() >= end {
             return Ok(());
         }
-        if let Some(poison) = &state.poison {
+        if let Some(poison) = state.status().poison() {
             return Err(poison.clone());
         }
-        if !state.flushing && !self.is_left_to_committer(&state) {
-            state.flushing = true;
+        if !state.leader().is_held() && !self.committer_should_lead(&state) {
+            state.leader_mut().acquire();
             return self.lead(state, end);
         }
         self.may_wait(&state)?;
-        self.have_it_flushed(&mut state);
-        let Some(waiters) = state.waiters(seq) else {
-            return Err(self.broken(&mut state, "a batch is neither durable nor in a block"));
+        self.request_flush(&mut state);
+        let Some(waiters) = state.staging_mut().waiters(seq) else {
+            return Err(self.poison_internal(&mut state, BATCH_LOST));
         };
         let gate = waiters.enter();
-        self.waits_begun.store(self.waits_begun() + 1, Ordering::Relaxed);
+        self.waits.increment();
         drop(state);
         match gate.wait() {
             Outcome::Done => Ok(()),
@@ -589,29 +466,37 @@ impl Pipeline {
         }
     }
 
-    /// Why a gate was opened as failed.
-    fn poison_error(&self) -> Error {
+    /// Blocks until the durable LSN is above `lsn`. Returns `false` if the log is closed first.
+    pub(crate) fn wait_durable_beyond(&self, lsn: Lsn) -> Result<bool> {
+        self.opener.check()?;
         let mut state = self.state.lock();
-        let poison = state.poison.clone();
-        poison
-            .unwrap_or_else(|| self.broken(&mut state, "waiters were told of a failure, but there was none"))
+        loop {
+            if let Poll::Ready(result) = self.check_durable_beyond(&state, lsn) {
+                return result;
+            }
+            self.may_wait(&state)?;
+            self.wait_for_progress(&mut state);
+        }
     }
-}
 
-/// Whether a segment without a block has room for one with `len` bytes of records.
-fn holds_block(segment: &Segment, len: u64) -> bool {
-    BLOCK_HEADER as u64 + len <= segment.generation.capacity
-}
-
-pub(super) fn usable(state: &State) -> Result<()> {
-    match &state.poison {
-        Some(poison) => Err(poison.clone()),
-        None if state.closed => Err(Error::Closed),
-        None => Ok(()),
+    /// Like [`Pipeline::wait_durable_beyond`], for a task. It is woken when it should poll again.
+    pub(crate) fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Poll<Result<bool>> {
+        self.opener.check()?;
+        let mut state = self.state.lock();
+        let result = self.check_durable_beyond(&state, lsn);
+        if result.is_pending() {
+            state.subscribe(lsn, task);
+        }
+        result
     }
-}
 
-/// Size of a marker block in bytes.
-pub(super) fn marker_len(segment: &Segment) -> u64 {
-    align_up(BLOCK_HEADER as u64, u64::from(segment.generation.block_align))
+    #[inline]
+    fn check_durable_beyond(&self, state: &State, lsn: Lsn) -> Poll<Result<bool>> {
+        match state.status().poison() {
+            _ if self.durable() > lsn => Poll::Ready(Ok(true)),
+            Some(poison) => Poll::Ready(Err(poison.clone())),
+            None if state.is_drained() => Poll::Ready(Ok(false)),
+            None => Poll::Pending,
+        }
+    }
 }

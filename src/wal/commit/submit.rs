@@ -1,29 +1,40 @@
-//! How a batch is submitted, and what a higher layer does when it gets its place.
+//! Submitting a batch for a ticket: the options, and the blocking, non-blocking and async forms.
 
-use crate::error::Error;
-use crate::lsn::{Lsn, SegmentId};
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use super::batch::{Batch, Placement};
+use super::pipeline::{Blocked, Pipeline, Staged};
+use super::state::State;
+use super::submitter::Submitter;
+use super::ticket::Ticket;
+use crate::error::{Error, Result};
+use crate::util::sync::MutexGuard;
 use crate::wal::segment::SpacePool;
 
-use super::batch::RecordOffset;
-
-/// Who makes a submitted batch durable.
+/// When a submitted batch is flushed, and by which thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Flush {
-    /// The log's own thread, immediately. The default.
+    /// Immediately, by the log's own thread. The default.
     #[default]
     Now,
-    /// The caller, who will [`wait`](crate::Ticket::wait) for the ticket: the log's thread is not woken for it.
+    /// By the caller, which will [`wait`](crate::Ticket::wait) for the ticket. The log's thread is
+    /// not woken.
     ByCaller,
-    /// No one in particular: the batch goes out with the next flush, or when its ticket is waited for, or when the
-    /// log is closed. For data that need not be durable on its own, such as a commit index.
+    /// With the next flush, when the ticket is waited for, or when the log is closed. For data that
+    /// need not be durable on its own, such as a commit index.
     WithNext,
-    /// The log's own thread, after [`Options::sync_every`](crate::Options::sync_every) at the latest. When the submit returns, the system has the
-    /// batch: it survives the end of the process, but not a power failure before that sync. See [`Wal::write`](crate::Wal::write).
+    /// By the log's own thread, within [`Options::sync_every`](crate::Options::sync_every). When
+    /// the submit returns, the batch is in the page cache: it survives the death of the process,
+    /// but not a power failure before that sync. See [`Wal::write`](crate::Wal::write).
     Soon,
 }
 
-/// How [`Wal::submit_with`](crate::Wal::submit_with) submits a batch.
+/// Options for [`Wal::submit_with`](crate::Wal::submit_with).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct SubmitOptions {
@@ -32,96 +43,271 @@ pub struct SubmitOptions {
 }
 
 impl SubmitOptions {
-    /// The same as [`Wal::submit`](crate::Wal::submit).
+    /// The options of [`Wal::submit`](crate::Wal::submit).
     #[must_use]
     pub fn new() -> Self {
         SubmitOptions::default()
     }
 
-    /// Who makes the batch durable.
+    /// Sets when the batch is flushed.
     #[must_use]
     pub fn flush(mut self, flush: Flush) -> Self {
         self.flush = flush;
         self
     }
 
-    /// Whether the batch may use the reserve on a full disk, as
-    /// [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve) does: only for operations that free space.
+    /// Sets whether the batch may use the reserve on a full disk, like
+    /// [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve). Only for operations that free
+    /// space.
     #[must_use]
     pub fn from_reserve(mut self, reserve: bool) -> Self {
         self.reserve = reserve;
         self
     }
 
-    pub(super) fn who_flushes(self) -> Flush {
-        self.flush
-    }
-
-    pub(super) fn pool(self) -> SpacePool {
+    fn pool(self) -> SpacePool {
         if self.reserve { SpacePool::Reserve } else { SpacePool::Ordinary }
     }
 }
 
-/// The place of a batch in the log. Its order is fixed, but it is not durable yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How a submit waits under backpressure.
+#[derive(Debug)]
 #[doc(hidden)]
-pub struct Placement {
-    pub(super) segment: Option<SegmentId>,
-    pub(super) first: Lsn,
-    pub(super) end: Lsn,
+pub enum Wait<'a, 'b> {
+    /// It blocks the calling thread.
+    Blocking,
+    /// It returns at once.
+    Never,
+    /// It joins the wait queue, and the task is woken later.
+    Task(&'a mut Submitter, &'a mut Context<'b>),
 }
 
-impl Placement {
-    /// The segment that the batch is in; `None` if it has no records.
-    #[must_use]
-    pub fn segment(&self) -> Option<SegmentId> {
-        self.segment
-    }
-
-    /// Address of the batch's first record.
-    #[must_use]
-    pub fn lsn(&self) -> Lsn {
-        self.first
-    }
-
-    /// Address of a record of the batch.
-    #[must_use]
-    pub fn lsn_of(&self, record: RecordOffset) -> Lsn {
-        record.from_first(self.first)
-    }
-
-    /// The address after the batch.
-    #[must_use]
-    pub fn end(&self) -> Lsn {
-        self.end
+impl Wait<'_, '_> {
+    /// Runs `submit` in blocking mode, in which success always yields a ticket.
+    ///
+    /// # Errors
+    /// Those of `submit`.
+    pub fn block<E: From<Error>>(
+        submit: impl FnOnce(Wait<'_, '_>) -> Result<Option<Ticket>, E>,
+    ) -> Result<Ticket, E> {
+        submit(Wait::Blocking)?.ok_or_else(|| Error::internal("a blocking submit did not wait").into())
     }
 }
 
-/// How far the attempts to get the next segment for one batch have gone.
-///
-/// ```text
-///  Nothing --(an old failure)--> Ordinary --(the disk is full, and the reserve may be used)--> Reserve
-/// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Tried {
-    #[default]
-    Nothing,
-    Ordinary,
-    Reserve,
-}
+impl Pipeline {
+    /// A blocking submit without the hooks of [`Pipeline::submit_waiting`].
+    pub(crate) fn submit(self: &Arc<Self>, batch: &Batch, how: SubmitOptions) -> Result<Ticket> {
+        Wait::block(|wait| self.submit_waiting(batch, how, wait, || Ok(()), |_| {}))
+    }
 
-impl Tried {
-    /// The pool to try next, if any. An attempt that began before the batch came says nothing about the present: since then, room
-    /// may have been made.
-    pub(super) fn after(&mut self, e: &Error, pool: SpacePool) -> Option<SpacePool> {
-        let (tried, next) = match *self {
-            Tried::Nothing => (Tried::Ordinary, SpacePool::Ordinary),
-            Tried::Ordinary if e.is_full() && pool == SpacePool::Reserve => {
-                (Tried::Reserve, SpacePool::Reserve)
+    /// Assigns a batch its LSNs and makes it readable: see
+    /// [`Wal::submit_waiting`](crate::Wal::submit_waiting).
+    ///
+    /// `admit` may reject the batch right before the assignment, and `on_assigned` receives the
+    /// result. Both run under the commit lock, so no other batch is staged between them.
+    pub(crate) fn submit_waiting<E: From<Error>>(
+        self: &Arc<Self>,
+        batch: &Batch,
+        how: SubmitOptions,
+        mut wait: Wait<'_, '_>,
+        mut admit: impl FnMut() -> Result<(), E>,
+        on_assigned: impl FnOnce(&Placement),
+    ) -> Result<Option<Ticket>, E> {
+        self.check(batch)?;
+        self.start_committer()?;
+        if !self.options.threads && matches!(wait, Wait::Task(..)) {
+            // No thread would wake the task, so the poll does all the work itself.
+            wait = Wait::Blocking;
+        }
+        let (blocks, flush) = (matches!(wait, Wait::Blocking), how.flush);
+        let mut state = self.state.lock();
+        let staged = match &mut wait {
+            Wait::Blocking => {
+                if flush == Flush::ByCaller {
+                    self.may_wait(&state)?;
+                }
+                self.stage(&mut state, batch, how.pool(), &mut admit).map(Staged::Assigned)
             }
-            Tried::Ordinary | Tried::Reserve => return None,
+            Wait::Never => self.stage_without_waiting(&mut state, batch, how.pool(), &mut admit),
+            Wait::Task(submitter, _) => submitter.stage(&mut state, batch, how.pool(), &mut admit),
         };
-        *self = tried;
-        Some(next)
+        if let Ok(Staged::Assigned(assigned)) = &staged {
+            on_assigned(&assigned.at);
+            match flush {
+                Flush::ByCaller if blocks => {
+                    state.leader_mut().cancel_sync_delay();
+                }
+                Flush::Now | Flush::ByCaller => self.request_flush(&mut state),
+                Flush::WithNext => {}
+                Flush::Soon if batch.is_empty() => {}
+                Flush::Soon => self.request_delayed_flush(&mut state),
+            }
+        }
+        match (wait, &staged) {
+            (Wait::Task(submitter, cx), Ok(Staged::Blocked(reason))) => {
+                submitter.enqueue(state, batch.size_in_log(), cx, *reason);
+            }
+            (Wait::Task(submitter, _), _) => submitter.dequeue(state),
+            _ => drop(state),
+        }
+        let Staged::Assigned(assigned) = staged? else { return Ok(None) };
+        if flush == Flush::Soon {
+            self.write_unsynced(&assigned, blocks)?;
+        }
+        if blocks {
+            self.manage_inline();
+        }
+        Ok(Some(Ticket::new(self, assigned)))
+    }
+
+    /// Makes a single attempt to stage a batch.
+    fn stage_without_waiting<E: From<Error>>(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        batch: &Batch,
+        pool: SpacePool,
+        admit: &mut impl FnMut() -> Result<(), E>,
+    ) -> Result<Staged, E> {
+        let mut attempts = state.rotation_mut().resume_attempts();
+        let staged = self.stage_in_order(state, batch, pool, None, &mut attempts, admit);
+        if matches!(staged, Ok(Staged::Blocked(Blocked::Queue | Blocked::Segment))) {
+            state.rotation_mut().suspend_attempts(attempts);
+        }
+        if let Ok(Staged::Blocked(_)) = staged {
+            self.request_flush(state);
+        }
+        staged
+    }
+}
+
+/// The future of [`Wal::submit_async`](crate::Wal::submit_async).
+#[derive(Debug)]
+#[must_use = "nothing is submitted unless this is awaited"]
+pub struct Submitting<B> {
+    submitter: Submitter,
+    /// `None` once the batch has been submitted.
+    batch: Option<B>,
+}
+
+impl<B> Submitting<B> {
+    pub(crate) fn new(pipeline: &Arc<Pipeline>, batch: B) -> Self {
+        Submitting { submitter: Submitter::new(pipeline), batch: Some(batch) }
+    }
+
+    /// Cancels the submit and returns the batch, or `None` if it has been submitted already.
+    #[must_use]
+    pub fn into_batch(self) -> Option<B> {
+        self.batch
+    }
+
+    /// Polls with `submit`, which is the submit call of the log or of a layer above it.
+    ///
+    /// # Errors
+    /// Those of `submit`.
+    #[doc(hidden)]
+    pub fn poll_with<E: From<Error>>(
+        &mut self,
+        cx: &mut Context<'_>,
+        submit: impl FnOnce(&mut B, Wait<'_, '_>) -> Result<Option<Ticket>, E>,
+    ) -> Poll<Result<Ticket, E>> {
+        let Some(batch) = &mut self.batch else {
+            return Poll::Ready(Err(Error::internal("a submit was polled after it had completed").into()));
+        };
+        match submit(batch, Wait::Task(&mut self.submitter, cx)) {
+            Ok(None) => Poll::Pending,
+            Ok(Some(ticket)) => {
+                self.batch = None;
+                Poll::Ready(Ok(ticket))
+            }
+            Err(e) => {
+                // The call may have failed before it reached the log, so the task may still be
+                // queued.
+                self.submitter.leave();
+                Poll::Ready(Err(e))
+            }
+        }
+    }
+}
+
+/// No field is structurally pinned.
+impl<B> Unpin for Submitting<B> {}
+
+impl<B: AsRef<Batch>> Future for Submitting<B> {
+    type Output = Result<Ticket>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let pipeline = Arc::clone(self.submitter.pipeline());
+        self.poll_with(cx, |batch, wait| {
+            pipeline.submit_waiting(batch.as_ref(), SubmitOptions::new(), wait, || Ok(()), |_| {})
+        })
+    }
+}
+
+/// The reason why a non-blocking call did not submit a batch. It returns the batch unchanged.
+pub enum TrySubmitError<B, E = Error> {
+    /// The call would have had to wait: too much is staged
+    /// ([`Options::max_staged_size`](crate::Options::max_staged_size)), the next segment is not
+    /// ready, or async submits are queued ahead. Try again later, or await a submit.
+    WouldBlock(B),
+    /// The batch was rejected. A blocking call would have returned the same error.
+    Failed {
+        /// The reason.
+        error: E,
+        /// The batch.
+        batch: B,
+    },
+}
+
+impl<B, E> TrySubmitError<B, E> {
+    /// Whether the call was refused only because of backpressure.
+    #[must_use]
+    pub const fn would_block(&self) -> bool {
+        matches!(self, TrySubmitError::WouldBlock(_))
+    }
+
+    /// Returns the batch.
+    pub fn into_batch(self) -> B {
+        match self {
+            TrySubmitError::WouldBlock(batch) | TrySubmitError::Failed { batch, .. } => batch,
+        }
+    }
+
+    /// Attaches the batch to an unsuccessful outcome. `Ok(None)` means that the call would block.
+    pub(crate) fn or_batch<T>(outcome: Result<Option<T>, E>, batch: B) -> Result<T, Self> {
+        match outcome {
+            Ok(Some(done)) => Ok(done),
+            Ok(None) => Err(TrySubmitError::WouldBlock(batch)),
+            Err(error) => Err(TrySubmitError::Failed { error, batch }),
+        }
+    }
+}
+
+impl<B, E: fmt::Debug> fmt::Debug for TrySubmitError<B, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TrySubmitError::WouldBlock(_) => f.write_str("WouldBlock"),
+            TrySubmitError::Failed { error, .. } => f.debug_tuple("Failed").field(error).finish(),
+        }
+    }
+}
+
+impl<B, E: fmt::Display> fmt::Display for TrySubmitError<B, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TrySubmitError::WouldBlock(_) => f.write_str(
+                "the batch cannot be submitted without waiting; try again later, or await a submit",
+            ),
+            TrySubmitError::Failed { error, .. } => error.fmt(f),
+        }
+    }
+}
+
+impl<B, E: std::error::Error> std::error::Error for TrySubmitError<B, E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            TrySubmitError::WouldBlock(_) => None,
+            // `Display` already shows this error, so skip to its source.
+            TrySubmitError::Failed { error, .. } => error.source(),
+        }
     }
 }

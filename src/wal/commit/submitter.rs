@@ -1,64 +1,66 @@
-//! Submits that are awaited: a task waits for room in the log as it waits for anything else.
+//! Backpressure for tasks: a task's position in the wait queue.
 //!
 //! ```text
-//!              room, and its turn
-//!   poll ─────────────────────────> Ready(ticket)
+//!          space is free, and no task is ahead
+//!   poll ─────────────────────────────────────> Ready(ticket)
 //!    │  ^
-//!    │  │ woken: a block has left staging, a segment has come, those before it have their place
+//!    │  │ woken: a block left staging, a segment is ready, or the tasks ahead were served
 //!    v  │
-//!   in line ── dropped ──> nothing was submitted; the next one is called
+//!   queued ── dropped ──> nothing was submitted; the next task is woken
 //! ```
 //!
-//! **Invariant.** A submitter has at most one position in the line, and none when it is dropped. (In a forked child it
-//! does nothing: the line is the parent's.)
+//! **Invariant.** A submitter holds at most one position in the queue, and none once it is dropped.
+//! In a forked child it leaves the queue alone, because the queue belongs to the parent.
 
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use super::batch::Batch;
-use super::pipeline::{Lack, Pipeline, Staged, usable};
-use super::staging::State;
-use super::submit::Tried;
-use super::wait_queue::Turn;
-use super::waiter::{ForeignCalls, TaskSlot};
+use super::pipeline::{Blocked, Pipeline, Staged};
+use super::state::{Attempts, Position, State};
+use super::waiter::{TaskSlot, UserCalls};
 use crate::error::{Error, Result};
 use crate::util::sync::MutexGuard;
 use crate::wal::segment::SpacePool;
 
-/// Submits batches for a task, one after the other, without blocking the thread that polls; made by
-/// [`Wal::submitter`](crate::Wal::submitter). For layers that write a future of their own; a program awaits
-/// [`Wal::submit_async`](crate::Wal::submit_async).
+/// Submits a task's batches one at a time without blocking the polling thread. Created by
+/// [`Wal::submitter`](crate::Wal::submitter), for layers that implement their own future.
+/// Applications await [`Wal::submit_async`](crate::Wal::submit_async) instead.
 ///
-/// While a poll is pending, the submitter has a position in the log's line of waiting tasks. They are served in order.
-/// Blocking calls do not stand in that line. Dropping the submitter gives up the position; nothing was submitted then.
+/// While a poll is pending, the submitter holds a position in the log's FIFO wait queue. Blocking
+/// calls bypass that queue. Dropping the submitter releases the position, and nothing is submitted.
 ///
-/// A poll takes the lock that orders batches, as every submit does, and waits for nothing else. In a log without
-/// threads a poll does all the work itself, as every call on such a log.
+/// A poll takes the commit lock, as every submit does, and waits for nothing else. In a log without
+/// threads a poll does all the work itself, like every other call on such a log.
 #[doc(hidden)]
 pub struct Submitter {
-    pub(super) pipeline: Arc<Pipeline>,
-    in_line: Option<InLine>,
-    tried: Tried,
+    pipeline: Arc<Pipeline>,
+    queued: Option<Queued>,
+    attempts: Attempts,
 }
 
-struct InLine {
-    position: Turn,
+struct Queued {
+    position: Position,
     task: Arc<TaskSlot>,
 }
 
 impl fmt::Debug for Submitter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Submitter").field("in_line", &self.in_line.is_some()).finish_non_exhaustive()
+        f.debug_struct("Submitter").field("queued", &self.queued.is_some()).finish_non_exhaustive()
     }
 }
 
 impl Submitter {
     pub(crate) fn new(pipeline: &Arc<Pipeline>) -> Self {
-        Submitter { pipeline: Arc::clone(pipeline), in_line: None, tried: Tried::default() }
+        Submitter { pipeline: Arc::clone(pipeline), queued: None, attempts: Attempts::None }
     }
 
-    /// Gives a batch its place if there is room for it, and if it is this task's turn.
+    pub(super) fn pipeline(&self) -> &Arc<Pipeline> {
+        &self.pipeline
+    }
+
+    /// Stages a batch if there is space for it and no task is ahead of this one.
     pub(super) fn stage<E: From<Error>>(
         &mut self,
         state: &mut MutexGuard<'_, State>,
@@ -67,14 +69,16 @@ impl Submitter {
         admit: &mut impl FnMut() -> Result<(), E>,
     ) -> Result<Staged, E> {
         let position = self.position();
-        self.pipeline.stage_in_turn(state, batch, pool, position, &mut self.tried, admit)
+        self.pipeline.stage_in_order(state, batch, pool, position, &mut self.attempts, admit)
     }
 
-    /// Ready if a batch of this size ([`Batch::size_in_log`]) would be submitted now without waiting; otherwise the
-    /// task is woken when it may be. Nothing is reserved: another thread can take the room.
+    /// Ready if a batch of this size ([`Batch::size_in_log`]) could be submitted now without
+    /// waiting. Otherwise the task is woken when it should try again. Nothing is reserved, so
+    /// another thread may take the space first.
     ///
     /// # Errors
-    /// [`Error::Poisoned`], [`Error::Closed`], [`Error::OtherProcess`]; [`Error::Io`] when the next segment cannot be made.
+    /// [`Error::Poisoned`], [`Error::Closed`], [`Error::OtherProcess`]; [`Error::Io`] if the next
+    /// segment cannot be prepared.
     pub fn poll_room(&mut self, cx: &mut Context<'_>, bytes: u64) -> Poll<Result<()>> {
         let pipeline = Arc::clone(&self.pipeline);
         if let Err(e) = pipeline.opener.check().and_then(|()| pipeline.start_committer()) {
@@ -84,68 +88,75 @@ impl Submitter {
             return Poll::Ready(pipeline.check_usable());
         }
         let mut state = pipeline.state.lock();
-        let lacks = usable(&state).and_then(|()| {
-            if state.line.is_turn_of(self.position()) {
-                pipeline.lacks(&mut state, bytes, SpacePool::Ordinary, &mut self.tried)
+        let blocked = state.status().check_writable().and_then(|()| {
+            if state.wait_queue().may_proceed(self.position()) {
+                pipeline.would_block(&mut state, bytes, SpacePool::Ordinary, &mut self.attempts)
             } else {
-                Ok(Some(Lack::Turn))
+                Ok(Some(Blocked::Queue))
             }
         });
-        match lacks {
-            Ok(Some(lack)) => {
-                self.wait(state, bytes, cx, lack);
+        match blocked {
+            Ok(Some(reason)) => {
+                self.enqueue(state, bytes, cx, reason);
                 Poll::Pending
             }
             done => {
-                self.end(state);
+                self.dequeue(state);
                 Poll::Ready(done.map(|_| ()))
             }
         }
     }
 
-    /// Gives up the position in the line, if there is one: the next poll is that of a newcomer.
+    /// Leaves the wait queue, if queued. The next poll starts at the back.
     pub fn leave(&mut self) {
-        if self.in_line.is_some() && self.pipeline.opener.is_here() {
+        if self.queued.is_some() && self.pipeline.opener.is_here() {
             let pipeline = Arc::clone(&self.pipeline);
-            self.end(pipeline.state.lock());
+            self.dequeue(pipeline.state.lock());
         }
     }
 
-    fn position(&self) -> Option<Turn> {
-        self.in_line.as_ref().map(|place| place.position)
+    fn position(&self) -> Option<Position> {
+        self.queued.as_ref().map(|queued| queued.position)
     }
 
-    /// Takes a position in the line, or keeps the one that it has, because something is lacking.
-    pub(super) fn wait(&mut self, mut state: MutexGuard<'_, State>, len: u64, cx: &Context<'_>, lack: Lack) {
+    /// Joins the wait queue for `len` bytes, or keeps the position that this task has.
+    pub(super) fn enqueue(
+        &mut self,
+        mut state: MutexGuard<'_, State>,
+        len: u64,
+        cx: &Context<'_>,
+        reason: Blocked,
+    ) {
         let pipeline = &self.pipeline;
-        if let Some(InLine { position, task }) = &self.in_line {
+        if let Some(Queued { position, task }) = &self.queued {
             task.set(cx.waker());
-            state.line.wait_again(*position, len);
+            state.wait_queue_mut().wait_again(*position, len);
         } else {
             let counters = &pipeline.counters;
-            if lack == Lack::Segment { &counters.segment_waits } else { &counters.space_waits }.add(1);
+            if reason == Blocked::Segment { &counters.segment_waits } else { &counters.space_waits }.add(1);
             let task = Arc::new(TaskSlot::default());
             task.set(cx.waker());
-            self.in_line = Some(InLine { position: state.line.join(len, Arc::clone(&task)), task });
+            self.queued =
+                Some(Queued { position: state.wait_queue_mut().join(len, Arc::clone(&task)), task });
         }
-        pipeline.have_it_flushed(&mut state);
-        // If the log is idle, those before it must be called now, because nothing else will call them.
-        let called = match lack {
-            Lack::Turn => state.call_rest_of_line(pipeline.options.max_staged),
-            Lack::Space | Lack::Segment => Vec::new(),
+        pipeline.request_flush(&mut state);
+        // In an idle log nothing else would wake the tasks ahead of this one.
+        let woken = match reason {
+            Blocked::Queue => state.wake_more_queued(pipeline.options.max_staged),
+            Blocked::Space | Blocked::Segment => Vec::new(),
         };
         drop(state);
-        ForeignCalls::wake(called);
+        UserCalls::wake(woken);
     }
 
-    /// Leaves the line, if it is in it, and calls the next ones.
-    pub(super) fn end(&mut self, mut state: MutexGuard<'_, State>) {
-        self.tried = Tried::default();
-        let Some(InLine { position, .. }) = self.in_line.take() else { return };
-        state.line.leave(position);
-        let called = state.call_rest_of_line(self.pipeline.options.max_staged);
+    /// Leaves the wait queue, if queued, and wakes the next tasks that fit.
+    pub(super) fn dequeue(&mut self, mut state: MutexGuard<'_, State>) {
+        self.attempts = Attempts::None;
+        let Some(Queued { position, .. }) = self.queued.take() else { return };
+        state.wait_queue_mut().leave(position);
+        let woken = state.wake_more_queued(self.pipeline.options.max_staged);
         drop(state);
-        ForeignCalls::wake(called);
+        UserCalls::wake(woken);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tickets: the way to learn that a batch is durable.
+//! Tickets, through which a caller learns that a submitted batch is durable.
 
 use std::fmt;
 use std::future::Future;
@@ -6,84 +6,87 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use super::batch::RecordOffset;
-use super::pipeline::{Pipeline, Placed};
-use super::staging::BlockSeq;
-use super::submit::Placement;
+use super::batch::{Placement, RecordOffset};
+use super::pipeline::{Assigned, BATCH_LOST, Pipeline};
+use super::state::BlockSeq;
 use super::waiter::{Callback, TaskSlot};
 use crate::error::Result;
 use crate::lsn::Lsn;
 
 /// A submitted batch that may not be durable yet.
 ///
-/// Dropping a ticket does not affect the batch: it is flushed anyway. Wait with [`Ticket::wait`], or `await` the
-/// ticket in any executor.
+/// Dropping a ticket does not affect the batch: it is flushed anyway. Wait with [`Ticket::wait`],
+/// or `await` the ticket in any executor.
 #[must_use = "a submitted batch is not durable yet: wait for the ticket, or await it"]
 pub struct Ticket {
     pipeline: Arc<Pipeline>,
     seq: BlockSeq,
     at: Placement,
-    /// Holds a future's waker; in the list of the block once there is one.
+    /// Holds the waker once the ticket has been polled. The block's waiter list shares it.
     slot: Option<Arc<TaskSlot>>,
 }
 
 impl fmt::Debug for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ticket")
-            .field("lsn", &self.at.first)
-            .field("end", &self.at.end)
+            .field("lsn", &self.at.lsn())
+            .field("end", &self.at.end())
             .field("durable", &self.is_durable())
             .finish()
     }
 }
 
 impl Ticket {
-    pub(super) fn new(pipeline: &Arc<Pipeline>, placed: Placed) -> Self {
-        Ticket { pipeline: Arc::clone(pipeline), seq: placed.seq, at: placed.at, slot: None }
+    pub(super) fn new(pipeline: &Arc<Pipeline>, assigned: Assigned) -> Self {
+        Ticket { pipeline: Arc::clone(pipeline), seq: assigned.seq, at: assigned.at, slot: None }
     }
 
-    /// Address of the batch's first record.
+    /// The LSN of the batch's first record.
     #[must_use]
     pub fn lsn(&self) -> Lsn {
-        self.at.first
+        self.at.lsn()
     }
 
-    /// Address of a record of the batch.
+    /// The LSN of one of the batch's records.
     #[must_use]
     pub fn lsn_of(&self, record: RecordOffset) -> Lsn {
         self.at.lsn_of(record)
     }
 
-    /// The address after the batch: it is durable when [`Wal::durable_lsn`](crate::Wal::durable_lsn) reaches this.
+    /// The LSN after the batch. The batch is durable once
+    /// [`Wal::durable_lsn`](crate::Wal::durable_lsn) reaches it.
     #[must_use]
     pub fn end(&self) -> Lsn {
-        self.at.end
+        self.at.end()
     }
 
     /// Whether the batch is durable. Never `true` before it is.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        self.pipeline.durable() >= self.at.end
+        self.pipeline.durable() >= self.at.end()
     }
 
-    /// Whether the system has the batch, so that it survives the end of this process. Of a batch that was submitted with
-    /// [`Flush::Soon`](crate::Flush::Soon) this is said at once, unless its segment has just begun, or a task submitted it while the disk was slow; it is then made durable directly.
+    /// Whether the batch has reached the page cache, so that it survives the death of this process.
+    ///
+    /// For a batch submitted with [`Flush::Soon`](crate::Flush::Soon) this is normally `true` as
+    /// soon as the submit returns. The exceptions are a batch at the start of a new segment, and
+    /// one that a task submitted while the disk was slow: those are flushed right away instead.
     #[must_use]
     pub fn is_written(&self) -> bool {
-        self.pipeline.progress.written() >= self.at.end || self.is_durable()
+        self.pipeline.progress.written() >= self.at.end() || self.is_durable()
     }
 
-    /// Blocks until the batch is durable; returns the address of its first record.
+    /// Blocks until the batch is durable, and returns the LSN of its first record.
     ///
     /// # Errors
     /// [`Error::Poisoned`](crate::Error::Poisoned) when it never will be;
     /// [`Error::OtherProcess`](crate::Error::OtherProcess).
     pub fn wait(self) -> Result<Lsn> {
-        self.pipeline.wait_for(self.seq, self.at.end)?;
-        Ok(self.at.first)
+        self.pipeline.wait_for(self.seq, self.at.end())?;
+        Ok(self.at.lsn())
     }
 
-    /// Whether the batch is durable, or the error if it never will be; does not block.
+    /// Whether the batch is durable, without blocking. Fails if it never will be.
     ///
     /// # Errors
     /// As [`Ticket::wait`].
@@ -92,53 +95,59 @@ impl Ticket {
         if self.is_durable() {
             return Ok(true);
         }
-        match &self.pipeline.state.lock().poison {
+        match self.pipeline.state.lock().status().poison() {
             Some(poison) if !self.is_durable() => Err(poison.clone()),
             _ => Ok(self.is_durable()),
         }
     }
 
-    /// Has `done` called with the outcome: the address of the batch's first record when the batch is durable, or the error
-    /// if it never will be. It is called exactly once: at once, on this thread, if the outcome is known, and otherwise by
-    /// the flush, on the thread that flushed (one of the program's inside a call of the log, or one of the log's own).
-    /// Closing the log, or dropping its last handle, makes the batch durable first.
+    /// Registers a completion callback. `done` receives the LSN of the batch's first record once
+    /// the batch is durable, or the error if it never will be.
     ///
-    /// This costs the box of the function, and no task or thread.
+    /// It is called exactly once: immediately on this thread if the outcome is already known, and
+    /// otherwise on the thread that flushes the batch. That is one of the log's own threads, or an
+    /// application thread inside a call to the log. Closing the log or dropping its last handle
+    /// makes the batch durable first.
     ///
-    /// # What the function may do
+    /// This costs one allocation for the closure, and no task or thread.
     ///
-    /// No lock of the log is held, and those it calls back may submit
-    /// ([`Wal::try_submit`](crate::Wal::try_submit), or a task that it wakes). It should be quick, because the next flush may be waiting for it, and
-    /// it must not block on the log: not append, wait for a ticket, submit with a call that waits, or close. The thread that
-    /// these wait for may be the calling one, and then they return [`Error::InCallback`](crate::Error::InCallback). The last handle may be dropped: the
-    /// log closes when that thread has finished what it does for the log.
+    /// # Rules for the callback
     ///
-    /// If it panics, the others are called nevertheless, and then the panic has the effect that it has in an
-    /// [`Observer`](crate::Observer).
+    /// It runs without any of the log's locks, and may submit further batches through
+    /// [`Wal::try_submit`](crate::Wal::try_submit) or through a task that it wakes. It should be
+    /// quick, because the next flush may be waiting for it.
     ///
-    /// In a forked child it is called at once, with [`Error::OtherProcess`](crate::Error::OtherProcess); one that the parent registered is never
-    /// called in the child.
+    /// It must not block on the log: no append, no waiting for a ticket, no blocking submit, and no
+    /// close. Such a call might wait for the very thread that it runs on, in which case it returns
+    /// [`Error::InCallback`](crate::Error::InCallback). The callback may drop the last handle; the
+    /// log then closes once this thread has finished its work for the log.
+    ///
+    /// If it panics, the remaining callbacks still run, and then the panic has the same effect as
+    /// one in an [`Observer`](crate::Observer).
+    ///
+    /// In a forked child it is called immediately with
+    /// [`Error::OtherProcess`](crate::Error::OtherProcess). A callback that the parent registered
+    /// is never called in the child.
     pub fn on_done(self, done: impl FnOnce(Result<Lsn>) + Send + 'static) {
-        let first = self.at.first;
+        let first = self.at.lsn();
         let outcome = match self.pipeline.opener.check() {
             Err(other_process) => Err(other_process),
             Ok(()) if self.is_durable() => Ok(first),
             Ok(()) => {
                 let mut state = self.pipeline.state.lock();
-                let poison = state.poison.clone();
-                // Checked again under the lock, under which the durable LSN is published and the waiters are taken.
+                let poison = state.status().poison().cloned();
+                // Check again: the leader publishes the durable LSN and takes the waiters under
+                // this lock.
                 match poison {
                     _ if self.is_durable() => Ok(first),
                     Some(poison) => Err(poison),
-                    None => match state.waiters(self.seq) {
+                    None => match state.staging_mut().waiters(self.seq) {
                         Some(list) => {
-                            list.add_callback(Callback { first, call: Box::new(done) });
-                            self.pipeline.have_it_flushed(&mut state);
+                            list.add_callback(Callback::new(first, Box::new(done)));
+                            self.pipeline.request_flush(&mut state);
                             return;
                         }
-                        None => {
-                            Err(self.pipeline.broken(&mut state, "a batch is neither durable nor in a block"))
-                        }
+                        None => Err(self.pipeline.poison_internal(&mut state, BATCH_LOST)),
                     },
                 }
             }
@@ -155,31 +164,32 @@ impl Future for Ticket {
             return Poll::Ready(Err(e));
         }
         if self.is_durable() {
-            return Poll::Ready(Ok(self.at.first));
+            return Poll::Ready(Ok(self.at.lsn()));
         }
         if let Some(slot) = &self.slot {
             slot.set(cx.waker());
         }
         let pipeline = Arc::clone(&self.pipeline);
         let mut state = pipeline.state.lock();
-        // Checked again under the lock, under which the durable LSN is published and the waiters are taken.
+        // Check again: the leader publishes the durable LSN and takes the waiters under this lock.
         if self.is_durable() {
-            return Poll::Ready(Ok(self.at.first));
+            return Poll::Ready(Ok(self.at.lsn()));
         }
-        if let Some(poison) = &state.poison {
+        if let Some(poison) = state.status().poison() {
             return Poll::Ready(Err(poison.clone()));
         }
         if self.slot.is_none() {
-            let Some(list) = state.waiters(self.seq) else {
-                let broken = pipeline.broken(&mut state, "a batch is neither durable nor in a block");
-                return Poll::Ready(Err(broken));
+            let Some(list) = state.staging_mut().waiters(self.seq) else {
+                let error = pipeline.poison_internal(&mut state, BATCH_LOST);
+                return Poll::Ready(Err(error));
             };
             let slot = Arc::new(TaskSlot::default());
             slot.set(cx.waker());
             list.add_task(Arc::clone(&slot));
             self.slot = Some(slot);
-            // It may have been submitted to go out with the next one; now a task waits for it.
-            pipeline.have_it_flushed(&mut state);
+            // The batch may have been submitted with `Flush::WithNext`, but now a task waits for
+            // it.
+            pipeline.request_flush(&mut state);
         }
         Poll::Pending
     }

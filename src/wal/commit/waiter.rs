@@ -1,20 +1,21 @@
-//! Waiters for the durability of a block.
+//! The threads, tasks and callbacks that wait for a block to become durable.
 //!
-//! Blocked threads wait at the block's *gate*, a single word that all of them watch, so one system call wakes exactly
-//! the threads whose block became durable. A gate can also let one of them through to lead: that thread then owns the
-//! flush and must flush or pass it on.
+//! Blocked threads wait at the block's *gate*, a futex that they share, so one system call wakes
+//! exactly the threads whose block became durable. A gate can also promote one of them to flush
+//! leader, and that thread must then flush or hand leadership over.
 //!
 //! ```text
-//!              flush covered it
-//!  WAITING ---------------------> DONE      all of them continue
-//!   |   ^  \--- log poisoned ---> FAILED    all of them continue
+//!              block is durable
+//!  WAITING ---------------------> DONE      all threads continue
+//!   |   ^  \--- log poisoned ---> FAILED    all threads continue
 //!   |   |
-//!   v   |  taken by exactly one, which owns the flush
+//!   v   |  claimed by exactly one thread, which becomes the leader
 //!   LEAD
 //! ```
 //!
-//! **Invariant.** Only the owner of the flush stores `LEAD`, and only for a block that has a thread at its gate which
-//! has not been told to lead. It is always taken, because a thread leaves a gate only in one of these three ways.
+//! **Invariant.** Only the flush leader stores `LEAD`, and only at a gate with a waiting thread
+//! that has not been promoted yet. Some thread always claims it, because these three transitions
+//! are the only ways to leave a gate.
 
 use std::any::Any;
 use std::fmt;
@@ -33,7 +34,7 @@ pub(super) enum Outcome {
     Done,
     /// The log is poisoned.
     Failed,
-    /// It owns the flush now.
+    /// It is the flush leader now.
     Lead,
 }
 
@@ -42,9 +43,9 @@ const LEAD: u32 = 1;
 const DONE: u32 = 2;
 const FAILED: u32 = 3;
 
-/// The place where threads wait for one block.
+/// The futex on which threads wait for one block.
 #[derive(Debug, Default)]
-pub(super) struct Gate(Futex);
+pub(crate) struct Gate(Futex);
 
 impl Gate {
     /// Blocks until the gate opens or this thread is chosen to lead.
@@ -60,8 +61,9 @@ impl Gate {
         }
     }
 
-    /// Lets one thread through as the owner of the flush, unless the log was poisoned meanwhile: then all have gone.
-    pub(super) fn lead(&self) {
+    /// Promotes one waiting thread to flush leader. Does nothing if the log has been poisoned
+    /// meanwhile, because all threads have left then.
+    pub(super) fn promote_one(&self) {
         if self.0.replace(WAITING, LEAD) {
             self.0.wake_one();
         }
@@ -73,9 +75,9 @@ impl Gate {
     }
 }
 
-/// Holds a future's waker; registered once, filled at each poll.
+/// Holds a future's waker. The slot is registered once and updated at each poll.
 #[derive(Debug, Default)]
-pub(super) struct TaskSlot(Mutex<Option<Waker>>);
+pub(crate) struct TaskSlot(Mutex<Option<Waker>>);
 
 impl TaskSlot {
     pub(super) fn set(&self, waker: &Waker) {
@@ -87,7 +89,7 @@ impl TaskSlot {
     }
 
     pub(super) fn wake(&self) {
-        // Taken out first: a waker is foreign code and may poll at once.
+        // Unlock before waking: a waker is user code and may poll immediately.
         let waker = self.0.lock().take();
         if let Some(waker) = waker {
             waker.wake();
@@ -95,11 +97,11 @@ impl TaskSlot {
     }
 }
 
-/// A function of the program that wants to know the outcome of one batch; it is called exactly once.
+/// The application's completion callback for one batch. It is called exactly once.
 pub(super) struct Callback {
-    /// The address of the batch's first record.
-    pub(super) first: Lsn,
-    pub(super) call: Box<dyn FnOnce(Result<Lsn>) + Send>,
+    /// The LSN of the batch's first record.
+    first: Lsn,
+    call: Box<dyn FnOnce(Result<Lsn>) + Send>,
 }
 
 impl fmt::Debug for Callback {
@@ -109,24 +111,29 @@ impl fmt::Debug for Callback {
 }
 
 impl Callback {
-    pub(super) fn call(self, outcome: Result<()>) {
+    pub(super) fn new(first: Lsn, call: Box<dyn FnOnce(Result<Lsn>) + Send>) -> Self {
+        Callback { first, call }
+    }
+
+    fn call(self, outcome: Result<()>) {
         let Callback { first, call } = self;
         call(outcome.map(|()| first));
     }
 }
 
-/// Calls foreign code. If some of it panics, the rest is called nevertheless, and then the first panic continues.
+/// Runs a series of user callbacks. If one panics, the rest still run, and then the first panic
+/// resumes.
 #[derive(Default)]
-pub(super) struct ForeignCalls(Option<Box<dyn Any + Send>>);
+pub(super) struct UserCalls(Option<Box<dyn Any + Send>>);
 
-impl ForeignCalls {
-    fn call(&mut self, foreign: impl FnOnce()) {
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(foreign)) {
+impl UserCalls {
+    fn call(&mut self, user_code: impl FnOnce()) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(user_code)) {
             self.0.get_or_insert(panic);
         }
     }
 
-    /// Wakes tasks, without holding a lock.
+    /// Wakes tasks. The caller must not hold a lock.
     #[inline]
     pub(super) fn wake(tasks: Vec<Arc<TaskSlot>>) {
         if !tasks.is_empty() {
@@ -135,13 +142,13 @@ impl ForeignCalls {
     }
 
     fn wake_all(tasks: &[Arc<TaskSlot>]) {
-        let mut calls = ForeignCalls::default();
+        let mut calls = UserCalls::default();
         tasks.iter().for_each(|task| calls.call(|| task.wake()));
-        calls.end();
+        calls.finish();
     }
 
-    /// Continues the first panic, unless the thread is unwinding already.
-    fn end(self) {
+    /// Resumes the first panic, unless the thread is unwinding already.
+    fn finish(self) {
         if let Some(panic) = self.0.filter(|_| !std::thread::panicking()) {
             resume_unwind(panic);
         }
@@ -150,15 +157,15 @@ impl ForeignCalls {
 
 /// All waiters for one block.
 #[derive(Debug, Default)]
-pub(super) struct Waiters {
+pub(crate) struct Waiters {
     /// Created when the first thread waits.
     gate: Option<Arc<Gate>>,
-    /// Number of threads that wait at the gate and have not been told to lead.
+    /// The number of threads at the gate that have not been promoted.
     threads: usize,
     others: Vec<Waiter>,
 }
 
-/// Foreign code that waits for a block.
+/// A waiter that is woken by running user code.
 #[derive(Debug)]
 enum Waiter {
     Task(Arc<TaskSlot>),
@@ -176,7 +183,7 @@ impl Waiters {
         self.others.push(Waiter::Task(slot));
     }
 
-    /// Adds tasks that waited for something else.
+    /// Adds tasks that were waiting for an LSN rather than for this block.
     #[inline]
     pub(super) fn add_tasks(&mut self, tasks: Vec<Arc<TaskSlot>>) {
         if !tasks.is_empty() {
@@ -188,13 +195,13 @@ impl Waiters {
         self.others.push(Waiter::Callback(callback));
     }
 
-    /// Number of threads that wait and have not been told to lead.
+    /// The number of waiting threads that have not been promoted.
     pub(super) fn threads(&self) -> usize {
         self.threads
     }
 
-    /// Whether foreign code is to be called.
-    pub(super) fn has_others(&self) -> bool {
+    /// Whether waking these waiters runs user code: a waker or a completion callback.
+    pub(super) fn has_callbacks(&self) -> bool {
         !self.others.is_empty()
     }
 
@@ -202,14 +209,15 @@ impl Waiters {
         self.threads == 0 && self.others.is_empty()
     }
 
-    /// The gate of a waiting thread that can lead, if there is one. The caller must then tell it to lead.
-    pub(super) fn heir(&mut self) -> Option<Arc<Gate>> {
+    /// Returns the gate if a thread is waiting there. The caller must then call
+    /// [`Gate::promote_one`].
+    pub(super) fn choose_leader(&mut self) -> Option<Arc<Gate>> {
         self.threads = self.threads.checked_sub(1)?;
         self.gate.clone()
     }
 
     /// Wakes all waiters. A woken task checks the outcome itself.
-    fn wake(mut self, state: u32, outcome: &Result<()>, calls: &mut ForeignCalls) {
+    fn wake(mut self, state: u32, outcome: &Result<()>, calls: &mut UserCalls) {
         self.wake_threads(state);
         // Tasks first: a callback may take long.
         let mut callbacks = Vec::new();
@@ -232,61 +240,69 @@ impl Waiters {
         }
     }
 
-    /// Wakes the threads because their block is durable; the others are not told yet.
-    pub(super) fn threads_done(&mut self) {
+    /// Wakes only the threads, because their block is durable. Tasks and callbacks remain.
+    pub(super) fn wake_durable_threads(&mut self) {
         self.wake_threads(DONE);
     }
 
-    /// Wakes everyone because the block is durable.
-    pub(super) fn done(self) {
-        let mut calls = ForeignCalls::default();
+    /// Wakes all waiters, because their block is durable.
+    pub(super) fn wake_durable(self) {
+        let mut calls = UserCalls::default();
         self.wake(DONE, &Ok(()), &mut calls);
-        calls.end();
+        calls.finish();
     }
 }
 
-/// Waiters of durable blocks, which are told even if the thread that must tell them panics.
+/// The waiters of durable blocks. They are woken even if the responsible thread panics.
 #[derive(Debug, Default)]
-pub(super) struct Durable(pub(super) Waiters);
+pub(super) struct WakeOnDrop(Waiters);
 
-impl Durable {
-    /// Wakes everyone.
+impl WakeOnDrop {
+    pub(super) fn waiters(&mut self) -> &mut Waiters {
+        &mut self.0
+    }
+
+    /// Wakes all waiters.
     #[inline]
-    pub(super) fn tell(&mut self) {
+    pub(super) fn wake(&mut self) {
         if !self.0.is_empty() {
-            std::mem::take(&mut self.0).done();
+            std::mem::take(&mut self.0).wake_durable();
         }
     }
 }
 
-impl Drop for Durable {
+impl Drop for WakeOnDrop {
     fn drop(&mut self) {
-        self.tell();
+        self.wake();
     }
 }
 
-/// Everyone who waited for something when the log was poisoned.
-#[must_use = "they wait until they are told"]
-pub(super) struct Failed {
-    pub(super) poison: Error,
-    pub(super) waiters: Vec<Waiters>,
-    /// Tasks that wait for room.
-    pub(super) line: Vec<Arc<TaskSlot>>,
+/// All waiters at the time when the log was poisoned.
+#[must_use = "the waiters wait until they are woken"]
+pub(crate) struct PoisonedWaiters {
+    poison: Error,
+    waiters: Vec<Waiters>,
+    /// The tasks of the wait queue.
+    queued: Vec<Arc<TaskSlot>>,
 }
 
-impl Failed {
-    /// Wakes everyone with the error.
-    pub(super) fn tell(self) {
-        self.tell_and(|| {});
+impl PoisonedWaiters {
+    pub(super) fn new(poison: Error, waiters: Vec<Waiters>, queued: Vec<Arc<TaskSlot>>) -> Self {
+        PoisonedWaiters { poison, waiters, queued }
     }
 
-    /// The same, and then calls other foreign code.
-    pub(super) fn tell_and(self, foreign: impl FnOnce()) {
-        let (outcome, mut calls) = (Err(self.poison), ForeignCalls::default());
+    /// Wakes all waiters with the error.
+    pub(super) fn wake(self) {
+        self.wake_then(|| {});
+    }
+
+    /// Wakes all waiters with the error, and then runs `user_code`, even if one of them panics.
+    pub(super) fn wake_then(self, user_code: impl FnOnce()) {
+        let (outcome, mut calls) = (Err(self.poison), UserCalls::default());
         self.waiters.into_iter().for_each(|waiters| waiters.wake(FAILED, &outcome, &mut calls));
-        self.line.iter().for_each(|task| calls.call(|| task.wake()));
-        calls.call(foreign);
-        calls.end();
+        self.queued.iter().for_each(|task| calls.call(|| task.wake()));
+        calls.call(user_code);
+        calls.finish();
     }
 }
 
@@ -295,10 +311,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_leads_when_the_log_has_failed_meanwhile() {
+    fn promotion_is_ignored_after_the_log_is_poisoned() {
         let gate = Gate::default();
         gate.open(FAILED);
-        gate.lead();
+        gate.promote_one();
         assert_eq!([gate.wait(), gate.wait()], [Outcome::Failed; 2]);
     }
 }

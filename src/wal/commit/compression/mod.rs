@@ -1,23 +1,24 @@
-//! Whether blocks are compressed on their way to the device: what makes them durable sooner.
+//! Adaptive compression: large blocks are compressed if that makes them durable sooner.
 //!
-//! The log tries out which way is faster. Now and then its large blocks go the other way for a while, and if that took clearly less time for a
-//! byte of records, from the beginning of the compression to the end of the sync, it is the way from then on. Nothing has to be known of the
-//! device, the processor, or the data:
+//! The policy measures instead of predicting. From time to time it runs a trial of the other mode,
+//! and switches if that took clearly less time per byte of records, from the start of compression
+//! to the end of the sync. It needs no knowledge of the device, the CPU or the data:
 //!
 //! ```text
-//!   plain ... plain | packed | plain ............ plain | packed | packed ...
-//!                     slower: the pause doubles           faster: it stays
+//!   plain ... plain | compressed | plain ............ plain | compressed | compressed ...
+//!                     slower: the pause doubles               faster: the mode changes
 //! ```
 //!
-//! A trial is long: a device with a limit lets some blocks pass at full speed, and then holds one up for all of them. A device that
-//! is always fast is never kept waiting: where two thirds of the time of a plain block is less than compressing takes, nothing is tried.
+//! A trial is long because a throttled device lets several blocks through at full speed and then
+//! delays one for all of them. A device that is always fast never pays for a trial: none is run if
+//! compressing a block would take longer than two thirds of the time to flush it uncompressed.
 
-pub(super) mod worker;
+mod worker;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::buffer::{Buffer, MOST_KEPT};
+use super::buffer::{Buffer, MAX_RETAINED};
 use crate::format::WITH_COMPRESSION;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::compressed::{CompressedBlockBuilder, Compressor, halves};
@@ -26,214 +27,225 @@ use crate::util::sync::Mutex;
 use crate::wal::options::Compression;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::Segment;
-use worker::{Assistant, Work};
+use worker::{Job, Worker};
 
-/// Blocks with fewer bytes take the device as long as one page. They are not compressed, and say nothing.
+/// A smaller block takes the device about as long as a single page. The adaptive mode neither
+/// compresses nor measures it.
 const LARGE: usize = 32 << 10;
 
-/// How long blocks go the other way when it is tried, in nanoseconds of flushes.
+/// The length of a trial, in nanoseconds spent flushing.
 const TRIAL: u64 = 300_000_000;
 
-/// After a change of the way so much does not count: a device with a limit may let blocks pass for what was saved before, or hold them up for others.
+/// Measurements are ignored for this long after a change of mode, because a throttled device may
+/// still be spending credit or repaying debt from the previous mode.
 const SETTLING: u64 = TRIAL / 2;
 
-/// How long the log keeps to its way after a trial, in the same: at least, and at most.
+/// The minimum and maximum pause between trials, in nanoseconds spent flushing.
 const PAUSE: (u64, u64) = (4 * TRIAL, 256 * TRIAL);
 
-/// A disk that needs more nanoseconds for a byte hangs.
-const LEAST_SPEED: u64 = 100;
+/// A flush that takes longer than this per byte counts as a stall.
+const STALL_NANOS_PER_BYTE: u64 = 100;
 
-/// A processor needs at least this many picoseconds to compress a byte, and saves at most two in three.
-const LEAST_PICOS: u64 = 1500;
+/// A lower bound for the CPU time to compress one byte. Compression is assumed to save at most two
+/// thirds of the bytes.
+const MIN_PICOS_PER_BYTE: u64 = 1500;
 
-/// The judge, and the memory for packed blocks. The owner of the flush has them while its block is on its way: a thread that hangs there keeps
-/// them, and the next owner begins anew.
+/// The compression policy, its buffers, and the worker thread. The flush leader takes the policy
+/// out for the duration of a flush. If it stalls it keeps the policy, and the next leader starts a
+/// new one.
 #[derive(Default)]
-pub(super) struct Packing {
-    judge: Mutex<Option<Box<Judge>>>,
-    assistant: Arc<Assistant>,
+pub(super) struct BlockCompressor {
+    policy: Mutex<Option<Box<CompressionPolicy>>>,
+    worker: Arc<Worker>,
 }
 
 #[derive(Debug)]
-struct Judge {
-    press: Compressor,
-    packer: CompressedBlockBuilder,
-    /// The way that blocks go.
-    packs: bool,
-    /// Whether they go the other way just now.
-    tries: bool,
-    /// Time until that changes.
-    left: u64,
-    /// Time until blocks count.
+struct CompressionPolicy {
+    compressor: Compressor,
+    builder: CompressedBlockBuilder,
+    /// The current mode.
+    compresses: bool,
+    /// Whether a trial of the other mode is running.
+    in_trial: bool,
+    /// The time until the next trial starts, or the running one ends.
+    remaining: u64,
+    /// The time until measurements count again.
     settling: u64,
-    /// How long blocks go their way before the other one is tried: while they are not packed, and while they are.
+    /// The pause between trials: while compression is off, and while it is on.
     pauses: [u64; 2],
-    /// Packing was given up for the other way, which may have lived on what it had saved.
-    was_left: bool,
-    /// How fast the way is, and how fast the other one was in the present trial.
-    present: Pace,
-    tried: Pace,
+    /// The last switch turned compression off. Uncompressed writes may have won only by spending
+    /// the throttling credit that compression had saved.
+    was_turned_off: bool,
+    /// The throughput of the current mode, and that of the other mode in the running trial.
+    current: Throughput,
+    trial: Throughput,
 }
 
-/// How long blocks took lately.
+/// Recent flush time and bytes, with exponential decay.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pace {
+struct Throughput {
     nanos: u64,
     bytes: u64,
 }
 
-/// A block on its way.
-pub(super) struct Packed<'a> {
-    packing: &'a Packing,
-    judge: Option<Box<Judge>>,
+/// The compression state of one flush.
+pub(super) struct Session<'a> {
+    owner: &'a BlockCompressor,
+    policy: Option<Box<CompressionPolicy>>,
     begun: Instant,
-    /// Size of the block when it is not packed. `None` if the judge need not hear of it.
-    judged: Option<u64>,
-    packs: bool,
+    /// The uncompressed size of the block, or `None` if the policy does not measure this flush.
+    measured_len: Option<u64>,
+    compresses: bool,
 }
 
-impl std::fmt::Debug for Packing {
+impl std::fmt::Debug for BlockCompressor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Packing").finish_non_exhaustive()
+        f.debug_struct("BlockCompressor").finish_non_exhaustive()
     }
 }
 
-impl Packing {
-    /// What was found out does not hold for another disk.
-    pub(super) fn forget(&self) {
-        *self.judge.lock() = None;
+impl BlockCompressor {
+    /// Discards the measurements, which do not apply to another disk.
+    pub(super) fn reset(&self) {
+        *self.policy.lock() = None;
     }
 
-    /// No block will be packed any more, or with one thread.
-    pub(super) fn end(&self) {
-        self.assistant.end();
+    /// Stops the worker. Any later block is compressed by the leader alone.
+    pub(super) fn stop(&self) {
+        self.worker.stop();
     }
 
-    /// Decides whether a finished block is packed; `None` if nothing speaks for it.
+    /// Decides whether to compress a closed block. Returns `None` if it is neither compressed nor
+    /// measured.
     #[inline]
-    pub(super) fn begin(&self, segment: &Segment, bytes: &Buffer, when: Compression) -> Option<Packed<'_>> {
+    pub(super) fn begin(&self, segment: &Segment, bytes: &Buffer, mode: Compression) -> Option<Session<'_>> {
         let len = bytes.block().len();
         let is_possible = segment.generation.version >= WITH_COMPRESSION && bytes.end() > BLOCK_HEADER;
-        let judged = match when {
+        let measured_len = match mode {
             Compression::Never => return None,
             _ if !is_possible => return None,
             Compression::WhenFaster if len < LARGE => return None,
             Compression::WhenFaster => Some(len as u64),
             Compression::Always => None,
         };
-        let judge = self.judge.lock().take().unwrap_or_default();
-        let packs = judged.is_none() || judge.packs != judge.tries;
-        Some(Packed { packing: self, judge: Some(judge), begun: Instant::now(), judged, packs })
+        let policy = self.policy.lock().take().unwrap_or_default();
+        let compresses = measured_len.is_none() || policy.compresses != policy.in_trial;
+        Some(Session { owner: self, policy: Some(policy), begun: Instant::now(), measured_len, compresses })
     }
 }
 
-impl Packed<'_> {
-    /// The block as it is written, if it is to be packed and becomes shorter.
-    pub(super) fn pack(
+impl Session<'_> {
+    /// The compressed block, if this session compresses and the result is shorter.
+    pub(super) fn compress(
         &mut self,
         segment: &Segment,
         lsn: Lsn,
         block: &Arc<Buffer>,
         threads: bool,
     ) -> Option<&[u8]> {
-        if !self.packs {
+        if !self.compresses {
             return None;
         }
-        let Judge { press, packer, .. } = &mut **self.judge.as_mut()?;
-        let (assistant, align) = (&self.packing.assistant, segment.generation.block_align);
+        let CompressionPolicy { compressor, builder, .. } = &mut **self.policy.as_mut()?;
+        let (worker, align) = (&self.owner.worker, segment.generation.block_align);
         let (_, records) = block.used().split_at(BLOCK_HEADER);
-        let place = |at: usize| (lsn.plus(at as u64), segment.identity);
-        let ((start, identity), mut half) = (place(BLOCK_HEADER), None);
-        if records.len() < 2 * LARGE || !assistant.is_there(|| Cores::available(threads)) {
-            press.compress(records, start, &identity)?;
+        let origin = |at: usize| (lsn.plus(at as u64), segment.identity);
+        let ((start, identity), mut half) = (origin(BLOCK_HEADER), None);
+        if records.len() < 2 * LARGE || !worker.ensure_started(|| Cores::available(threads)) {
+            compressor.compress(records, start, &identity)?;
         } else {
             let (first, _) = halves(records);
             let begin = BLOCK_HEADER + first.len();
-            assistant.ask(Work { block: Arc::clone(block), begin, place: place(begin) });
-            let pressed = press.compress(first, start, &identity);
-            half = Some((assistant.result(), place(begin)));
-            pressed?;
+            worker.submit(Job { block: Arc::clone(block), begin, origin: origin(begin) });
+            let first_half = compressor.compress(first, start, &identity);
+            half = Some((worker.result(), origin(begin)));
+            first_half?;
         }
-        let Some((mut half, place)) = half else {
-            return packer.build(block.block(), lsn, &[press], &identity, align);
+        let Some((mut half, origin)) = half else {
+            return builder.build(block.block(), lsn, &[compressor], &identity, align);
         };
-        let packed = packer.build(block.block(), lsn, &[press, half.of(place)?], &identity, align);
+        let compressed =
+            builder.build(block.block(), lsn, &[compressor, half.result_for(origin)?], &identity, align);
         half.shrink();
-        packed
+        compressed
     }
 
-    /// The block is durable.
-    pub(super) fn end(mut self, at: Instant) {
-        let Some(mut judge) = self.judge.take() else { return };
-        if let Some(bytes) = self.judged {
-            judge.hear(bytes, at.duration_since(self.begun));
+    /// Records that the block became durable at `at`, and returns the policy to its owner.
+    pub(super) fn finish(mut self, at: Instant) {
+        let Some(mut policy) = self.policy.take() else { return };
+        if let Some(bytes) = self.measured_len {
+            policy.record(bytes, at.duration_since(self.begun));
         }
-        if judge.press.capacity() + judge.packer.capacity() > MOST_KEPT {
-            (judge.press, judge.packer) = (Compressor::default(), CompressedBlockBuilder::default());
+        if policy.compressor.capacity() + policy.builder.capacity() > MAX_RETAINED {
+            (policy.compressor, policy.builder) = (Compressor::default(), CompressedBlockBuilder::default());
         }
-        *self.packing.judge.lock() = Some(judge);
+        *self.owner.policy.lock() = Some(policy);
     }
 }
 
-impl Default for Judge {
+impl Default for CompressionPolicy {
     fn default() -> Self {
-        let pace = Pace::default();
-        Judge {
-            press: Compressor::default(),
-            packer: CompressedBlockBuilder::default(),
-            packs: false,
-            tries: false,
-            left: TRIAL,
+        let throughput = Throughput::default();
+        CompressionPolicy {
+            compressor: Compressor::default(),
+            builder: CompressedBlockBuilder::default(),
+            compresses: false,
+            in_trial: false,
+            remaining: TRIAL,
             settling: 0,
             pauses: [PAUSE.0; 2],
-            was_left: false,
-            present: pace,
-            tried: pace,
+            was_turned_off: false,
+            current: throughput,
+            trial: throughput,
         }
     }
 }
 
-impl Judge {
-    /// A block of this size took so long.
-    fn hear(&mut self, bytes: u64, took: Duration) {
+impl CompressionPolicy {
+    /// Records the flush of a block of `bytes` uncompressed bytes.
+    fn record(&mut self, bytes: u64, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        if nanos > TRIAL.max(bytes.saturating_mul(LEAST_SPEED)) {
-            // A disk that hangs says nothing of how fast it is.
+        if nanos > TRIAL.max(bytes.saturating_mul(STALL_NANOS_PER_BYTE)) {
+            // A stall says nothing about the disk's throughput.
             return;
         }
         if self.settling > 0 {
             self.settling = self.settling.saturating_sub(nanos);
             return;
         }
-        if self.tries { &mut self.tried } else { &mut self.present }.add(bytes, nanos);
-        self.left = self.left.saturating_sub(nanos);
-        if self.left > 0 {
+        if self.in_trial { &mut self.trial } else { &mut self.current }.add(bytes, nanos);
+        self.remaining = self.remaining.saturating_sub(nanos);
+        if self.remaining > 0 {
             return;
         }
-        if self.tries {
-            // Two ways that take the same time do not take turns, and of two that differ much the slower one is seldom tried. Fewer bytes count for
-            // something, too: a device with a limit holds up others for them.
-            let is_better = self.tried.takes_less_than(if self.packs { 90 } else { 95 }, &self.present);
-            let is_clear = self.tried.takes_less_than(70, &self.present);
-            let [plain, packed] = &mut self.pauses;
-            match (self.packs, is_better) {
-                (false, false) => (*plain, *packed, self.was_left) = (longer(*plain), PAUSE.0, false),
-                (false, true) if self.was_left => *packed = longer(*packed),
-                (false, true) => *packed = if is_clear { 8 * PAUSE.0 } else { PAUSE.0 },
-                (true, false) => *packed = longer(*packed),
-                (true, true) => (*plain, self.was_left) = (PAUSE.0, true),
+        if self.in_trial {
+            // The margin keeps two equally fast modes from alternating, and a clear winner makes
+            // trials rarer. The margin favours compression, because on a throttled device fewer
+            // bytes also help other writers.
+            let is_better = self.trial.takes_less_than(if self.compresses { 90 } else { 95 }, &self.current);
+            let is_clear = self.trial.takes_less_than(70, &self.current);
+            let [plain, compressed] = &mut self.pauses;
+            match (self.compresses, is_better) {
+                (false, false) => {
+                    (*plain, *compressed, self.was_turned_off) = (longer(*plain), PAUSE.0, false)
+                }
+                (false, true) if self.was_turned_off => *compressed = longer(*compressed),
+                (false, true) => *compressed = if is_clear { 8 * PAUSE.0 } else { PAUSE.0 },
+                (true, false) => *compressed = longer(*compressed),
+                (true, true) => (*plain, self.was_turned_off) = (PAUSE.0, true),
             }
             if is_better {
-                (self.packs, self.present) = (!self.packs, self.tried);
+                (self.compresses, self.current) = (!self.compresses, self.trial);
             } else {
                 self.settling = SETTLING;
             }
-            let [plain, packed] = self.pauses;
-            (self.tries, self.left) = (false, if self.packs { packed } else { plain });
-        } else if self.packs || self.present.is_slow() {
-            (self.tries, self.left, self.settling, self.tried) = (true, TRIAL, SETTLING, Pace::default());
+            let [plain, compressed] = self.pauses;
+            (self.in_trial, self.remaining) = (false, if self.compresses { compressed } else { plain });
+        } else if self.compresses || self.current.is_slow() {
+            (self.in_trial, self.remaining, self.settling, self.trial) =
+                (true, TRIAL, SETTLING, Throughput::default());
         } else {
-            self.left = TRIAL;
+            self.remaining = TRIAL;
         }
     }
 }
@@ -242,7 +254,7 @@ fn longer(pause: u64) -> u64 {
     (pause * 2).min(PAUSE.1)
 }
 
-impl Pace {
+impl Throughput {
     fn add(&mut self, bytes: u64, nanos: u64) {
         if self.nanos > 4 * TRIAL {
             (self.nanos, self.bytes) = (self.nanos / 2, self.bytes / 2);
@@ -251,13 +263,13 @@ impl Pace {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// Whether blocks that are not packed take so long that packing them may pay.
+    /// Whether uncompressed blocks take so long that compression could pay.
     fn is_slow(&self) -> bool {
-        u128::from(self.nanos) * 1000 * 2 > u128::from(self.bytes) * u128::from(LEAST_PICOS) * 3
+        u128::from(self.nanos) * 1000 * 2 > u128::from(self.bytes) * u128::from(MIN_PICOS_PER_BYTE) * 3
     }
 
-    /// Whether it takes less than this share of the time for the same bytes, in percent.
-    fn takes_less_than(&self, share: u128, other: &Pace) -> bool {
+    /// Whether this takes less than `share` percent of the time that `other` takes per byte.
+    fn takes_less_than(&self, share: u128, other: &Throughput) -> bool {
         let product = |nanos: u64, bytes: u64| u128::from(nanos) * u128::from(bytes);
         product(self.nanos, other.bytes) * 100 < product(other.nanos, self.bytes) * share
     }
@@ -267,42 +279,51 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Sends blocks of 200 KiB for this many seconds of flushes; returns for how much of that time they were packed.
-    fn share_packed(judge: &mut Judge, seconds: u64, mut nanos: impl FnMut(bool) -> u64) -> f64 {
-        let (mut all, mut packed) = (0, 0);
+    /// Flushes blocks of 200 KiB for `seconds`. Returns the fraction of that time with compression
+    /// on.
+    fn compressed_share(
+        policy: &mut CompressionPolicy,
+        seconds: u64,
+        mut nanos: impl FnMut(bool) -> u64,
+    ) -> f64 {
+        let (mut all, mut compressed) = (0, 0);
         while all < seconds * 1_000_000_000 {
-            let packs = judge.packs != judge.tries;
-            let took = nanos(packs);
-            judge.hear(200 << 10, Duration::from_nanos(took));
+            let compresses = policy.compresses != policy.in_trial;
+            let took = nanos(compresses);
+            policy.record(200 << 10, Duration::from_nanos(took));
             all += took;
-            packed += if packs { took } else { 0 };
+            compressed += if compresses { took } else { 0 };
         }
-        packed as f64 / all as f64
+        compressed as f64 / all as f64
     }
 
     #[test]
-    fn the_faster_way_is_found_and_kept() {
-        let mut judge = Judge::default();
-        let fast = |packs| if packs { 500_000 } else { 200_000 };
-        assert_eq!(share_packed(&mut judge, 20, fast), 0.0, "a fast device is never kept waiting");
-        let no_gain = |packs| if packs { 990_000 } else { 1_000_000 };
-        assert!(share_packed(&mut judge, 100, no_gain) < 0.03);
-        // A device with a limit: forty blocks pass, and the next one waits for all. A fifth of the time is still tried the other way at most.
-        let mut judge = Judge::default();
+    fn the_policy_finds_and_keeps_the_faster_mode() {
+        let mut policy = CompressionPolicy::default();
+        let fast = |compresses| if compresses { 500_000 } else { 200_000 };
+        assert_eq!(
+            compressed_share(&mut policy, 20, fast),
+            0.0,
+            "compression is never trial on a fast device"
+        );
+        let no_gain = |compresses| if compresses { 990_000 } else { 1_000_000 };
+        assert!(compressed_share(&mut policy, 100, no_gain) < 0.03);
+        // A throttled device: about forty blocks pass, and the next one is delayed for all of them.
+        let mut policy = CompressionPolicy::default();
         let mut owed = 0;
-        let mut limited = |packs: bool| {
-            owed += if packs { 700_000 } else { 1_700_000 };
-            let own = if packs { 800_000 } else { 600_000 };
-            let held_up = if owed > 60_000_000 { std::mem::take(&mut owed) / 2 } else { 0 };
-            own + held_up
+        let mut throttled = |compresses: bool| {
+            owed += if compresses { 700_000 } else { 1_700_000 };
+            let own = if compresses { 800_000 } else { 600_000 };
+            let delay = if owed > 60_000_000 { std::mem::take(&mut owed) / 2 } else { 0 };
+            own + delay
         };
-        assert!(share_packed(&mut judge, 2, &mut limited) > 0.5);
-        assert!(share_packed(&mut judge, 100, &mut limited) > 0.9);
-        // One that first makes up for what blocks before a trial took of it.
+        assert!(compressed_share(&mut policy, 2, &mut throttled) > 0.5);
+        assert!(compressed_share(&mut policy, 100, &mut throttled) > 0.9);
+        // A throttled device that, during a trial, first repays the debt of the earlier blocks.
         let mut debt = 0;
-        let indebted = |packs: bool| {
-            debt = if packs { u64::saturating_sub(debt, 3_000_000) } else { 100_000_000 };
-            if !packs {
+        let indebted = |compresses: bool| {
+            debt = if compresses { u64::saturating_sub(debt, 3_000_000) } else { 100_000_000 };
+            if !compresses {
                 1_000_000
             } else if debt > 0 {
                 3_000_000
@@ -310,12 +331,12 @@ mod tests {
                 750_000
             }
         };
-        assert!(share_packed(&mut Judge::default(), 10, indebted) > 0.8);
-        // Where it takes less than half the time, that is not asked again soon.
-        let slow = |packs| if packs { 1_000_000 } else { 2_500_000 };
-        assert!(share_packed(&mut Judge::default(), 10, slow) > 0.95);
-        // The disk was exchanged.
-        share_packed(&mut judge, 100, fast);
-        assert!(share_packed(&mut judge, 100, fast) < 0.01);
+        assert!(compressed_share(&mut CompressionPolicy::default(), 10, indebted) > 0.8);
+        // If compression more than halves the time, the next trial is far off.
+        let slow = |compresses| if compresses { 1_000_000 } else { 2_500_000 };
+        assert!(compressed_share(&mut CompressionPolicy::default(), 10, slow) > 0.95);
+        // The disk has been replaced by a fast one.
+        compressed_share(&mut policy, 100, fast);
+        assert!(compressed_share(&mut policy, 100, fast) < 0.01);
     }
 }

@@ -1,12 +1,13 @@
-//! A thread that compresses half of each large block: the device waits half as long for it.
+//! A worker thread that compresses half of each large block, which halves the delay before the
+//! write.
 //!
 //! ```text
-//!   who flushes   | first half ...... | put together, write, sync
-//!   the assistant |    second half .. |
+//!   flush leader  | first half ...... | assemble, write, sync
+//!   worker        |    second half .. |
 //! ```
 //!
-//! Who flushes never waits for the assistant to begin. On a busy machine it may not have by the time that the first half is done, and then both are made
-//! by one thread.
+//! The leader never waits for the worker to start. If, on a busy machine, the worker has not
+//! started when the first half is done, the leader compresses the second half too.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,106 +16,106 @@ use crate::format::compressed::Compressor;
 use crate::lsn::Lsn;
 use crate::util::sync::thread::{Builder, JoinHandle};
 use crate::util::sync::{Condvar, Mutex, MutexGuard};
-use crate::wal::commit::buffer::{Buffer, MOST_KEPT};
+use crate::wal::commit::buffer::{Buffer, MAX_RETAINED};
 use crate::wal::parallel::Cores;
 
-const ASSISTANT: &str = "seawall-pack";
+const WORKER: &str = "seawall-pack";
 
-/// The records of a block from `begin` on.
-pub(in crate::wal::commit) struct Work {
-    pub(in crate::wal::commit) block: Arc<Buffer>,
-    pub(in crate::wal::commit) begin: usize,
-    pub(in crate::wal::commit) place: Place,
+/// A request to compress the records of a block from offset `begin` on.
+pub(super) struct Job {
+    pub(super) block: Arc<Buffer>,
+    pub(super) begin: usize,
+    pub(super) origin: Origin,
 }
 
-/// Where records begin, in which generation of which file.
-pub(in crate::wal::commit) type Place = (Lsn, Identity);
+/// The LSN of the first record, and the identity of its segment.
+pub(super) type Origin = (Lsn, Identity);
 
-/// What the thread shares with who flushes. It is locked while the work is done.
+/// The state shared by the worker and the leader. It stays locked while a job runs.
 #[derive(Default)]
-pub(in crate::wal::commit) struct Half {
-    work: Option<Work>,
-    /// Whose records `press` has.
-    done: Option<Place>,
-    press: Compressor,
-    ends: bool,
+pub(super) struct Shared {
+    job: Option<Job>,
+    /// The origin of the records that were compressed last.
+    done: Option<Origin>,
+    compressor: Compressor,
+    stopped: bool,
 }
 
-impl Half {
-    /// Does the work, if there is any.
-    fn work(&mut self) {
-        let Some(work) = self.work.take() else { return };
-        let (lsn, identity) = work.place;
-        let records = work.block.used().get(work.begin..);
-        let pressed = records.and_then(|records| self.press.compress(records, lsn, &identity));
-        self.done = pressed.map(|()| work.place);
+impl Shared {
+    /// Runs the pending job, if there is one.
+    fn run_job(&mut self) {
+        let Some(job) = self.job.take() else { return };
+        let (lsn, identity) = job.origin;
+        let records = job.block.used().get(job.begin..);
+        let compressed = records.and_then(|records| self.compressor.compress(records, lsn, &identity));
+        self.done = compressed.map(|()| job.origin);
     }
 
-    /// Gives back memory that only a very large block needed.
-    pub(in crate::wal::commit) fn shrink(&mut self) {
-        if self.press.capacity() > MOST_KEPT {
-            (self.press, self.done) = (Compressor::default(), None);
+    /// Frees memory that only a very large block needed.
+    pub(super) fn shrink(&mut self) {
+        if self.compressor.capacity() > MAX_RETAINED {
+            (self.compressor, self.done) = (Compressor::default(), None);
         }
     }
 
-    /// The compressed records from this place on, unless one of them is damaged.
-    pub(in crate::wal::commit) fn of(&self, place: Place) -> Option<&Compressor> {
-        (self.done == Some(place)).then_some(&self.press)
+    /// The compressed records that begin at `origin`, or `None` if one of them is corrupt.
+    pub(super) fn result_for(&self, origin: Origin) -> Option<&Compressor> {
+        (self.done == Some(origin)).then_some(&self.compressor)
     }
 }
 
 /// See the module's documentation.
 #[derive(Default)]
-pub(in crate::wal::commit) struct Assistant {
-    half: Mutex<Half>,
-    called: Condvar,
-    /// Whether there is a thread; it begins when it is needed first.
-    is_there: OnceLock<bool>,
+pub(super) struct Worker {
+    shared: Mutex<Shared>,
+    submitted: Condvar,
+    /// Whether the thread could be started. It is started on first use.
+    has_thread: OnceLock<bool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Assistant {
-    /// Whether there is somebody to ask.
-    pub(in crate::wal::commit) fn is_there(self: &Arc<Self>, cores: impl FnOnce() -> Cores) -> bool {
-        *self.is_there.get_or_init(|| {
+impl Worker {
+    /// Starts the thread if there is more than one core. Returns whether it is running.
+    pub(super) fn ensure_started(self: &Arc<Self>, cores: impl FnOnce() -> Cores) -> bool {
+        *self.has_thread.get_or_init(|| {
             let this = Arc::clone(self);
-            let start = || Builder::new().name(ASSISTANT.into()).spawn(move || this.run()).ok();
+            let start = || Builder::new().name(WORKER.into()).spawn(move || this.run()).ok();
             let thread = if cores() == Cores::ONE { None } else { start() };
-            let is_there = thread.is_some();
+            let has_thread = thread.is_some();
             *self.thread.lock() = thread;
-            is_there
+            has_thread
         })
     }
 
-    /// Has the thread begin as soon as it can.
-    pub(in crate::wal::commit) fn ask(&self, work: Work) {
-        let mut half = self.half.lock();
-        (half.work, half.done) = (Some(work), None);
-        drop(half);
-        self.called.notify_one();
+    /// Hands a job to the thread without waiting for it.
+    pub(super) fn submit(&self, job: Job) {
+        let mut shared = self.shared.lock();
+        (shared.job, shared.done) = (Some(job), None);
+        drop(shared);
+        self.submitted.notify_one();
     }
 
-    /// What was asked for. If the thread has not begun, this one does it.
-    pub(in crate::wal::commit) fn result(&self) -> MutexGuard<'_, Half> {
-        let mut half = self.half.lock();
-        half.work();
-        half
+    /// Waits for the result. If the worker has not started the job, the calling thread runs it.
+    pub(super) fn result(&self) -> MutexGuard<'_, Shared> {
+        let mut shared = self.shared.lock();
+        shared.run_job();
+        shared
     }
 
     fn run(&self) {
-        let mut half = self.half.lock();
-        while !half.ends {
-            half.work();
-            self.called.wait(&mut half);
+        let mut shared = self.shared.lock();
+        while !shared.stopped {
+            shared.run_job();
+            self.submitted.wait(&mut shared);
         }
     }
 
-    /// Ends the thread.
-    pub(in crate::wal::commit) fn end(&self) {
-        self.half.lock().ends = true;
-        self.called.notify_one();
+    /// Stops the thread.
+    pub(super) fn stop(&self) {
+        self.shared.lock().stopped = true;
+        self.submitted.notify_one();
         let thread = self.thread.lock().take();
-        // If it panicked, there was nothing more for it to do.
+        // A panic no longer matters, because the thread has no work left.
         drop(thread.map(JoinHandle::join));
     }
 }
@@ -126,26 +127,26 @@ mod tests {
     use crate::format::record::{encode_unmasked, remask};
 
     #[test]
-    fn the_half_is_done_with_and_without_a_thread() {
+    fn a_job_completes_with_and_without_a_thread() {
         let identity = Identity::new(LogUuid([3; 16]), 9);
         for cores in [1, 2] {
-            let assistant = Arc::new(Assistant::default());
-            assert_eq!(assistant.is_there(|| Cores::of(cores)), cores > 1);
+            let worker = Arc::new(Worker::default());
+            assert_eq!(worker.ensure_started(|| Cores::of(cores)), cores > 1);
             for n in 1..200 {
-                let place = (Lsn::new(4096 * n), identity);
+                let origin = (Lsn::new(4096 * n), identity);
                 let mut records = Vec::new();
                 encode_unmasked(&mut records, None, None, &[&[7; 5000]], 5000);
-                remask(&mut records, place.0, |lsn| identity.mask(lsn));
+                remask(&mut records, origin.0, |lsn| identity.mask(lsn));
                 let mut block = Buffer::default();
                 block.begin();
                 let begin = block.end();
                 block.append(&records);
-                assistant.ask(Work { block: Arc::new(block), begin, place });
-                let half = assistant.result();
-                assert!(half.of(place).is_some());
-                assert!(half.of((Lsn::ZERO, identity)).is_none());
+                worker.submit(Job { block: Arc::new(block), begin, origin });
+                let shared = worker.result();
+                assert!(shared.result_for(origin).is_some());
+                assert!(shared.result_for((Lsn::ZERO, identity)).is_none());
             }
-            assistant.end();
+            worker.stop();
         }
     }
 }

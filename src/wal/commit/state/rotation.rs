@@ -1,0 +1,233 @@
+//! Segment rotation: the segment that new blocks go to, and the request for the one after it.
+//!
+//! In this file `tail` is the LSN at which the next block would begin.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::error::{Error, Result};
+use crate::format::block::BLOCK_HEADER;
+use crate::lsn::{Lsn, SegmentId};
+use crate::wal::segment::{Segment, SegmentSource, SpacePool};
+
+/// The state of the segment after the current one.
+#[derive(Debug)]
+enum Next {
+    /// The segment manager is preparing it.
+    Requested,
+    Ready(Arc<Segment>),
+    /// It is being prepared, but will be rejected on delivery: the disk has filled up or the log
+    /// has failed over since the request.
+    Stale,
+    /// It will be requested once the block in flight is written. Until then it would compete with
+    /// that block for disk space.
+    Deferred,
+    /// Preparation failed. No data is affected: the commit that needs the segment gets the error,
+    /// and the request is repeated.
+    Failed(Error),
+}
+
+/// The retry state of one batch that needs the next segment.
+///
+/// ```text
+///  None --(earlier failure)--> Ordinary --(disk full, and the batch may use the reserve)--> Reserve
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Attempts {
+    #[default]
+    None,
+    Ordinary,
+    Reserve,
+}
+
+impl Attempts {
+    /// The pool to retry from after failure `e`, if any. The first failure is always retried: its
+    /// request predates the batch, and space may have been freed since.
+    fn retry_after(&mut self, e: &Error, pool: SpacePool) -> Option<SpacePool> {
+        let (attempts, next) = match *self {
+            Attempts::None => (Attempts::Ordinary, SpacePool::Ordinary),
+            Attempts::Ordinary if e.is_full() && pool == SpacePool::Reserve => {
+                (Attempts::Reserve, SpacePool::Reserve)
+            }
+            Attempts::Ordinary | Attempts::Reserve => return None,
+        };
+        *self = attempts;
+        Some(next)
+    }
+}
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(crate) struct Rotation {
+    /// `None` until the first segment is needed, and after [`Rotation::abandon`].
+    current: Option<Arc<Segment>>,
+    next: Next,
+    /// When a submit first had to wait for the next segment.
+    blocked_since: Option<Instant>,
+    /// The retry state shared by all `try_submit` callers, which cannot keep their own.
+    shared_attempts: Attempts,
+}
+
+impl Rotation {
+    /// Whoever opens the log makes the first request for the next segment.
+    pub(super) fn new(current: Option<Arc<Segment>>) -> Self {
+        Rotation { current, next: Next::Requested, blocked_since: None, shared_attempts: Attempts::None }
+    }
+
+    pub(crate) fn current(&self) -> Option<&Arc<Segment>> {
+        self.current.as_ref()
+    }
+
+    /// The current segment, if a block with `len` bytes of records fits into it at `start`.
+    #[inline]
+    pub(crate) fn current_with_space(&self, start: Lsn, len: u64, pool: SpacePool) -> Option<&Arc<Segment>> {
+        let end = start.plus(BLOCK_HEADER as u64 + len);
+        self.current.as_ref().filter(|segment| pool.may_use(segment.pool) && end <= segment.limit())
+    }
+
+    /// Whether the next segment is ready and can hold a block with `len` bytes of records.
+    pub(crate) fn next_has_space(&self, len: u64) -> bool {
+        matches!(&self.next, Next::Ready(next) if can_hold(next, len))
+    }
+
+    /// Whether the next segment is being prepared and will be accepted.
+    pub(crate) fn is_next_requested(&self) -> bool {
+        matches!(self.next, Next::Requested)
+    }
+
+    pub(super) fn blocked_since(&self) -> Option<Instant> {
+        self.blocked_since
+    }
+
+    /// The first LSN of the next segment.
+    fn next_start(&self, tail: Lsn) -> Lsn {
+        self.current.as_ref().map_or(tail, |segment| segment.limit())
+    }
+
+    /// Accepts the requested segment, or the error from preparing it.
+    pub(crate) fn accept(&mut self, segment: Result<Arc<Segment>>) {
+        self.next = match segment {
+            Ok(segment) => Next::Ready(segment),
+            Err(e) => Next::Failed(e),
+        };
+        self.blocked_since = None;
+    }
+
+    /// If the segment being delivered is stale, returns the first LSN of its replacement. The
+    /// caller must then return the segment to the manager and request that replacement.
+    pub(crate) fn reject_stale(&mut self, tail: Lsn) -> Option<Lsn> {
+        matches!(self.next, Next::Stale).then(|| {
+            self.next = Next::Requested;
+            self.next_start(tail)
+        })
+    }
+
+    /// Makes the next segment the current one, requests its successor, and returns its first LSN.
+    /// Returns `None` if the batch has to wait for the segment.
+    pub(super) fn advance(
+        &mut self,
+        tail: Lsn,
+        pool: SpacePool,
+        attempts: &mut Attempts,
+        segments: &dyn SegmentSource,
+    ) -> Result<Option<Lsn>> {
+        match std::mem::replace(&mut self.next, Next::Requested) {
+            Next::Ready(segment) if pool.may_use(segment.pool) => {
+                let first = segment.first_lsn();
+                segments.request(segment.limit(), SpacePool::Ordinary);
+                self.current = Some(segment);
+                return Ok(Some(first));
+            }
+            Next::Ready(segment) => {
+                let full = Error::io("allocate", &segment.path, std::io::ErrorKind::StorageFull.into());
+                self.next = Next::Ready(segment);
+                return Err(full);
+            }
+            Next::Failed(e) => {
+                let retry = attempts.retry_after(&e, pool);
+                segments.request(self.next_start(tail), retry.unwrap_or(SpacePool::Ordinary));
+                if retry.is_none() {
+                    return Err(e);
+                }
+            }
+            next @ (Next::Deferred | Next::Stale) => self.next = next,
+            Next::Requested => {}
+        }
+        self.blocked_since.get_or_insert_with(Instant::now);
+        Ok(None)
+    }
+
+    /// If the next segment is ready but too small for `len` bytes, exchanges it for a new one.
+    pub(super) fn replace_undersized_next(
+        &mut self,
+        len: u64,
+        pool: SpacePool,
+        segments: &dyn SegmentSource,
+    ) {
+        if let Next::Ready(next) = &self.next
+            && pool.may_use(next.pool)
+            && !can_hold(next, len)
+        {
+            let (first, next) = (next.first_lsn(), Arc::clone(next));
+            self.next = Next::Requested;
+            segments.discard_later(vec![next]);
+            segments.request(first, SpacePool::Ordinary);
+        }
+    }
+
+    /// Stops using both segments, and defers the request for a new one. Returns those that are
+    /// empty, newest first.
+    pub(super) fn abandon(&mut self, tail: Lsn) -> Vec<Arc<Segment>> {
+        let mut empty = Vec::new();
+        match std::mem::replace(&mut self.next, Next::Deferred) {
+            Next::Ready(segment) => empty.push(segment),
+            Next::Requested | Next::Stale => self.next = Next::Stale,
+            Next::Deferred | Next::Failed(_) => {}
+        }
+        empty.extend(self.current.take().filter(|segment| segment.first_lsn() == tail));
+        empty
+    }
+
+    /// Makes the request that [`Rotation::abandon`] has deferred, if there is one.
+    #[inline]
+    pub(super) fn request_deferred(&mut self, tail: Lsn, segments: &dyn SegmentSource) {
+        if matches!(self.next, Next::Deferred) {
+            self.next = Next::Requested;
+            segments.request(tail, SpacePool::Ordinary);
+        }
+    }
+
+    /// Failover has replaced segment `old` with `new`.
+    pub(crate) fn replace_current(&mut self, old: SegmentId, new: &Arc<Segment>) {
+        if let Some(current) = self.current.as_mut().filter(|current| current.id() == old) {
+            *current = Arc::clone(new);
+        }
+    }
+
+    /// Replaces a next segment that was requested before a failover.
+    pub(crate) fn renew_next(&mut self, tail: Lsn, segments: &dyn SegmentSource) {
+        match std::mem::replace(&mut self.next, Next::Requested) {
+            Next::Ready(next) => {
+                segments.discard_later(vec![next]);
+                segments.request(self.next_start(tail), SpacePool::Ordinary);
+            }
+            Next::Requested | Next::Stale => self.next = Next::Stale,
+            next @ (Next::Deferred | Next::Failed(_)) => self.next = next,
+        }
+    }
+
+    /// Takes the retry state that the last refused `try_submit` has left.
+    pub(crate) fn resume_attempts(&mut self) -> Attempts {
+        std::mem::take(&mut self.shared_attempts)
+    }
+
+    /// Keeps the retry state after a refused `try_submit`, so that the next caller resumes from it.
+    pub(crate) fn suspend_attempts(&mut self, attempts: Attempts) {
+        self.shared_attempts = attempts;
+    }
+}
+
+/// Whether an empty segment can hold a block with `len` bytes of records.
+fn can_hold(segment: &Segment, len: u64) -> bool {
+    BLOCK_HEADER as u64 + len <= segment.generation.capacity
+}
