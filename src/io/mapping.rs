@@ -48,11 +48,6 @@ impl UseCount {
 pub(crate) struct Watch(Weak<()>);
 
 impl Watch {
-    /// A watch for a file that was never opened, and so has no users.
-    pub(crate) fn nobody() -> Self {
-        Watch(Weak::new())
-    }
-
     /// Whether all mappings and everything handed out from them are gone.
     pub(crate) fn unused(&self) -> bool {
         self.0.strong_count() == 0

@@ -1,11 +1,12 @@
-//! The synchronisation primitives of the commit path: locks, condition variables, atomics, threads.
+//! The locks, condition variables, atomics and threads of the commit path and the segment manager.
 //!
-//! In a program these are those of `parking_lot` and the standard library. With `--cfg shuttle` they belong to a
-//! scheduler that runs one thread at a time and chooses at each operation which one, so `model` explores
-//! interleavings that a machine shows once a year. Nothing on the commit path may block or be woken by other means.
+//! Normal builds use those of `parking_lot` and the standard library. With `--cfg shuttle` they
+//! belong to a scheduler that runs one thread at a time and picks the next thread at every
+//! operation, so that the model checker can explore rare interleavings. Code under the model
+//! checker must not block or wake threads by any other means.
 
 #[cfg(not(shuttle))]
-pub(crate) use parking_lot::{Condvar, Mutex, MutexGuard};
+pub(crate) use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 #[cfg(not(shuttle))]
 pub(crate) use std::{sync::atomic, sync::mpsc, thread, thread_local};
 
@@ -13,7 +14,7 @@ pub(crate) use std::{sync::atomic, sync::mpsc, thread, thread_local};
 use rustix::thread::futex;
 
 #[cfg(shuttle)]
-pub(crate) use modelled::{Condvar, Mutex, MutexGuard};
+pub(crate) use modelled::{Condvar, Mutex, MutexGuard, RwLock};
 #[cfg(shuttle)]
 pub(crate) use shuttle::{sync::atomic, sync::mpsc, thread_local};
 
@@ -21,7 +22,7 @@ pub(crate) use shuttle::{sync::atomic, sync::mpsc, thread_local};
 pub(crate) mod thread {
     pub(crate) use shuttle::thread::*;
 
-    /// Others run meanwhile. Shuttle's own may choose the same thread again for ever.
+    /// Yields to other threads. Shuttle's own `sleep` may keep scheduling the same thread forever.
     pub(crate) fn sleep(_: std::time::Duration) {
         yield_now();
     }
@@ -31,17 +32,17 @@ use std::time::Instant;
 
 use atomic::{AtomicU32, Ordering};
 
-/// Whether this moment has come. The model has no time: there it may have come at any step.
-pub(crate) fn has_passed(moment: Instant) -> bool {
+/// Whether `deadline` has passed. The model has no clock, so there it may pass at any step.
+pub(crate) fn has_passed(deadline: Instant) -> bool {
     #[cfg(shuttle)]
-    return moment <= Instant::now() || shuttle::rand::Rng::gen_bool(&mut shuttle::rand::thread_rng(), 0.5);
+    return deadline <= Instant::now() || shuttle::rand::Rng::gen_bool(&mut shuttle::rand::thread_rng(), 0.5);
     #[cfg(not(shuttle))]
-    return moment <= Instant::now();
+    return deadline <= Instant::now();
 }
 
-/// A word that threads wait on until it changes.
+/// A 32-bit value that threads can wait on until it changes.
 ///
-/// What was done before a [`Futex::store`] is visible to a thread that loads the stored value.
+/// Writes that precede a [`Futex::store`] are visible to a thread that loads the stored value.
 #[derive(Debug, Default)]
 pub(crate) struct Futex {
     value: AtomicU32,
@@ -54,7 +55,7 @@ impl Futex {
         self.value.load(Ordering::Acquire)
     }
 
-    /// Does not wake anyone.
+    /// Stores `value` without waking any thread.
     pub(crate) fn store(&self, value: u32) {
         self.value.store(value, Ordering::Release);
     }
@@ -65,13 +66,12 @@ impl Futex {
     }
 }
 
-/// The kernel's queue, `futex(2)`: waking a hundred threads is one call.
+/// On Linux, `futex(2)` wakes any number of threads with one system call.
 #[cfg(all(target_os = "linux", not(shuttle)))]
 impl Futex {
     /// Sleeps while the value is `value`. May return early.
     pub(crate) fn wait_while(&self, value: u32) {
-        // The value may have changed before the sleep, or a signal may have ended it: the caller checks again in any
-        // case.
+        // The result does not matter: the caller checks the value again after any return.
         let _woken = futex::wait(&self.value, futex::Flags::PRIVATE, value, None);
     }
 
@@ -84,7 +84,7 @@ impl Futex {
     }
 }
 
-/// On other systems, and in the model: a queue in user space.
+/// Other operating systems and the model use a wait queue in user space.
 #[cfg(any(shuttle, not(target_os = "linux")))]
 mod queue {
     use super::{Condvar, Futex, Mutex};
@@ -105,7 +105,8 @@ mod queue {
         }
 
         pub(crate) fn wake_one(&self) {
-            // By now a thread that saw the old value is either in the queue or has not looked yet.
+            // After taking the lock, every waiter is either in the queue or has yet to read the
+            // value.
             drop(self.queue.lock.lock());
             self.queue.changed.notify_one();
         }
@@ -131,6 +132,7 @@ mod modelled {
     pub(crate) struct Mutex<T>(sync::Mutex<T>);
 
     /// `None` only while the lock is briefly released.
+    #[derive(Debug)]
     pub(crate) struct MutexGuard<'a, T> {
         mutex: &'a Mutex<T>,
         held: Option<sync::MutexGuard<'a, T>>,
@@ -176,6 +178,23 @@ mod modelled {
     }
 
     #[derive(Debug, Default)]
+    pub(crate) struct RwLock<T>(sync::RwLock<T>);
+
+    impl<T> RwLock<T> {
+        pub(crate) fn new(value: T) -> Self {
+            RwLock(sync::RwLock::new(value))
+        }
+
+        pub(crate) fn read(&self) -> sync::RwLockReadGuard<'_, T> {
+            self.0.read().unwrap_or_else(PoisonError::into_inner)
+        }
+
+        pub(crate) fn write(&self) -> sync::RwLockWriteGuard<'_, T> {
+            self.0.write().unwrap_or_else(PoisonError::into_inner)
+        }
+    }
+
+    #[derive(Debug, Default)]
     pub(crate) struct Condvar(sync::Condvar);
 
     pub(crate) struct WaitTimeoutResult(bool);
@@ -197,15 +216,15 @@ mod modelled {
             }
         }
 
-        /// The model has no time: the wait ends at once, or only on notification.
+        /// The model has no clock: the wait either times out at once or lasts until a notification.
         pub(crate) fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, _: Duration) -> WaitTimeoutResult {
-            let ends_by_itself = shuttle::rand::thread_rng().gen_bool(0.5);
-            if ends_by_itself {
+            let times_out = shuttle::rand::thread_rng().gen_bool(0.5);
+            if times_out {
                 MutexGuard::unlocked(guard, shuttle::thread::yield_now);
             } else {
                 self.wait(guard);
             }
-            WaitTimeoutResult(ends_by_itself)
+            WaitTimeoutResult(times_out)
         }
 
         pub(crate) fn notify_one(&self) {

@@ -182,9 +182,9 @@ impl Wal {
         let barrier = SubmitOptions::new().flush(Flush::ByCaller);
         self.submit_with(Batch::new(), barrier, || Ok::<_, Error>(()), |_| {})?.wait()?;
         let segments = &self.log().segments;
-        let held = segments.hold_releases();
+        let held = segments.pause_releases();
         let end = self.durable_lsn();
-        let mut captured = segments.table.all();
+        let mut captured = segments.table().all();
         captured.retain(|s| s.first_lsn() < end);
         let superblock = segments.superblock();
         drop(held);

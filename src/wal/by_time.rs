@@ -91,6 +91,6 @@ impl Wal {
     #[must_use]
     #[doc(hidden)]
     pub fn present(&self) -> Option<u32> {
-        (self.log.segments.version >= WITH_TIMES).then(|| self.log.clock().now())
+        (self.log.segments.version() >= WITH_TIMES).then(|| self.log.clock().now())
     }
 }

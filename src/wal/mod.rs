@@ -399,7 +399,7 @@ impl Wal {
             file_bytes: s.file_bytes(),
             footer_bytes: s.footer().map_or(0, |f| f.footer.total_len()),
         };
-        self.log.segments.table.all().into_iter().map(info).collect()
+        self.log.segments.table().all().into_iter().map(info).collect()
     }
 
     /// Released segments that are unlinked but still occupy disk space, oldest first. A segment
@@ -458,7 +458,7 @@ impl Wal {
     fn segment(&self, id: SegmentId) -> Result<Arc<Segment>> {
         self.log.opener.check()?;
         let first = self.first_lsn();
-        self.log.segments.table.get(id).ok_or(Error::Released { lsn: first, first })
+        self.log.segments.table().get(id).ok_or(Error::Released { lsn: first, first })
     }
 
     /// The file that holds the byte at `lsn`; the directory if no segment of the log holds it.
@@ -504,14 +504,14 @@ impl Wal {
         if !self.log.opener.is_here() {
             return stats;
         }
-        let segments = self.log.segments.table.all();
+        let segments = self.log.segments.table().all();
         stats.longest_call = self.log.monitor.longest_call().map_or(Duration::ZERO, |call| call.lasts);
         stats.staged_bytes = self.log.pipeline.staged_bytes();
         stats.segments = segments.len() as u64;
         stats.spare_segments = self.log.segments.spare_files() as u64;
         stats.disk_bytes = segments.iter().map(|s| s.file_bytes()).sum();
-        stats.without_mapping = self.log.segments.table.without_mapping();
-        let beside = self.log.segments.beside_segments();
+        stats.without_mapping = self.log.segments.table().without_mapping();
+        let beside = self.log.segments.overhead();
         (stats.spare_bytes, stats.reserve_bytes) = (beside.spare, beside.reserve);
         stats.unfreed_bytes = self.log.segments.unfreed().iter().map(|s| s.file_bytes).sum();
         stats
@@ -558,7 +558,7 @@ impl Wal {
         match self.log.opener.check() {
             Ok(()) => {
                 self.log.monitor.try_report_stalls();
-                let health = self.log.monitor.health(self.log.segments.table.without_mapping());
+                let health = self.log.monitor.health(self.log.segments.table().without_mapping());
                 let on_standby = self.log.dirs.pair().and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();
                 Health { on_standby, standby_failed, ..health }

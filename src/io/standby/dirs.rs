@@ -36,7 +36,7 @@ impl Dirs {
 
     /// The primary and the standby, if a standby is attached at the moment.
     pub(crate) fn pair(&self) -> Option<&Pair> {
-        self.attachable().filter(|pair| pair.has_second())
+        self.attachable().filter(|pair| pair.has_standby())
     }
 
     /// The pair, whether or not a standby is attached. `None` if the log can never have one.
@@ -56,7 +56,12 @@ impl Dirs {
 
     /// The side on which new segments are created.
     pub(crate) fn active(&self) -> Side {
-        self.pair().map_or(Side::Primary, Pair::here)
+        self.pair().map_or(Side::Primary, Pair::active)
+    }
+
+    /// The directory in which new segments are created.
+    pub(crate) fn active_disk(&self) -> Arc<dyn Disk> {
+        self.at(self.active())
     }
 }
 

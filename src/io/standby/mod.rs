@@ -1,5 +1,5 @@
-//! I/O for a log with a standby directory: the two directories, timeouts for calls that may hang, and
-//! the watchdog that takes over from a thread that is stuck in such a call.
+//! I/O for a log with a standby: the two directories, timeouts for calls that may stall, and the
+//! watchdog that takes over from a thread that is stuck in such a call.
 
 pub(super) mod dirs;
 pub(super) mod pair;

@@ -1,9 +1,11 @@
-//! Two directories on two disks that hold one log: the one it is known by, and its standby.
+//! A primary and a standby directory, on two disks, that together hold one log.
 //!
-//! To whoever reads, they are one [`Disk`]: a segment is in one of them, and has the same name in either. New segments are made *here*: in the
-//! first directory while it is well, else in the standby.
+//! Readers see them as one [`Disk`]: each segment is in one of them, and its name does not depend
+//! on which. New segments are created in the *active* directory, which is the primary while that is
+//! healthy and the standby otherwise.
 //!
-//! The superblock, the lock and the reserve are in both. Who needs those of one directory asks for it ([`Pair::at`]).
+//! The superblock, the lock file and the reserve exist in both. [`Pair::at`] gives access to a
+//! specific directory.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -12,19 +14,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock};
-
-use super::timeout::{LimitedDisk, UrgencyCheck};
-use super::watchdog::LONGEST_LIMIT;
+use super::timeout::{TimedDisk, UrgencyCheck};
+use super::watchdog::MAX_TIMEOUT;
 use crate::error::{Error, StandbyProblem};
 use crate::io::{Access, Disk, File, Lock};
+use crate::util::sync::{Mutex, RwLock, thread};
 
 /// One of the two directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// The one that the log is known by.
+    /// The directory that the application opens.
     Primary,
-    /// The standby.
+    /// The directory that the log fails over to.
     Standby,
 }
 
@@ -39,70 +40,72 @@ impl Side {
     }
 }
 
-/// When a log with two directories changes from one to the other.
+/// When a log with a standby fails over and fails back.
 #[derive(Clone, Copy, Debug)]
 pub struct Failover {
-    /// A call that lasts longer is given up. With zero all calls are waited for, and no thread is started.
+    /// The timeout after which a disk call is abandoned. Zero disables timeouts, and no I/O thread
+    /// is started.
     pub after: Duration,
-    /// How long the first directory must be well before the log returns to it.
+    /// How long the primary must be healthy before the log fails back to it.
     pub back_after: Duration,
 }
 
-/// While both disks hang, they are tried this often.
-const AGAIN: Duration = Duration::from_millis(10);
+/// The interval between retries while both disks are stalled.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Failover {
-    /// Only when a call fails: for simulations, and for those who only read.
+    /// Fail over only when a call returns an error. For simulations and read-only use.
     pub const NEVER: Failover = Failover { after: Duration::ZERO, back_after: Duration::ZERO };
 }
 
-/// See the module's documentation.
+/// A primary directory and its standby, presented as one [`Disk`].
 ///
-/// Without a second directory it is the first one, and nothing more. The second one can come and go.
+/// The standby can be attached and detached while the log is open. Without one, the pair behaves
+/// exactly like the primary.
 #[derive(Debug)]
 pub struct Pair {
-    first: Arc<Member>,
-    second: Arc<Second>,
+    primary: Arc<Member>,
+    standby: Arc<StandbySlot>,
     failover: Failover,
-    /// The second directory is the one that the log names.
-    is_as_named: bool,
-    here: Arc<Mutex<Here>>,
-    /// Where files are, as far as known.
-    places: Arc<Mutex<HashMap<String, Side>>>,
+    /// The standby was taken from the superblock rather than passed by the application.
+    is_from_superblock: bool,
+    active: Arc<Mutex<Active>>,
+    /// A cache of the directory that each file is in.
+    locations: Arc<Mutex<HashMap<String, Side>>>,
 }
 
 /// The disk of one of the directories.
 #[derive(Debug)]
 struct Member {
     disk: Arc<dyn Disk>,
-    /// The same, if its calls are limited.
-    limited: Option<Arc<LimitedDisk>>,
+    /// The same disk, if its calls have a timeout.
+    timed: Option<Arc<TimedDisk>>,
 }
 
 impl Member {
     fn new(disk: Arc<dyn Disk>, failover: Failover) -> Arc<Self> {
         Arc::new(if failover.after == Duration::ZERO {
-            Member { disk, limited: None }
+            Member { disk, timed: None }
         } else {
-            let limited = Arc::new(LimitedDisk::new(disk, failover.after));
-            Member { disk: Arc::clone(&limited) as _, limited: Some(limited) }
+            let timed = Arc::new(TimedDisk::new(disk, failover.after));
+            Member { disk: Arc::clone(&timed) as _, timed: Some(timed) }
         })
     }
 
-    fn hangs(&self) -> bool {
-        self.limited.as_ref().is_some_and(|disk| disk.hangs())
+    fn is_stalled(&self) -> bool {
+        self.timed.as_ref().is_some_and(|disk| disk.is_stalled())
     }
 }
 
-/// The second directory, while there is one.
+/// The standby directory, while one is attached.
 #[derive(Debug, Default)]
-struct Second {
+struct StandbySlot {
     member: RwLock<Option<Arc<Member>>>,
-    /// Its lock, while the log is open.
+    /// The standby's directory lock, held while the log is open.
     lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
-impl Second {
+impl StandbySlot {
     fn get(&self) -> Option<Arc<Member>> {
         self.member.read().clone()
     }
@@ -114,226 +117,233 @@ impl Second {
 }
 
 #[derive(Debug)]
-struct Here {
+struct Active {
     side: Side,
-    /// When the first directory was last given up.
-    left: Option<Instant>,
+    /// When the primary was last seen to be unhealthy.
+    unhealthy_at: Option<Instant>,
 }
 
 impl Pair {
-    /// Two directories for one log.
+    /// Combines a primary directory and its standby.
     #[must_use]
-    pub fn new(first: Arc<dyn Disk>, second: Arc<dyn Disk>, failover: Failover) -> Self {
-        let pair = Pair::alone(first, failover);
-        *pair.second.member.write() = Some(Member::new(second, failover));
+    pub fn new(primary: Arc<dyn Disk>, standby: Arc<dyn Disk>, failover: Failover) -> Self {
+        let pair = Pair::without_standby(primary, failover);
+        *pair.standby.member.write() = Some(Member::new(standby, failover));
         pair
     }
 
-    /// One directory, which may get a second one later.
-    pub(crate) fn alone(first: Arc<dyn Disk>, failover: Failover) -> Self {
+    /// A primary to which a standby may be attached later.
+    pub(crate) fn without_standby(primary: Arc<dyn Disk>, failover: Failover) -> Self {
         Pair {
-            first: Member::new(first, failover),
-            second: Arc::default(),
+            primary: Member::new(primary, failover),
+            standby: Arc::default(),
             failover,
-            is_as_named: false,
-            here: Arc::new(Mutex::new(Here { side: Side::Primary, left: None })),
-            places: Arc::default(),
+            is_from_superblock: false,
+            active: Arc::new(Mutex::new(Active { side: Side::Primary, unhealthy_at: None })),
+            locations: Arc::default(),
         }
     }
 
-    /// The log's own directory, and the standby that it names, if it names one that is there.
-    pub(crate) fn as_named(first: Arc<dyn Disk>, standby: Option<Arc<dyn Disk>>, failover: Failover) -> Self {
+    /// A primary and the standby that its superblock records, if that directory exists.
+    pub(crate) fn from_superblock(
+        primary: Arc<dyn Disk>,
+        standby: Option<Arc<dyn Disk>>,
+        failover: Failover,
+    ) -> Self {
         let pair = match standby {
-            Some(standby) => Pair::new(first, standby, failover),
-            None => Pair::alone(first, failover),
+            Some(standby) => Pair::new(primary, standby, failover),
+            None => Pair::without_standby(primary, failover),
         };
-        Pair { is_as_named: true, ..pair }
+        Pair { is_from_superblock: true, ..pair }
     }
 
-    pub(crate) fn is_as_named(&self) -> bool {
-        self.is_as_named
+    pub(crate) fn is_from_superblock(&self) -> bool {
+        self.is_from_superblock
     }
 
-    /// From now on there is this one, too. There was no other one.
-    pub(crate) fn add_second(&self, StandbyDir { member, lock }: StandbyDir) {
-        *self.second.lock.lock() = lock;
-        *self.second.member.write() = Some(member);
+    /// Attaches a standby. The pair must have none.
+    pub(crate) fn attach_standby(&self, StandbyDir { member, lock }: StandbyDir) {
+        *self.standby.lock.lock() = lock;
+        *self.standby.member.write() = Some(member);
     }
 
-    /// A directory that may become the second one.
-    pub(crate) fn second_directory(&self, disk: Arc<dyn Disk>) -> StandbyDir {
+    /// Wraps a directory with this pair's timeouts, so that it can be attached as the standby.
+    pub(crate) fn candidate_standby(&self, disk: Arc<dyn Disk>) -> StandbyDir {
         StandbyDir { member: Member::new(disk, self.failover), lock: None }
     }
 
-    /// From now on there is only the first directory, and its calls are waited for. `None` if the log is in the second one, or is about to go there.
-    pub(crate) fn take_second(&self) -> Option<StandbyDir> {
-        // Nobody goes there meanwhile.
-        let here = self.here.lock();
-        let may_go =
-            here.side == Side::Primary && self.first.limited.as_ref().is_none_or(|first| first.end());
-        if !may_go {
+    /// Detaches the standby and disables the primary's timeouts. Returns `None` if the standby is
+    /// active, or is about to be because the primary has stalled.
+    pub(crate) fn detach_standby(&self) -> Option<StandbyDir> {
+        // This lock prevents a concurrent failover.
+        let active = self.active.lock();
+        let can_detach = active.side == Side::Primary
+            && self.primary.timed.as_ref().is_none_or(|primary| primary.disable_timeouts());
+        if !can_detach {
             return None;
         }
-        let member = self.second.member.write().take()?;
-        self.places.lock().clear();
-        Some(StandbyDir { member, lock: self.second.lock.lock().take() })
+        let member = self.standby.member.write().take()?;
+        self.locations.lock().clear();
+        Some(StandbyDir { member, lock: self.standby.lock.lock().take() })
     }
 
     /// Returns a second handle to the same directories and failover state.
     pub(super) fn share(&self) -> Pair {
         Pair {
-            first: Arc::clone(&self.first),
-            second: Arc::clone(&self.second),
-            here: Arc::clone(&self.here),
-            places: Arc::clone(&self.places),
+            primary: Arc::clone(&self.primary),
+            standby: Arc::clone(&self.standby),
+            active: Arc::clone(&self.active),
+            locations: Arc::clone(&self.locations),
             ..*self
         }
     }
 
-    pub(super) fn has_second(&self) -> bool {
-        self.second.member.read().is_some()
+    pub(super) fn has_standby(&self) -> bool {
+        self.standby.member.read().is_some()
     }
 
     fn member(&self, side: Side) -> Arc<Member> {
-        let second = if side == Side::Standby { self.second.get() } else { None };
-        second.unwrap_or_else(|| Arc::clone(&self.first))
+        let standby = if side == Side::Standby { self.standby.get() } else { None };
+        standby.unwrap_or_else(|| Arc::clone(&self.primary))
     }
 
     pub(crate) fn at(&self, side: Side) -> Arc<dyn Disk> {
         Arc::clone(&self.member(side).disk)
     }
 
-    /// The log is open: from now on calls that hang are given up.
-    pub(crate) fn begin(&self, is_in_a_hurry: impl Fn() -> bool + Send + Sync + 'static) {
-        let hurry: UrgencyCheck = Arc::new(is_in_a_hurry);
+    /// Starts to abandon calls that time out. Called once the log is open.
+    pub(crate) fn enable_timeouts(&self, is_awaited: impl Fn() -> bool + Send + Sync + 'static) {
+        let is_awaited: UrgencyCheck = Arc::new(is_awaited);
         for side in Side::BOTH {
-            self.member(side).limited.iter().for_each(|disk| disk.begin(&hurry));
+            self.member(side).timed.iter().for_each(|disk| disk.enable_timeouts(&is_awaited));
         }
     }
 
-    /// Whether a call on this disk was given up and has not returned.
-    pub(crate) fn hangs(&self, side: Side) -> bool {
-        self.member(side).hangs()
+    /// Whether an abandoned call on this side has not returned yet.
+    pub(crate) fn is_stalled(&self, side: Side) -> bool {
+        self.member(side).is_stalled()
     }
 
-    /// How long a call may last that a commit waits for.
-    pub(crate) fn limit(&self) -> Duration {
+    /// The timeout of a call that a commit waits for.
+    pub(crate) fn timeout(&self) -> Duration {
         self.failover.after
     }
 
-    /// Whether a call that hangs is given up at all.
-    pub(crate) fn gives_up(&self) -> bool {
-        !self.failover.after.is_zero() && self.failover.after < LONGEST_LIMIT
+    /// Whether stalled calls are ever abandoned.
+    pub(crate) fn has_timeouts(&self) -> bool {
+        !self.failover.after.is_zero() && self.failover.after < MAX_TIMEOUT
     }
 
     /// See [`Failover::back_after`].
-    pub(crate) fn back_after(&self) -> Duration {
+    pub(crate) fn failback_delay(&self) -> Duration {
         self.failover.back_after
     }
 
-    /// Lets some time pass while the disks hang.
-    pub(crate) fn wait(&self) {
-        if self.first.limited.is_some() {
-            std::thread::sleep(AGAIN);
+    /// Sleeps briefly before stalled disks are retried.
+    pub(crate) fn pause_before_retry(&self) {
+        if self.primary.timed.is_some() {
+            thread::sleep(RETRY_INTERVAL);
         }
     }
 
-    /// Where new segments are made.
-    pub(crate) fn here(&self) -> Side {
-        self.here.lock().side
+    /// The side on which new segments are created.
+    pub(crate) fn active(&self) -> Side {
+        self.active.lock().side
     }
 
-    /// The standby, while new segments are made there.
+    /// The path of the standby, while it is the active directory.
     pub(crate) fn standby_in_use(&self) -> Option<PathBuf> {
-        (self.here() == Side::Standby).then(|| self.at(Side::Standby).path().to_owned())
+        (self.active() == Side::Standby).then(|| self.at(Side::Standby).path().to_owned())
     }
 
-    /// Goes to the other directory, unless that has happened already.
-    pub(crate) fn leave(&self, side: Side) {
-        let mut here = self.here.lock();
-        if here.side == side && self.has_second() {
-            here.side = side.other();
+    /// Makes the opposite of `side` the active directory, unless it already is.
+    pub(crate) fn fail_over_from(&self, side: Side) {
+        let mut active = self.active.lock();
+        if active.side == side && self.has_standby() {
+            active.side = side.other();
         }
         if side == Side::Primary {
-            here.left = Some(Instant::now());
+            active.unhealthy_at = Some(Instant::now());
         }
     }
 
-    /// The first directory is not well yet.
-    pub(crate) fn put_off_return(&self) {
-        self.here.lock().left = Some(Instant::now());
+    /// Restarts the failback delay, because the primary is still unhealthy.
+    pub(crate) fn postpone_failback(&self) {
+        self.active.lock().unhealthy_at = Some(Instant::now());
     }
 
-    /// Goes back to the first directory if it has been well for long enough. Returns whether it did.
-    pub(crate) fn try_return(&self) -> bool {
-        let mut here = self.here.lock();
-        if self.hangs(Side::Primary) {
-            here.left = Some(Instant::now());
+    /// Fails back to the primary if it has been healthy for long enough. Returns whether it did.
+    pub(crate) fn try_fail_back(&self) -> bool {
+        let mut active = self.active.lock();
+        if self.is_stalled(Side::Primary) {
+            active.unhealthy_at = Some(Instant::now());
         }
-        let is_time = here.left.is_none_or(|left| left.elapsed() >= self.failover.back_after);
-        if here.side == Side::Primary || !is_time {
+        let is_time =
+            active.unhealthy_at.is_none_or(|unhealthy_at| unhealthy_at.elapsed() >= self.failover.back_after);
+        if active.side == Side::Primary || !is_time {
             return false;
         }
-        here.side = Side::Primary;
+        active.side = Side::Primary;
         true
     }
 
-    /// Whoever opened the log before may have left it in the standby, and its calls limited.
-    fn begin_again(&self) {
-        *self.here.lock() = Here { side: Side::Primary, left: None };
+    /// Resets the state for a new open. The previous one may have left the standby active and
+    /// timeouts enabled.
+    fn reset(&self) {
+        *self.active.lock() = Active { side: Side::Primary, unhealthy_at: None };
         for side in Side::BOTH {
-            if let Some(limited) = &self.member(side).limited {
-                // If a call still hangs, they stay so.
-                let _can_end = limited.end();
+            if let Some(timed) = &self.member(side).timed {
+                // Timeouts stay enabled if a call is still stalled.
+                let _disabled = timed.disable_timeouts();
             }
         }
     }
 
-    /// Takes the lock of the second directory, if there is one.
-    pub(crate) fn lock_second(&self, name: &str) -> io::Result<()> {
-        if let Some(second) = self.second.get() {
-            *self.second.lock.lock() = Some(second.disk.lock(name)?);
+    /// Locks the standby directory, if one is attached.
+    pub(crate) fn lock_standby(&self, name: &str) -> io::Result<()> {
+        if let Some(standby) = self.standby.get() {
+            *self.standby.lock.lock() = Some(standby.disk.lock(name)?);
         }
         Ok(())
     }
 
     /// The directory that a file with this path is in.
     pub(crate) fn side_of(&self, path: &Path) -> Side {
-        let is_second = self.second.get().is_some_and(|second| path.parent() == Some(second.disk.path()));
-        if is_second { Side::Standby } else { Side::Primary }
+        let is_standby = self.standby.get().is_some_and(|standby| path.parent() == Some(standby.disk.path()));
+        if is_standby { Side::Standby } else { Side::Primary }
     }
 
     /// Whether a file with this path is in one of the directories.
-    pub(crate) fn has(&self, path: &Path) -> bool {
+    pub(crate) fn contains(&self, path: &Path) -> bool {
         Side::BOTH.iter().any(|side| path.parent() == Some(self.at(*side).path()))
     }
 
-    /// The error that says what is wrong with the two.
+    /// Builds an [`Error::Standby`] with the paths of both directories.
     pub(crate) fn refuse(&self, problem: StandbyProblem) -> Error {
         let [dir, standby] = Side::BOTH.map(|side| self.at(side).path().to_owned());
         Error::Standby { dir, standby, problem }
     }
 
-    /// Where a file is most likely to be.
-    fn guess(&self, name: &str) -> Side {
-        self.known(name).unwrap_or_else(|| self.here())
+    /// The side that a file is most likely to be on.
+    fn likely_side(&self, name: &str) -> Side {
+        self.cached_side(name).unwrap_or_else(|| self.active())
     }
 
-    fn known(&self, name: &str) -> Option<Side> {
-        self.places.lock().get(name).copied()
+    fn cached_side(&self, name: &str) -> Option<Side> {
+        self.locations.lock().get(name).copied()
     }
 
-    fn note(&self, name: &str, side: Side) {
-        if self.has_second() {
-            self.places.lock().insert(name.to_owned(), side);
+    fn remember(&self, name: &str, side: Side) {
+        if self.has_standby() {
+            self.locations.lock().insert(name.to_owned(), side);
         }
     }
 
-    /// Makes a call on the file with this name, in whichever directory that is.
-    fn on<T>(&self, name: &str, call: impl Fn(&dyn Disk) -> io::Result<T>) -> io::Result<(Side, T)> {
-        let side = self.guess(name);
+    /// Runs `call` on the directory that holds the file `name`, and returns that side too.
+    fn on_file<T>(&self, name: &str, call: impl Fn(&dyn Disk) -> io::Result<T>) -> io::Result<(Side, T)> {
+        let side = self.likely_side(name);
         match call(&*self.at(side)) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound && self.has_second() => {
+            Err(e) if e.kind() == io::ErrorKind::NotFound && self.has_standby() => {
                 Ok((side.other(), call(&*self.at(side.other()))?))
             }
             done => Ok((side, done?)),
@@ -343,11 +353,11 @@ impl Pair {
 
 impl Disk for Pair {
     fn path(&self) -> &Path {
-        self.first.disk.path()
+        self.primary.disk.path()
     }
 
     fn path_of(&self, name: &str) -> PathBuf {
-        self.at(self.known(name).unwrap_or(Side::Primary)).path_of(name)
+        self.at(self.cached_side(name).unwrap_or(Side::Primary)).path_of(name)
     }
 
     fn as_any(&self) -> Option<&dyn Any> {
@@ -355,38 +365,39 @@ impl Disk for Pair {
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        let here = self.here();
-        let file = self.at(here).create(name)?;
-        self.note(name, here);
+        let side = self.active();
+        let file = self.at(side).create(name)?;
+        self.remember(name, side);
         Ok(file)
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(self.on(name, |disk| disk.open(name, access))?.1)
+        Ok(self.on_file(name, |disk| disk.open(name, access))?.1)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (side, ()) = self.on(from, |disk| disk.rename(from, to))?;
-        self.places.lock().remove(from);
-        self.note(to, side);
+        let (side, ()) = self.on_file(from, |disk| disk.rename(from, to))?;
+        self.locations.lock().remove(from);
+        self.remember(to, side);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.on(name, |disk| disk.remove(name))?;
-        self.places.lock().remove(name);
+        self.on_file(name, |disk| disk.remove(name))?;
+        self.locations.lock().remove(name);
         Ok(())
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = self.at(Side::Primary).list()?;
-        let Some(second) = self.second.get() else { return Ok(names) };
-        let others = second.disk.list()?;
-        let mut known = self.places.lock();
+        let Some(standby) = self.standby.get() else { return Ok(names) };
+        let others = standby.disk.list()?;
+        let mut known = self.locations.lock();
         known.clear();
         known.extend(names.iter().map(|name| (name.clone(), Side::Primary)));
         for name in others {
-            // What both have is asked for by directory.
+            // List a name that exists on both sides once. Such files are accessed through
+            // `Pair::at`.
             if !known.contains_key(&name) {
                 known.insert(name.clone(), Side::Standby);
                 names.push(name);
@@ -397,12 +408,12 @@ impl Disk for Pair {
 
     fn sync(&self) -> io::Result<()> {
         self.at(Side::Primary).sync()?;
-        self.second.get().map_or(Ok(()), |second| second.disk.sync())
+        self.standby.get().map_or(Ok(()), |standby| standby.disk.sync())
     }
 
     fn sync_path(&self) -> io::Result<()> {
         self.at(Side::Primary).sync_path()?;
-        self.second.get().map_or(Ok(()), |second| second.disk.sync_path())
+        self.standby.get().map_or(Ok(()), |standby| standby.disk.sync_path())
     }
 
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
@@ -413,61 +424,71 @@ impl Disk for Pair {
         self.at(Side::Primary).open_dir(name)
     }
 
-    /// Of a standby that the log names, the lock is taken when it is certain that the log still names it ([`Pair::lock_second`]).
+    /// A standby taken from the superblock is not locked here. The caller locks it with
+    /// `Pair::lock_standby` after confirming that the superblock still records it.
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        let lock = PairLock { first: self.first.disk.lock(name)?, second: Arc::clone(&self.second) };
-        // Not before: the log may be open.
-        self.begin_again();
-        if !self.is_as_named {
-            self.lock_second(name)?;
+        let lock = PairLock { primary: self.primary.disk.lock(name)?, standby: Arc::clone(&self.standby) };
+        // Reset only with the lock held: until then the log may still be open.
+        self.reset();
+        if !self.is_from_superblock {
+            self.lock_standby(name)?;
         }
         Ok(Box::new(lock))
     }
 
     fn free_space(&self) -> io::Result<u64> {
-        self.at(self.here()).free_space()
+        self.at(self.active()).free_space()
     }
 }
 
-/// The lock of the first directory, and that of the second one while there is one.
+/// The lock of the primary, and that of the standby while one is attached.
 #[derive(Debug)]
 struct PairLock {
-    first: Box<dyn Lock>,
-    second: Arc<Second>,
+    primary: Box<dyn Lock>,
+    standby: Arc<StandbySlot>,
 }
 
 impl Lock for PairLock {
     fn release(&mut self) -> io::Result<()> {
-        self.first.release().and(self.second.release())
+        self.primary.release().and(self.standby.release())
     }
 }
 
 impl Drop for PairLock {
     fn drop(&mut self) {
-        drop(self.second.release());
+        drop(self.standby.release());
     }
 }
 
-/// A second directory that is none yet, or none any more, with its lock.
+/// A standby directory that is not attached yet or any more, with its directory lock.
 #[derive(Debug)]
 pub(crate) struct StandbyDir {
     member: Arc<Member>,
-    pub(crate) lock: Option<Box<dyn Lock>>,
+    lock: Option<Box<dyn Lock>>,
 }
 
 impl StandbyDir {
-    /// A directory whose log is opened without it.
-    pub(crate) fn left(disk: Arc<dyn Disk>, lock: Box<dyn Lock>) -> Self {
+    /// A locked standby that the log is being opened without.
+    pub(crate) fn detached(disk: Arc<dyn Disk>, lock: Box<dyn Lock>) -> Self {
         StandbyDir { member: Member::new(disk, Failover::NEVER), lock: Some(lock) }
+    }
+
+    /// Keeps the directory's lock for as long as it is the standby.
+    pub(crate) fn set_lock(&mut self, lock: Box<dyn Lock>) {
+        self.lock = Some(lock);
+    }
+
+    pub(crate) fn take_lock(&mut self) -> Option<Box<dyn Lock>> {
+        self.lock.take()
     }
 
     pub(crate) fn disk(&self) -> &Arc<dyn Disk> {
         &self.member.disk
     }
 
-    /// From now on calls that hang are given up.
-    pub(crate) fn begin(&self, is_in_a_hurry: impl Fn() -> bool + Send + Sync + 'static) {
-        let hurry: UrgencyCheck = Arc::new(is_in_a_hurry);
-        self.member.limited.iter().for_each(|disk| disk.begin(&hurry));
+    /// Starts to abandon calls that time out.
+    pub(crate) fn enable_timeouts(&self, is_awaited: impl Fn() -> bool + Send + Sync + 'static) {
+        let is_awaited: UrgencyCheck = Arc::new(is_awaited);
+        self.member.timed.iter().for_each(|disk| disk.enable_timeouts(&is_awaited));
     }
 }

@@ -1,27 +1,32 @@
-//! A disk whose calls return in time.
+//! A disk wrapper that puts a timeout on calls.
 //!
-//! A disk can hang in a call, for seconds or for ever, and nothing interrupts it. A log with a second disk must not wait for that. So each call
-//! that changes something, or looks for a name, is made by a thread that can be left behind:
+//! A disk call can stall for seconds or forever, and cannot be interrupted. A log with a standby
+//! must not wait for it. Every call that modifies the disk or looks up a name therefore runs on an
+//! I/O thread that can be abandoned:
 //!
 //! ```text
-//!  caller ── call ──> a thread of the disk ── has returned ──────> its result
-//!                                          \─ not in time ───────> TimedOut; until it returns, other calls fail at once
+//!  caller ── call ──> I/O thread ── returns in time ──> its result
+//!                                \─ times out ────────> TimedOut; new calls fail until it returns
 //! ```
 //!
-//! The committer makes its calls itself, and another thread takes its place if one of them hangs: see [`watch`](super::watchdog).
+//! The committer saves the thread switches by making its own calls, under a
+//! [watchdog](super::watchdog) that replaces it if a call stalls.
 //!
-//! What a layer above keeps in a subdirectory is not the log's, and is waited for. Open files are read by the caller: what the system has in
-//! memory does not hang, and nobody else could read the rest sooner. (Only the
-//! segment manager has another thread read first.) While a log is being opened, its calls have all the time that they need: there is nothing yet that
-//! could go on without them.
+//! Some calls have no timeout. Subdirectories belong to higher layers, not to the log. Reads of
+//! open files run on the caller's thread, because page cache hits cannot stall and no other disk
+//! has the data. (Only the segment manager prefetches on another thread.) During recovery nothing
+//! times out, because the log cannot fail over before it is open.
 //!
-//! How long a call may last depends on who waits for it: a commit ([`Urgent`]) or nobody, and on how much it has to write.
+//! The timeout of a call depends on whether a commit waits for it ([`Urgent`]), and on how much it
+//! writes.
 //!
 //! **Invariants**
 //!
-//! 1. A call that was given up may take effect at any time until it has returned. Until then no other call changes anything here, and
-//!    the lock stays: nobody else may use the files either.
-//! 2. Of each disk at most as many calls hang as were under way when the first of them was given up.
+//! 1. An abandoned call may take effect at any time until it returns. Until then, no new call
+//!    modifies this disk, and the directory stays locked so that no other process uses the files
+//!    either.
+//! 2. The stalled calls of a disk are at most those that were in progress when the first one was
+//!    abandoned.
 
 use std::cell::Cell;
 use std::fmt;
@@ -30,30 +35,32 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::watchdog::{LONGEST_LIMIT, Leave, Watchdog};
+use super::watchdog::{Abandon, MAX_TIMEOUT, Watchdog};
 use crate::io::{Access, Allocated, Disk, File, Lock};
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::util::sync::mpsc::{Sender, channel};
 use crate::util::sync::{Condvar, Mutex, has_passed, thread, thread_local};
 
-/// What a slow disk may take for each byte, beyond the time that every call has: 50 MB a second.
+/// Extra time allowed for each byte written, which corresponds to 50 MB/s.
 const NANOS_PER_BYTE: u64 = 20;
 
-/// A call that no commit waits for may last so many times as long.
-const WITHOUT_HASTE: u32 = 10;
+/// The timeout is multiplied by this for a call that no commit waits for.
+const BACKGROUND_FACTOR: u32 = 10;
 
-/// Where both disks are slow, calls may last at most so many times as long,
-const MOST_PATIENT: u32 = 64;
-/// and for so long after one of them was seen to need that.
-const SLOW_FOR: Duration = Duration::from_secs(60);
+/// The largest factor by which timeouts are extended when both disks are slow.
+const MAX_EXTENSION: u32 = 64;
+/// How long an extension stays in force after a call was seen to need it.
+const EXTENSION_LIFETIME: Duration = Duration::from_secs(60);
 
 thread_local! {
     static IS_URGENT: Cell<bool> = const { Cell::new(false) };
-    /// Calls may last so many times as long, because shorter ones came to nothing.
-    static PATIENCE: Cell<u32> = const { Cell::new(1) };
+    /// The factor by which this thread's timeouts are extended, because shorter ones expired on
+    /// both disks.
+    static EXTENSION: Cell<u32> = const { Cell::new(1) };
 }
 
-/// While this exists, a commit waits for the calls of this thread.
+/// While this guard exists, a commit is waiting for this thread's calls, so they get the short
+/// timeout.
 #[must_use]
 pub(crate) struct Urgent(());
 
@@ -71,50 +78,53 @@ impl Drop for Urgent {
     }
 }
 
-/// Neither disk has answered in time: from now on the calls of this thread may last twice as long. Two slow disks are better than none.
+/// Doubles this thread's timeouts after both disks have timed out. Two slow disks are better than
+/// none.
 pub(crate) fn extend_timeouts() {
-    PATIENCE.with(|times| times.set((2 * times.get()).min(MOST_PATIENT)));
+    EXTENSION.with(|factor| factor.set((2 * factor.get()).min(MAX_EXTENSION)));
 }
 
-/// The work that the slowness mattered for is done.
+/// Undoes [`extend_timeouts`] once the operation that needed it is complete.
 pub(crate) fn reset_timeouts() {
-    PATIENCE.with(|it| it.set(1));
+    EXTENSION.with(|it| it.set(1));
 }
 
-/// Tells whether a commit waits for what is done beside it.
+/// Tells whether a commit is currently waiting for background work.
 pub(crate) type UrgencyCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// See the module's documentation.
+/// A disk whose calls time out.
 #[derive(Debug)]
-pub(in crate::io) struct LimitedDisk {
+pub(in crate::io) struct TimedDisk {
     disk: Arc<dyn Disk>,
     calls: Arc<TimedCalls>,
 }
 
-impl LimitedDisk {
-    /// The disk. Between [`LimitedDisk::begin`] and [`LimitedDisk::end`], its calls return after `limit`, or a little later if they have much to write.
-    pub(in crate::io) fn new(disk: Arc<dyn Disk>, limit: Duration) -> Self {
-        LimitedDisk { disk, calls: Arc::new(TimedCalls::new(limit)) }
+impl TimedDisk {
+    /// Wraps `disk`. While timeouts are enabled, a call is abandoned after `timeout`, plus an
+    /// allowance for the bytes that it writes.
+    pub(in crate::io) fn new(disk: Arc<dyn Disk>, timeout: Duration) -> Self {
+        TimedDisk { disk, calls: Arc::new(TimedCalls::new(timeout)) }
     }
 
-    pub(in crate::io) fn begin(&self, hurry: &UrgencyCheck) {
-        self.calls.begin(hurry);
+    pub(in crate::io) fn enable_timeouts(&self, is_awaited: &UrgencyCheck) {
+        self.calls.enable_timeouts(is_awaited);
     }
 
-    /// From now on calls are waited for, also those under way. Returns whether that is possible: none was given up.
-    pub(in crate::io) fn end(&self) -> bool {
+    /// Disables timeouts, including those of calls in progress. Returns `false`, and changes
+    /// nothing, if an abandoned call is still running.
+    pub(in crate::io) fn disable_timeouts(&self) -> bool {
         let mut state = self.calls.state.lock();
-        let can_end = state.given_up == 0;
-        if can_end {
-            self.calls.are_limited.store(false, Ordering::Relaxed);
-            (state.hurry, state.idle) = (None, Vec::new());
+        let can_disable = state.abandoned == 0;
+        if can_disable {
+            self.calls.are_enabled.store(false, Ordering::Relaxed);
+            (state.is_awaited, state.idle) = (None, Vec::new());
         }
-        can_end
+        can_disable
     }
 
-    /// Whether a call was given up and has not returned.
-    pub(in crate::io) fn hangs(&self) -> bool {
-        self.calls.hang()
+    /// Whether an abandoned call has not returned yet.
+    pub(in crate::io) fn is_stalled(&self) -> bool {
+        self.calls.is_stalled()
     }
 
     fn call<T: Send + 'static>(
@@ -122,196 +132,204 @@ impl LimitedDisk {
         call: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let disk = Arc::clone(&self.disk);
-        self.calls.make(0, move || call(&*disk))
+        self.calls.run(0, move || call(&*disk))
     }
 }
 
-/// The calls of one disk.
+/// Runs the calls of one disk with a timeout.
 pub(crate) struct TimedCalls {
-    limit: Duration,
-    /// Whether `hurry` is set, for who asks before every call.
-    are_limited: AtomicBool,
+    timeout: Duration,
+    /// Whether `State::is_awaited` is set. Writes and syncs check this without taking the lock.
+    are_enabled: AtomicBool,
     state: Mutex<State>,
 }
 
 impl fmt::Debug for TimedCalls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TimedCalls").field("limit", &self.limit).finish_non_exhaustive()
+        f.debug_struct("TimedCalls").field("timeout", &self.timeout).finish_non_exhaustive()
     }
 }
 
 #[derive(Default)]
 struct State {
-    /// While calls are limited: not before the log is open.
-    hurry: Option<UrgencyCheck>,
-    /// Threads that wait for a call.
+    /// Set while timeouts are enabled, which is only after the log has opened.
+    is_awaited: Option<UrgencyCheck>,
+    /// Idle I/O threads.
     idle: Vec<Sender<Task>>,
-    /// Calls that were given up and have not returned.
-    given_up: usize,
-    /// The disk needs so many times as long as a call may last, and when that was last seen.
+    /// The number of abandoned calls that have not returned.
+    abandoned: usize,
+    /// The factor by which this disk last exceeded the timeout, and when.
     slow: Option<(u32, Instant)>,
-    /// Locks to be released when the last of them has returned.
+    /// Directory locks to release when the last abandoned call returns.
     locks: Vec<Box<dyn Lock>>,
 }
 
 impl State {
-    /// The disk is known to need so many times as long as a call may last.
-    fn known_slowness(&self) -> u32 {
-        self.slow.filter(|(_, seen)| seen.elapsed() < SLOW_FOR).map_or(1, |(times, _)| times)
+    /// The factor by which this disk has recently exceeded the timeout; 1 if it has not.
+    fn recent_slowdown(&self) -> u32 {
+        self.slow.filter(|(_, seen)| seen.elapsed() < EXTENSION_LIFETIME).map_or(1, |(factor, _)| factor)
     }
 }
 
-/// What a slow disk may take to write so many bytes.
+/// The time that a slow disk may need to write this many bytes.
 fn time_to_write(bytes: u64) -> Duration {
     Duration::from_nanos(bytes.saturating_mul(NANOS_PER_BYTE))
 }
 
-/// Makes a call. Gets what leads to its thread, for the calls to come.
+/// Runs a call on an I/O thread. It receives that thread's sender, to return it to the idle list.
 type Run = Box<dyn FnOnce(Sender<Task>) + Send>;
 
 struct Task {
     run: Run,
-    /// Leads to the thread that runs it.
+    /// The sender of the thread that runs this task.
     thread: Sender<Task>,
 }
 
-/// Where a call leaves its result.
+/// Passes the result of a call from the I/O thread to the caller.
 struct Slot<T> {
     outcome: Mutex<Outcome<T>>,
-    arrived: Condvar,
+    done: Condvar,
 }
 
 enum Outcome<T> {
-    Awaited,
-    Arrived(io::Result<T>),
-    GivenUp,
+    Pending,
+    Done(io::Result<T>),
+    Abandoned,
 }
 
 impl TimedCalls {
-    pub(crate) fn new(limit: Duration) -> Self {
+    pub(crate) fn new(timeout: Duration) -> Self {
         TimedCalls {
-            limit: limit.min(LONGEST_LIMIT),
-            are_limited: AtomicBool::new(false),
+            timeout: timeout.min(MAX_TIMEOUT),
+            are_enabled: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
 
-    /// From now on calls return in time.
-    pub(crate) fn begin(&self, hurry: &UrgencyCheck) {
-        self.state.lock().hurry = Some(Arc::clone(hurry));
-        self.are_limited.store(true, Ordering::Relaxed);
+    /// Enables timeouts.
+    pub(crate) fn enable_timeouts(&self, is_awaited: &UrgencyCheck) {
+        self.state.lock().is_awaited = Some(Arc::clone(is_awaited));
+        self.are_enabled.store(true, Ordering::Relaxed);
     }
 
-    /// A file of the disk.
-    pub(crate) fn limit_file(self: &Arc<Self>, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(LimitedFile { file, calls: Arc::clone(self), unsynced: AtomicU64::new(0) })
+    /// Wraps a file of this disk, so that its calls time out.
+    pub(crate) fn wrap_file(self: &Arc<Self>, file: Arc<dyn File>) -> Arc<dyn File> {
+        Arc::new(TimedFile { file, calls: Arc::clone(self), unsynced: AtomicU64::new(0) })
     }
 
-    /// Whether one was given up and has not returned.
-    pub(crate) fn hang(&self) -> bool {
-        self.state.lock().given_up > 0
+    /// Whether an abandoned call has not returned yet.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state.lock().abandoned > 0
     }
 
-    fn are_limited(&self) -> bool {
-        self.are_limited.load(Ordering::Relaxed)
+    fn are_enabled(&self) -> bool {
+        self.are_enabled.load(Ordering::Relaxed)
     }
 
-    /// Makes a call that has so many bytes to write.
-    fn make<T: Send + 'static>(
+    /// Runs a call that writes `bytes` bytes on an I/O thread, and waits for it until the timeout.
+    fn run<T: Send + 'static>(
         self: &Arc<Self>,
         bytes: u64,
         call: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let Some(hurry) = self.state.lock().hurry.clone() else { return call() };
-        let slot = Arc::new(Slot { outcome: Mutex::new(Outcome::Awaited), arrived: Condvar::new() });
+        let Some(is_awaited) = self.state.lock().is_awaited.clone() else { return call() };
+        let slot = Arc::new(Slot { outcome: Mutex::new(Outcome::Pending), done: Condvar::new() });
         let (to, calls) = (Arc::clone(&slot), Arc::clone(self));
         let (begun, writing) = (Instant::now(), time_to_write(bytes));
-        self.run(Box::new(move |thread| {
+        self.dispatch(Box::new(move |thread| {
             let result = call();
-            // First: who waits for the result may make the next call at once.
+            // Become idle before publishing the result, because the caller may issue its next call
+            // at once.
             calls.state.lock().idle.push(thread);
             let mut outcome = to.outcome.lock();
-            if matches!(*outcome, Outcome::GivenUp) {
+            if matches!(*outcome, Outcome::Abandoned) {
                 drop(outcome);
-                calls.has_returned();
+                calls.note_abandoned_returned();
             } else {
-                *outcome = Outcome::Arrived(result);
-                to.arrived.notify_one();
+                *outcome = Outcome::Done(result);
+                to.done.notify_one();
             }
         }))?;
-        let known = self.state.lock().known_slowness();
+        let slowdown = self.state.lock().recent_slowdown();
         let mut outcome = slot.outcome.lock();
         loop {
-            match std::mem::replace(&mut *outcome, Outcome::Awaited) {
-                Outcome::Arrived(result) => {
-                    let limit =
-                        if IS_URGENT.with(Cell::get) { self.limit } else { self.limit * WITHOUT_HASTE };
-                    self.learn(begun.elapsed().saturating_sub(writing), limit, known);
+            match std::mem::replace(&mut *outcome, Outcome::Pending) {
+                Outcome::Done(result) => {
+                    let timeout = if IS_URGENT.with(Cell::get) {
+                        self.timeout
+                    } else {
+                        self.timeout * BACKGROUND_FACTOR
+                    };
+                    self.record_duration(begun.elapsed().saturating_sub(writing), timeout, slowdown);
                     return result;
                 }
-                Outcome::Awaited | Outcome::GivenUp => {}
+                Outcome::Pending | Outcome::Abandoned => {}
             }
-            // A commit may come to wait for it meanwhile, or for a lock that this thread holds.
-            let is_urgent = IS_URGENT.with(Cell::get) || hurry() || self.state.lock().given_up > 0;
-            let patience = PATIENCE.with(Cell::get).max(known) * if is_urgent { 1 } else { WITHOUT_HASTE };
-            let until = begun + self.limit * patience + writing;
-            if has_passed(until) && self.give_up() {
-                *outcome = Outcome::GivenUp;
-                return Err(hangs());
+            // Check on every pass: a commit may start to wait for this call, or for a lock that
+            // this thread holds.
+            let is_urgent = IS_URGENT.with(Cell::get) || is_awaited() || self.state.lock().abandoned > 0;
+            let factor =
+                EXTENSION.with(Cell::get).max(slowdown) * if is_urgent { 1 } else { BACKGROUND_FACTOR };
+            let deadline = begun + self.timeout * factor + writing;
+            if has_passed(deadline) && self.try_abandon() {
+                *outcome = Outcome::Abandoned;
+                return Err(stalled());
             }
-            let (left, look) = (until.saturating_duration_since(Instant::now()), self.limit / 4);
+            let (left, poll) = (deadline.saturating_duration_since(Instant::now()), self.timeout / 4);
             let _timed_out =
-                slot.arrived.wait_for(&mut outcome, if left.is_zero() { look } else { left.min(look) });
+                slot.done.wait_for(&mut outcome, if left.is_zero() { poll } else { left.min(poll) });
         }
     }
 
-    /// Makes a call on this thread, which somebody watches.
-    fn make_here<T>(
+    /// Runs a call on this thread, under the watchdog.
+    fn run_watched<T>(
         self: &Arc<Self>,
-        watch: &Watchdog,
+        watchdog: &Watchdog,
         bytes: u64,
         call: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
         let state = self.state.lock();
-        if state.given_up > 0 {
-            return Err(hangs());
+        if state.abandoned > 0 {
+            return Err(stalled());
         }
-        let known = state.known_slowness();
+        let slowdown = state.recent_slowdown();
         drop(state);
         let (begun, writing) = (Instant::now(), time_to_write(bytes));
-        let until = begun + self.limit * PATIENCE.with(Cell::get).max(known) + writing;
-        let number = watch.begin(Arc::clone(self) as Arc<dyn Leave>, until).ok_or_else(hangs)?;
+        let deadline = begun + self.timeout * EXTENSION.with(Cell::get).max(slowdown) + writing;
+        let number =
+            watchdog.begin_call(Arc::clone(self) as Arc<dyn Abandon>, deadline).ok_or_else(stalled)?;
         let result = call();
-        if watch.end_call(number) {
-            self.learn(begun.elapsed().saturating_sub(writing), self.limit, known);
+        if watchdog.end_call(number) {
+            self.record_duration(begun.elapsed().saturating_sub(writing), self.timeout, slowdown);
             return result;
         }
-        self.has_returned();
-        Err(hangs())
+        self.note_abandoned_returned();
+        Err(stalled())
     }
 
-    /// A call has returned after so long. Where both disks are slow, that says how much time the next ones need.
-    fn learn(&self, took: Duration, limit: Duration, known: u32) {
-        if PATIENCE.with(Cell::get).max(known) > 1 && took > limit {
-            let times = took.as_nanos() / limit.as_nanos().max(1) + 1;
-            let times = u32::try_from(times).map_or(MOST_PATIENT, |times| times.min(MOST_PATIENT));
-            self.state.lock().slow = Some((times, Instant::now()));
+    /// Records the duration of a completed call. If timeouts were extended, it determines the
+    /// extension for the following calls.
+    fn record_duration(&self, took: Duration, timeout: Duration, slowdown: u32) {
+        if EXTENSION.with(Cell::get).max(slowdown) > 1 && took > timeout {
+            let factor = took.as_nanos() / timeout.as_nanos().max(1) + 1;
+            let factor = u32::try_from(factor).map_or(MAX_EXTENSION, |factor| factor.min(MAX_EXTENSION));
+            self.state.lock().slow = Some((factor, Instant::now()));
         }
     }
 
-    /// Counts a call that has not returned in time, if calls are still limited.
-    fn give_up(&self) -> bool {
+    /// Counts a call as abandoned. Returns `false` if timeouts were disabled in the meantime.
+    fn try_abandon(&self) -> bool {
         let mut state = self.state.lock();
-        let is_limited = state.hurry.is_some();
-        state.given_up += usize::from(is_limited);
-        is_limited
+        let is_enabled = state.is_awaited.is_some();
+        state.abandoned += usize::from(is_enabled);
+        is_enabled
     }
 
-    /// Has an idle thread run this, or a new one.
-    fn run(&self, run: Run) -> io::Result<()> {
+    /// Hands a call to an idle I/O thread, or to a new one.
+    fn dispatch(&self, run: Run) -> io::Result<()> {
         let mut state = self.state.lock();
-        if state.given_up > 0 {
-            return Err(hangs());
+        if state.abandoned > 0 {
+            return Err(stalled());
         }
         let idle = state.idle.pop();
         drop(state);
@@ -320,16 +338,17 @@ impl TimedCalls {
             None => Self::start_thread()?,
         };
         let back = thread.clone();
-        // A thread ends only when nothing leads to it any more.
+        // The thread exits only after all of its senders are dropped.
         thread
             .send(Task { run, thread: back })
-            .map_err(|_| io::Error::other("a thread of the disk has ended"))
+            .map_err(|_| io::Error::other("the I/O thread of this disk has exited"))
     }
 
     fn start_thread() -> io::Result<Sender<Task>> {
         let (thread, tasks) = channel::<Task>();
         thread::Builder::new().name("seawall-disk".into()).spawn(move || {
-            // It sleeps until the next call: one that looked for it would take the processor from the writers who make it.
+            // Block rather than spin: spinning would take CPU time from the writers that issue the
+            // next call.
             while let Ok(task) = tasks.recv() {
                 (task.run)(task.thread);
             }
@@ -337,30 +356,30 @@ impl TimedCalls {
         Ok(thread)
     }
 
-    /// A call that had been given up has returned.
-    fn has_returned(&self) {
+    /// Notes that an abandoned call has returned.
+    fn note_abandoned_returned(&self) {
         let mut state = self.state.lock();
-        state.given_up -= 1;
-        let locks = if state.given_up == 0 { std::mem::take(&mut state.locks) } else { Vec::new() };
+        state.abandoned -= 1;
+        let locks = if state.abandoned == 0 { std::mem::take(&mut state.locks) } else { Vec::new() };
         drop(state);
-        // Each releases itself.
+        // Dropping a lock releases it.
         drop(locks);
     }
 }
 
-impl Leave for TimedCalls {
-    fn leave(&self) -> Result<(), Duration> {
-        // The log may have another directory again by then.
-        self.give_up().then_some(()).ok_or(self.limit)
+impl Abandon for TimedCalls {
+    fn abandon(&self) -> Result<(), Duration> {
+        // Timeouts are disabled now, but a standby may have been attached again by the next check.
+        self.try_abandon().then_some(()).ok_or(self.timeout)
     }
 }
 
-/// The error of a call that did not return in time.
-fn hangs() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "a call to this disk has not returned")
+/// The error of a call that timed out, or that was refused because an earlier one is stalled.
+fn stalled() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the disk is stalled: a call timed out and has not returned yet")
 }
 
-impl Disk for LimitedDisk {
+impl Disk for TimedDisk {
     fn path(&self) -> &Path {
         self.disk.path()
     }
@@ -371,12 +390,12 @@ impl Disk for LimitedDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let name = name.to_owned();
-        self.call(move |disk| disk.create(&name)).map(|file| self.calls.limit_file(file))
+        self.call(move |disk| disk.create(&name)).map(|file| self.calls.wrap_file(file))
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
         let name = name.to_owned();
-        self.call(move |disk| disk.open(&name, access)).map(|file| self.calls.limit_file(file))
+        self.call(move |disk| disk.open(&name, access)).map(|file| self.calls.wrap_file(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -412,7 +431,7 @@ impl Disk for LimitedDisk {
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         let name = name.to_owned();
         let lock = self.call(move |disk| disk.lock(&name))?;
-        Ok(Box::new(LimitedLock { lock: Some(lock), calls: Arc::clone(&self.calls) }))
+        Ok(Box::new(DeferredLock { lock: Some(lock), calls: Arc::clone(&self.calls) }))
     }
 
     fn free_space(&self) -> io::Result<u64> {
@@ -421,16 +440,16 @@ impl Disk for LimitedDisk {
 }
 
 #[derive(Debug)]
-struct LimitedLock {
+struct DeferredLock {
     lock: Option<Box<dyn Lock>>,
     calls: Arc<TimedCalls>,
 }
 
-impl Lock for LimitedLock {
+impl Lock for DeferredLock {
     fn release(&mut self) -> io::Result<()> {
         let Some(mut lock) = self.lock.take() else { return Ok(()) };
         let mut state = self.calls.state.lock();
-        if state.given_up > 0 {
+        if state.abandoned > 0 {
             state.locks.push(lock);
             return Ok(());
         }
@@ -439,60 +458,60 @@ impl Lock for LimitedLock {
     }
 }
 
-impl Drop for LimitedLock {
+impl Drop for DeferredLock {
     fn drop(&mut self) {
         drop(self.release());
     }
 }
 
 #[derive(Debug)]
-struct LimitedFile {
+struct TimedFile {
     file: Arc<dyn File>,
     calls: Arc<TimedCalls>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
 }
 
-impl LimitedFile {
+impl TimedFile {
     fn call<T: Send + 'static>(
         &self,
         bytes: u64,
         call: impl FnOnce(&dyn File) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let file = Arc::clone(&self.file);
-        self.calls.make(bytes, move || call(&*file))
+        self.calls.run(bytes, move || call(&*file))
     }
 }
 
-impl File for LimitedFile {
+impl File for TimedFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        if !self.calls.are_limited() {
+        if !self.calls.are_enabled() {
             return self.file.write_at(buf, offset);
         }
         let len = buf.len() as u64;
         self.unsynced.fetch_add(len, Ordering::Relaxed);
-        if let Some(watch) = Watchdog::of_this_thread() {
-            return self.calls.make_here(&watch, len, || self.file.write_at(buf, offset));
+        if let Some(watchdog) = Watchdog::of_this_thread() {
+            return self.calls.run_watched(&watchdog, len, || self.file.write_at(buf, offset));
         }
         let bytes = buf.to_vec();
         self.call(len, move |file| file.write_at(&bytes, offset))
     }
 
     fn is_limited(&self) -> bool {
-        self.calls.are_limited()
+        self.calls.are_enabled()
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if !self.calls.are_limited() {
+        if !self.calls.are_enabled() {
             return self.file.sync_data();
         }
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
         match Watchdog::of_this_thread() {
-            Some(watch) => self.calls.make_here(&watch, bytes, || self.file.sync_data()),
+            Some(watchdog) => self.calls.run_watched(&watchdog, bytes, || self.file.sync_data()),
             None => self.call(bytes, |file| file.sync_data()),
         }
     }
@@ -510,7 +529,7 @@ impl File for LimitedFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        // Only what the file has already may have to be copied.
+        // At most the existing content has to be copied.
         let copied = self.file.len()?.min(len);
         self.call(copied, move |file| file.allocate(len))
     }

@@ -1,12 +1,13 @@
-//! Calls that a thread makes itself although their disk may hang: a deputy watches, and takes the thread's place if one of them does not return
-//! in time. That saves two changes of threads for each call.
+//! A watchdog for calls that a thread makes directly on a disk that may stall. If a call times out,
+//! the watchdog thread takes over the stalled thread's role. Compared with an I/O thread, this
+//! saves two context switches per call.
 //!
 //! ```text
-//!  thread ── call ──> disk ── has returned ──> goes on
-//!  deputy ── watches ────────────── not in time ──> goes on in its place; once the call returns, the thread ends
+//!  thread ─── call ──> disk ── returns in time ──> continues
+//!  watchdog ── waits ───────── times out ────────> takes over; the thread exits after its call
 //! ```
 //!
-//! **Invariant.** A call that was given up returns an error, and whoever made it has lost its place before that.
+//! **Invariant.** An abandoned call returns an error, and its thread has lost its role before that.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -15,16 +16,18 @@ use std::time::{Duration, Instant};
 
 use crate::util::sync::{Condvar, Mutex, has_passed, thread_local};
 
-/// Who names a longer limit wants none. It can be multiplied, and added to a moment.
-pub(in crate::io) const LONGEST_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Longer timeouts mean "no timeout". The cap keeps `Duration` and `Instant` arithmetic from
+/// overflowing.
+pub(in crate::io) const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// What a call is made to: something that can be left behind with it.
-pub(in crate::io) trait Leave: Send + Sync {
-    /// Gives up a call that lasts too long. If nothing could go on without it, it is worth asking again after the time that is returned.
-    fn leave(&self) -> Result<(), Duration>;
+/// The target of a watched call: a disk on which calls can be abandoned.
+pub(in crate::io) trait Abandon: Send + Sync {
+    /// Abandons an overdue call. If the log cannot continue without this disk, returns the time
+    /// after which to ask again.
+    fn abandon(&self) -> Result<(), Duration>;
 }
 
-/// See the module's documentation.
+/// The state shared by a watched thread and its watchdog thread.
 #[derive(Debug, Default)]
 pub(crate) struct Watchdog {
     state: Mutex<State>,
@@ -34,21 +37,21 @@ pub(crate) struct Watchdog {
 #[derive(Debug, Default)]
 struct State {
     call: Option<Call>,
-    /// Number of calls so far.
+    /// The number of calls so far.
     calls: u64,
     is_running: bool,
-    /// While the deputy sleeps: when it will look by itself.
-    next_look: Option<Instant>,
-    /// How long the last call could have lasted, if the deputy has not looked since.
-    recent: Option<Duration>,
-    ends: bool,
+    /// When the sleeping watchdog thread will wake up on its own.
+    next_wakeup: Option<Instant>,
+    /// The timeout of the last call, if the watchdog thread has not checked since it began.
+    last_timeout: Option<Duration>,
+    is_stopped: bool,
 }
 
-/// A call under way.
+/// A call in progress.
 struct Call {
     number: u64,
-    disk: Arc<dyn Leave>,
-    until: Instant,
+    disk: Arc<dyn Abandon>,
+    deadline: Instant,
 }
 
 impl fmt::Debug for Call {
@@ -58,90 +61,93 @@ impl fmt::Debug for Call {
 }
 
 thread_local! {
-    static MINE: RefCell<Option<Arc<Watchdog>>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Arc<Watchdog>>> = const { RefCell::new(None) };
 }
 
-/// While this exists, the calls of this thread are watched.
+/// While this guard exists, this thread's calls run under the watchdog.
 #[must_use]
 pub(crate) struct Watched(());
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        // At the end of a thread there is none.
-        drop(MINE.try_with(|mine| mine.take()));
+        // The thread-local is already gone if the thread is exiting.
+        drop(CURRENT.try_with(|current| current.take()));
     }
 }
 
 impl Watchdog {
-    /// Has the calls of this thread watched, if there is a deputy.
+    /// Puts this thread's calls under the watchdog, if its thread is running.
     pub(crate) fn watch_this_thread(self: &Arc<Self>) -> Option<Watched> {
-        let is_set = self.is_running() && MINE.try_with(|mine| mine.replace(Some(Arc::clone(self)))).is_ok();
+        let is_set =
+            self.is_running() && CURRENT.try_with(|current| current.replace(Some(Arc::clone(self)))).is_ok();
         is_set.then_some(Watched(()))
     }
 
     pub(in crate::io) fn of_this_thread() -> Option<Arc<Watchdog>> {
-        MINE.try_with(|mine| mine.borrow().clone()).ok().flatten()
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
     pub(crate) fn is_running(&self) -> bool {
         self.state.lock().is_running
     }
 
-    /// There is a deputy from now on.
+    /// Notes that a watchdog thread has been started.
     pub(crate) fn mark_running(&self) {
         self.state.lock().is_running = true;
     }
 
-    /// Notes that this thread makes a call; returns its number. `None` if nobody watches any more.
-    pub(in crate::io) fn begin(&self, disk: Arc<dyn Leave>, until: Instant) -> Option<u64> {
+    /// Registers a call and returns its number, or `None` if the watchdog has been stopped.
+    pub(in crate::io) fn begin_call(&self, disk: Arc<dyn Abandon>, deadline: Instant) -> Option<u64> {
         let mut state = self.state.lock();
-        if state.ends {
+        if state.is_stopped {
             return None;
         }
         state.calls += 1;
         let number = state.calls;
-        state.call = Some(Call { number, disk, until });
-        state.recent = Some(until.saturating_duration_since(Instant::now()));
-        if state.next_look.is_some_and(|look| until < look) {
+        state.call = Some(Call { number, disk, deadline });
+        state.last_timeout = Some(deadline.saturating_duration_since(Instant::now()));
+        if state.next_wakeup.is_some_and(|wakeup| deadline < wakeup) {
             self.changed.notify_all();
         }
         Some(number)
     }
 
-    /// The call has returned. `false` if it was given up before.
+    /// Notes that the call has returned. Returns `false` if it had been abandoned.
     pub(in crate::io) fn end_call(&self, number: u64) -> bool {
         let mut state = self.state.lock();
-        if state.ends {
+        if state.is_stopped {
             self.changed.notify_all();
         }
         state.call.take_if(|call| call.number == number).is_some()
     }
 
-    /// The deputy waits until a call is overdue. `false` if there will be no more calls.
+    /// Blocks the watchdog thread until a call is overdue. Returns `false` if there will be no more
+    /// calls.
     pub(crate) fn wait_for_overdue_call(&self) -> bool {
         let mut state = self.state.lock();
         loop {
             let time = match &state.call {
-                Some(call) if has_passed(call.until) => return true,
-                Some(call) => Some(call.until.saturating_duration_since(Instant::now())),
-                None if state.ends => return false,
-                // The next call may begin at once, and is not overdue before that.
-                None => state.recent.take(),
+                Some(call) if has_passed(call.deadline) => return true,
+                Some(call) => Some(call.deadline.saturating_duration_since(Instant::now())),
+                None if state.is_stopped => return false,
+                // Calls are arriving. Sleep for one timeout, so that the next one need not wake
+                // this thread.
+                None => state.last_timeout.take(),
             };
-            let time = time.unwrap_or(LONGEST_LIMIT);
-            state.next_look = Some(Instant::now() + time);
+            let time = time.unwrap_or(MAX_TIMEOUT);
+            state.next_wakeup = Some(Instant::now() + time);
             let _timed_out = self.changed.wait_for(&mut state, time);
-            state.next_look = None;
+            state.next_wakeup = None;
         }
     }
 
-    /// Gives up the call that is overdue. From then on the deputy has the place of the thread that made it. `false` if it has returned, or must be
-    /// waited for.
+    /// Abandons the overdue call, after which the watchdog thread has the role of the thread that
+    /// made it. Returns `false` if the call has returned or cannot be abandoned.
     pub(crate) fn abandon_overdue_call(&self) -> bool {
         let mut state = self.state.lock();
-        let Some(call) = state.call.as_mut().filter(|call| has_passed(call.until)) else { return false };
-        if let Err(time) = call.disk.leave() {
-            call.until = Instant::now() + time;
+        let Some(call) = state.call.as_mut().filter(|call| has_passed(call.deadline)) else { return false };
+        if let Err(time) = call.disk.abandon() {
+            call.deadline = Instant::now() + time;
             return false;
         }
         (state.call, state.is_running) = (None, false);
@@ -149,10 +155,10 @@ impl Watchdog {
         true
     }
 
-    /// Ends the deputy. Returns when no call is under way: the last one has returned, or was given up.
+    /// Stops the watchdog thread. Blocks until the last call has returned or has been abandoned.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
-        state.ends = true;
+        state.is_stopped = true;
         self.changed.notify_all();
         while state.call.is_some() {
             self.changed.wait(&mut state);

@@ -1,16 +1,15 @@
-//! Assembles an open log: recovery, its parts, and its threads.
+//! Opens a log: runs recovery, builds the parts, and starts the threads.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use parking_lot::Mutex;
-
-use super::{End, FoundLog, Log};
+use super::{Closer, FoundLog, Log};
 use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Dirs, Disk, Lock};
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
 use crate::wal::commit::{Pipeline, PipelineParts};
 use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts, random_salt};
@@ -22,8 +21,8 @@ use crate::wal::segment::{Progress, SegmentSource as _, SpacePool, Summarizer};
 use crate::wal::stall_detector::Monitor;
 
 impl Log {
-    /// Opens the log on `disk`, whose lock is held, if `accept` has no objection to it. No record is changed before that: see
-    /// [`recovery`] for what may be.
+    /// Opens the log in `dirs`, whose lock is held, unless `accept` rejects it. No record is
+    /// changed before `accept` returns; see [`recovery`] for the changes that may precede it.
     pub(crate) fn open<E: From<Error> + fmt::Display>(
         dirs: Dirs,
         lock: Box<dyn Lock>,
@@ -42,33 +41,34 @@ impl Log {
         let opened = recover().inspect_err(|e: &E| {
             event!(error, dir = disk.path().display().to_string(), error = e.to_string(), "open refused")
         })?;
-        tell_recovery(&**disk, &opened.report);
-        let (log, to_do) = Log::assemble(dirs, lock, options, summarizer, opened)?;
+        trace_recovery(&**disk, &opened.report);
+        let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened)?;
         if let Some(pair) = log.dirs.pair() {
-            let progress = Arc::clone(&log.segments.progress);
-            pair.begin(move || progress.is_in_a_hurry());
+            let progress = Arc::clone(log.segments.progress());
+            pair.enable_timeouts(move || progress.is_in_a_hurry());
         }
-        log.segments.request(to_do.next_segment, SpacePool::Ordinary);
-        for (id, end, digest) in to_do.footers {
-            log.segments.want_footer(id, end, digest);
+        log.segments.request(initial.next_segment, SpacePool::Ordinary);
+        for (id, end, digest) in initial.footers {
+            log.segments.request_footer(id, end, digest);
         }
         options.observed.notify(|o| o.opened(&log.recovery));
         if log.recovery.created && options.threads {
-            // So the first append takes one sync, as all others do, and is not refused where it must not wait.
+            // With a segment ready, the first append costs one sync like any other, and a
+            // non-blocking submit is not refused.
             log.pipeline.warm_up();
         }
         Ok(Arc::new(log))
     }
 
-    /// Assembles the parts, and starts the segment manager if the log has threads.
+    /// Builds the parts, and starts the segment manager's thread if the log has threads.
     fn assemble(
         dirs: Dirs,
         lock: Box<dyn Lock>,
         options: &Checked,
         summarizer: Option<Arc<dyn Summarizer>>,
         opened: Opened,
-    ) -> Result<(Log, ToDo)> {
-        let to_do = ToDo {
+    ) -> Result<(Log, InitialWork)> {
+        let initial = InitialWork {
             next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
             footers: opened.without_footer(),
         };
@@ -83,8 +83,8 @@ impl Log {
             options: options.clone(),
             superblock: opened.superblock,
             segments: opened.segments,
-            spare: opened.leftovers.spare,
-            replaced: opened.leftovers.replaced,
+            recyclable: opened.leftovers.spare,
+            obsolete: opened.leftovers.replaced,
             newest: opened.tip.segment,
             next_id: opened.next_id,
             progress: Arc::clone(&progress),
@@ -106,8 +106,8 @@ impl Log {
             pipeline.start_manager()?;
         }
         counters.opened(&opened.report);
-        let recovery = Recovery { without_mapping: segments.table.without_mapping(), ..opened.report };
-        let end = Arc::new(End {
+        let recovery = Recovery { without_mapping: segments.table().without_mapping(), ..opened.report };
+        let closer = Arc::new(Closer {
             opener: opener.clone(),
             pipeline: Arc::clone(&pipeline),
             segments: Arc::clone(&segments),
@@ -117,21 +117,21 @@ impl Log {
         let holds = Arc::new(Holds::new(opener.clone()));
         let is_closed = AtomicBool::new(false);
         Ok((
-            Log { opener, dirs, pipeline, segments, counters, monitor, is_closed, recovery, holds, end },
-            to_do,
+            Log { opener, dirs, pipeline, segments, counters, monitor, is_closed, recovery, holds, closer },
+            initial,
         ))
     }
 }
 
-/// The first tasks of the segment manager.
-struct ToDo {
-    /// Where the next segment begins.
+/// The initial work of the segment manager.
+struct InitialWork {
+    /// The first LSN of the next segment.
     next_segment: Lsn,
-    /// Ended segments without a footer: where each one ended, and the digest of its last block.
+    /// The sealed segments without a footer, each with its end and the digest of its last block.
     footers: Vec<(SegmentId, Lsn, u32)>,
 }
 
-fn tell_recovery(disk: &dyn Disk, report: &Recovery) {
+fn trace_recovery(disk: &dyn Disk, report: &Recovery) {
     let dir = disk.path().display();
     event!(info, dir = dir.to_string(), found = report.to_string(), "log opened");
     for cut in &report.cut {

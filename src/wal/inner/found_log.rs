@@ -1,4 +1,4 @@
-//! A log as an open finds it, for a layer above: whether it can use the log must be known before anything is changed.
+//! A view of a recovered log that lets a higher layer reject it before the open changes anything.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use crate::wal::options::Checked;
 use crate::wal::recovery::Opened;
 use crate::wal::segment::{Record, SegmentReader};
 
-/// A log that was read and is about to be opened. Whoever refuses it now leaves it as it is.
+/// A log that has been read and is about to be opened. Rejecting it at this point leaves it
+/// unchanged.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct FoundLog {
@@ -47,7 +48,7 @@ impl FoundLog {
         &self.segments
     }
 
-    /// The record at this address, verified.
+    /// Reads the record at `lsn` and verifies its checksum.
     ///
     /// # Errors
     /// As [`Wal::read`](crate::Wal::read).

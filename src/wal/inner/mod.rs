@@ -1,5 +1,5 @@
-//! An open log: its parts, its lock, and how it closes. Every handle, reader and iterator holds it; dropping the last
-//! one closes it.
+//! The state shared by all handles, readers and iterators of an open log. Dropping the last of them
+//! closes the log.
 
 mod assemble;
 mod found_log;
@@ -8,13 +8,12 @@ mod standby;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Dirs, Lock};
 use crate::lsn::Lsn;
 use crate::util::clock::Clock;
+use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
 use crate::wal::codec::Decoder;
 use crate::wal::commit::Pipeline;
@@ -27,7 +26,7 @@ use crate::wal::segment::{Record, Segment};
 use crate::wal::stall_detector::Monitor;
 pub use found_log::FoundLog;
 
-/// See the module's documentation.
+/// An open log.
 pub(crate) struct Log {
     pub(crate) opener: Opener,
     pub(crate) dirs: Dirs,
@@ -39,19 +38,21 @@ pub(crate) struct Log {
     pub(crate) is_closed: AtomicBool,
     pub(crate) recovery: Recovery,
     pub(crate) holds: Arc<Holds>,
-    end: Arc<End>,
+    closer: Arc<Closer>,
 }
 
-/// What it takes to close a log. If the last handle is dropped in a callback, this outlives it.
+/// The state needed to close a log. It outlives the [`Log`] if the last handle is dropped in a
+/// callback.
 ///
-/// **Invariant.** While `lock` is `Some`, no other process writes to the directory. The lock is released after the
-/// threads have ended, or one of them as the last thing that it does, so from then on nothing of this log writes either.
-struct End {
+/// **Invariant.** While `lock` is `Some`, no other process writes to the directory. The lock is
+/// released after the background threads have exited, or by one of them as its last action, so this
+/// log writes nothing afterwards.
+struct Closer {
     opener: Opener,
     pipeline: Arc<Pipeline>,
     segments: Arc<SegmentManager>,
     observed: Observed,
-    /// Released last, when nothing of this handle writes any more.
+    /// The directory lock. It is released last, when this log has stopped writing.
     lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
@@ -62,13 +63,13 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Everything below this address is durable.
+    /// Everything below this LSN is durable.
     #[inline]
     pub(crate) fn durable_lsn(&self) -> Lsn {
         self.pipeline.durable()
     }
 
-    /// The address at which the log begins: no record below it is kept.
+    /// The first LSN of the log. No record below it is retained.
     pub(crate) fn first_lsn(&self) -> Lsn {
         if !self.opener.is_here() {
             return self.durable_lsn();
@@ -76,7 +77,7 @@ impl Log {
         self.table().oldest().map_or_else(|| self.durable_lsn(), |s| s.first_lsn())
     }
 
-    /// The record at `lsn`. It may be submitted and not yet durable.
+    /// Reads the record at `lsn`, even if it is not durable yet.
     pub(crate) fn read(&self, lsn: Lsn) -> Result<Record> {
         self.opener.check()?;
         let mut durable = self.durable_lsn();
@@ -96,7 +97,7 @@ impl Log {
         }
     }
 
-    /// The error for an address before the beginning of the log.
+    /// The error for an LSN below the start of the log.
     #[cold]
     pub(crate) fn released(&self, lsn: Lsn) -> Error {
         Error::Released { lsn, first: self.first_lsn() }
@@ -111,19 +112,20 @@ impl Log {
     }
 
     pub(crate) fn table(&self) -> &SegmentTable {
-        &self.segments.table
+        self.segments.table()
     }
 
-    /// Makes everything submitted durable, writes a final marker block, stops the threads, and releases the lock.
+    /// Makes everything submitted durable, writes a final marker block, stops the threads, and
+    /// releases the lock.
     pub(crate) fn close(&self) -> Result<()> {
         self.opener.check()?;
         self.opener.may_close()?;
         self.is_closed.store(true, Ordering::Release);
-        self.end.close()
+        self.closer.close()
     }
 }
 
-impl End {
+impl Closer {
     fn close(&self) -> Result<()> {
         let dir = self.opener.dir();
         let _span = span!(INFO, "close", dir = dir.display().to_string());
@@ -135,7 +137,8 @@ impl End {
         };
         let mut released = Ok(());
         if let Some(mut held) = lock.take() {
-            // Explicitly, not by closing the file: a child about to call `exec` may have it open too.
+            // Unlock explicitly rather than by closing the file: a child that is about to call
+            // `exec` may have it open too.
             released = held.release().map_err(Error::at("unlock", dir.join(LOCK)));
             let durable = self.pipeline.durable().get();
             event!(info, dir = dir.display().to_string(), durable = durable, "log closed");
@@ -154,14 +157,14 @@ pub(crate) fn durable_end(segment: &Segment, durable: Lsn) -> Lsn {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        let end = Arc::clone(&self.end);
+        let closer = Arc::clone(&self.closer);
         if self.opener.is_here() {
-            // A program that wants to know the outcome calls `close`.
-            self.opener.close_when_safe(move || drop(end.close()));
+            // An application that needs the result calls `close` itself.
+            self.opener.close_when_safe(move || drop(closer.close()));
         } else {
-            // A forked child has a copy of the memory. The threads, the lock and their data belong to the opener: the
-            // child must not join, release or even free them.
-            std::mem::forget(end);
+            // A forked child has only a copy of the memory. The threads, the lock and their data
+            // belong to the parent, so the child must not join, release or even free them.
+            std::mem::forget(closer);
         }
     }
 }

@@ -1,79 +1,83 @@
-//! Whether the files of an open log are still in their places.
+//! Detects that files of an open log were deleted, renamed or replaced.
 //!
-//! A file can be removed, renamed or replaced while it is open, and still be written to. What is acknowledged then, no open
-//! will ever find. So the segment manager looks before it makes a segment and before the log is closed, and also once a
-//! second while something is written or a directory is not well. Commits do not wait for it.
+//! Writes to such a file still succeed, but no later open would find the acknowledged data. The
+//! manager therefore checks the files before it prepares a segment, before the log closes, and once
+//! a second while the log is being written or a directory is unhealthy. Commits do not wait for it.
 //!
-//! Only what is certain counts: a name that leads nowhere, or to another file. A disk that does not answer says nothing.
+//! Only certain evidence counts: a name that does not exist or refers to another file. A disk that
+//! does not respond proves nothing.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
-use std::sync::Arc;
 
-use super::segment_manager::SegmentManager;
+use super::{SegmentManager, SegmentTable};
 use crate::error::{Error, Result};
-use crate::format::superblock;
-use crate::io::{Access, Side, leads_to};
-use crate::wal::segment::{RESERVE_FILE, Segment};
+use crate::io::{Side, leads_to};
+use crate::lsn::SegmentId;
+use crate::util::sync::Mutex;
+
+/// The state kept between file checks.
+pub(super) struct FileCheck {
+    /// The newest segment that was already sealed at the last complete check.
+    sealed_through: Mutex<Option<SegmentId>>,
+}
+
+impl FileCheck {
+    pub(super) fn new(table: &SegmentTable) -> Self {
+        FileCheck { sealed_through: Mutex::new(table.newest_sealed()) }
+    }
+
+    /// Whether the segment's file passed a check after its last block was written. From then on a
+    /// copy of the file is as good as the original, so only its name has to exist.
+    fn was_checked_sealed(&self, id: SegmentId) -> bool {
+        Some(id) <= *self.sealed_through.lock()
+    }
+
+    fn note_complete(&self, newest_sealed: Option<SegmentId>) {
+        *self.sealed_through.lock() = newest_sealed;
+    }
+}
 
 impl SegmentManager {
-    /// Looks for the log's files. Files that it can do without are forgotten if they are gone.
+    /// Checks that the log's files still exist. Missing recycled or reserve files are forgotten.
     ///
     /// # Errors
-    /// [`Error::Io`] with the path of the first one that is gone: the log must acknowledge nothing more.
+    /// [`Error::Io`] with the path of the first missing file. The log must stop acknowledging
+    /// writes.
     pub(super) fn check_files(&self) -> Result<()> {
-        let (mut names, mut is_whole) = (HashSet::new(), true);
-        for disk in self.directories() {
+        let log_dir = self.dirs.disk();
+        let (mut names, mut is_complete) = (HashSet::new(), true);
+        for disk in [Some(self.dirs.at(Side::Primary)), self.dirs.standby()].into_iter().flatten() {
             match self.monitor.background.call("list", disk.path(), || disk.list()) {
                 Ok(more) => names.extend(more),
-                Err(e) if e.io_kind() == Some(ErrorKind::NotFound) && disk.path() == self.disk.path() => {
+                Err(e) if e.io_kind() == Some(ErrorKind::NotFound) && disk.path() == log_dir.path() => {
                     return Err(Error::gone(disk.path()));
                 }
-                // What the log has there is looked for file by file.
-                Err(_) => is_whole = false,
+                // The segments in this directory are checked one by one below.
+                Err(_) => is_complete = false,
             }
         }
-        self.check_superblock()?;
-        let ended = self.table.newest_ended();
-        let ready: Vec<_> = self.ready.lock().files().cloned().collect();
-        for segment in ready.iter().chain(&self.table.all()) {
-            // After its end was seen in place, a copy is as good.
-            let was_seen = Some(segment.id()) <= *self.ended_in_place.lock();
-            let is_there = was_seen && names.contains(&segment.name);
-            if !is_there && !leads_to(&*self.disk, &segment.name, &*segment.file) && self.is_kept(segment) {
+        self.superblock.check_not_replaced(&self.dirs)?;
+        let newest_sealed = self.table.newest_sealed();
+        let prepared = self.preallocator.segments();
+        for segment in prepared.iter().chain(&self.table.all()) {
+            let exists = self.file_check.was_checked_sealed(segment.id()) && names.contains(&segment.name)
+                || leads_to(&**log_dir, &segment.name, &*segment.file);
+            if !exists && self.is_in_use(segment.id()) {
                 return Err(Error::gone(&segment.path));
             }
         }
-        if !is_whole {
-            return Ok(());
-        }
-        *self.ended_in_place.lock() = ended;
-        self.spares.lock().forget_missing(&names);
-        let (here, reserve) = self.reserve_here();
-        // Of two directories, the names are those of both.
-        let may_be_there = self.pair().is_none() || here.open(RESERVE_FILE, Access::Read).is_ok();
-        if !(names.contains(RESERVE_FILE) && may_be_there) {
-            reserve.store(0, std::sync::atomic::Ordering::Relaxed);
+        if is_complete {
+            self.file_check.note_complete(newest_sealed);
+            self.recycler.forget_missing(&names);
+            self.reserve.forget_if_missing(&names);
         }
         Ok(())
     }
 
-    /// Whether the directory still holds this log. Must be called before files are removed by name: they may be those of
-    /// a backup that was restored in place of this log.
-    ///
-    /// # Errors
-    /// As [`SegmentManager::check_files`].
-    pub(super) fn check_superblock(&self) -> Result<()> {
-        let disk = self.pair().map_or_else(|| Arc::clone(&self.disk), |pair| pair.at(Side::Primary));
-        match leads_to(&*disk, superblock::FILE_NAME, &*self.superblock_file) {
-            true => Ok(()),
-            false => Err(Error::gone(&self.disk.path().join(superblock::FILE_NAME))),
-        }
-    }
-
-    /// Whether the segment was not released in the meantime: it leaves the table before its file is renamed or removed.
-    fn is_kept(&self, segment: &Segment) -> bool {
-        let is_ready = self.ready.lock().files().any(|ready| ready.id() == segment.id());
-        is_ready || self.table.get(segment.id()).is_some()
+    /// Whether the segment is still prepared or in the table. A released segment leaves the table
+    /// before its file is renamed or deleted.
+    fn is_in_use(&self, id: SegmentId) -> bool {
+        self.preallocator.contains(id) || self.table.get(id).is_some()
     }
 }

@@ -1,24 +1,23 @@
-//! Holds: protect records from being released, for several users of one log.
+//! Holds, which let each of several consumers of a log protect records from being released.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
-
 use crate::io::Opener;
 use crate::lsn::Lsn;
+use crate::util::sync::{Mutex, MutexGuard};
 
 /// All holds on a log.
 #[derive(Debug)]
 pub(crate) struct Holds {
     opener: Opener,
-    /// The lowest address that each user needs. Locked during a release, so no hold is taken on what is being
-    /// released.
+    /// The lowest LSN that each hold protects. A release keeps this locked, so no hold can be taken
+    /// on records that are being released.
     all: Mutex<Vec<Arc<AtomicU64>>>,
 }
 
-/// The lowest held address. No hold can be taken while this exists.
+/// The lowest held LSN. No new hold can be taken while this guard exists.
 #[derive(Debug)]
 pub(crate) struct Lowest<'a> {
     _locked: MutexGuard<'a, Vec<Arc<AtomicU64>>>,
@@ -36,14 +35,15 @@ impl Holds {
         Lowest { _locked: locked, lsn: Lsn::new(lowest.unwrap_or(u64::MAX)) }
     }
 
-    /// Holds everything at and above `lsn` if `is_there` confirms that it was not released.
+    /// Holds all records at and above `lsn`, if `check_retained` confirms that they were not
+    /// released.
     pub(crate) fn hold<E>(
         self: &Arc<Self>,
         lsn: Lsn,
-        is_there: impl FnOnce() -> Result<(), E>,
+        check_retained: impl FnOnce() -> Result<(), E>,
     ) -> Result<Hold, E> {
         let mut all = self.all.lock();
-        is_there()?;
+        check_retained()?;
         let lsn = Arc::new(AtomicU64::new(lsn.get()));
         all.push(Arc::clone(&lsn));
         Ok(Hold { lsn, holds: Arc::clone(self) })
@@ -52,7 +52,8 @@ impl Holds {
 
 /// Protects records from being released, from [`Wal::hold`](crate::Wal::hold) until it is dropped.
 ///
-/// A hold exists in memory only: after a restart, a user of the log must take it again before anything is released.
+/// A hold exists only in memory. After a restart, the application must take it again before it
+/// releases anything.
 #[must_use = "records are held until this is dropped"]
 pub struct Hold {
     lsn: Arc<AtomicU64>,
@@ -66,13 +67,14 @@ impl fmt::Debug for Hold {
 }
 
 impl Hold {
-    /// The lowest held address.
+    /// The lowest held LSN.
     #[must_use]
     pub fn lsn(&self) -> Lsn {
         Lsn::new(self.lsn.load(Ordering::Acquire))
     }
 
-    /// Gives up the records below `lsn`. A hold never moves down: a lower address changes nothing.
+    /// Stops protecting the records below `lsn`. A hold never moves backwards: a lower LSN has no
+    /// effect.
     pub fn advance(&self, lsn: Lsn) {
         self.lsn.fetch_max(lsn.get(), Ordering::AcqRel);
     }

@@ -1,112 +1,224 @@
-//! The jobs of the segment manager, and their order.
+//! The work queue of the segment manager's thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 
+use super::recycler::Recycler;
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::sync::{Condvar, Mutex};
 use crate::wal::segment::{Segment, SpacePool};
+use crate::wal::stall_detector::Monitor;
 
-/// Pending work. A commit may be waiting for a segment, so segments come first, unless the rest is far behind.
-#[derive(Debug)]
-pub(super) struct Jobs {
-    pub(super) prepare: Option<(Lsn, SpacePool)>,
-    /// Prepared segments that nobody will use, newest first. They go before the next one comes.
-    pub(super) given_up: Vec<Arc<Segment>>,
-    /// The log is in use: are its files still there?
-    pub(super) check: bool,
-    pub(super) queue: VecDeque<Job>,
-    /// Footers that could not be written, until the log changes its directory.
-    pub(super) put_off: Vec<Job>,
-    next_id: SegmentId,
-    pub(super) stop: bool,
-    /// The manager sleeps without a time limit.
-    pub(super) asleep: bool,
-    /// Work that may hang has begun: the manager must check after a while, even if it sees no work under way by then,
-    /// so that it is not woken each time.
-    pub(super) watch: bool,
-}
+/// With more queued jobs than this, they take priority over the next segment, and commits may have
+/// to wait. Otherwise a log that is written faster than its footers would have to be scanned in
+/// full after a crash. Each rotation queues two jobs.
+const MAX_BACKLOG: usize = 4;
 
+/// Background work that no commit waits for.
 #[derive(Debug)]
 pub(super) enum Job {
-    /// A segment has its first durable block: the superblock must name it.
-    Started { newest: SegmentId, durable: Lsn },
-    /// There are files that do not belong to the log.
-    RemoveSurplus,
-    /// A segment has ended and its successor is durable.
-    Seal { id: SegmentId, end: Lsn, digest: u32 },
+    /// Record in the superblock that a segment has its first durable block.
+    RecordStart { newest: SegmentId, durable: Lsn },
+    /// Delete the obsolete files.
+    DeleteObsolete,
+    /// Write the footer of a sealed segment whose successor has a durable block.
+    WriteFooter { id: SegmentId, end: Lsn, digest: u32 },
 }
-
-impl Jobs {
-    pub(super) fn new(next_id: SegmentId, surplus: bool) -> Self {
-        let queue = surplus.then_some(Job::RemoveSurplus).into_iter().collect();
-        Jobs {
-            prepare: None,
-            given_up: Vec::new(),
-            check: false,
-            queue,
-            put_off: Vec::new(),
-            next_id,
-            stop: false,
-            asleep: false,
-            watch: false,
-        }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.prepare.is_none() && !self.check && self.queue.is_empty()
-    }
-
-    pub(super) fn take_id(&mut self) -> SegmentId {
-        let id = self.next_id;
-        self.next_id = id.next();
-        id
-    }
-
-    pub(super) fn take(&mut self) -> Option<Work> {
-        if self.queue.len() > MOST_BEHIND {
-            return self.queue.pop_front().map(Work::Job);
-        }
-        // A segment is not made before the files were checked.
-        let check = std::mem::take(&mut self.check);
-        match self.prepare.take() {
-            Some((first_lsn, pool)) => Some(Work::Prepare(self.take_id(), first_lsn, pool)),
-            None if check => Some(Work::CheckFiles),
-            None => self.queue.pop_front().map(Work::Job),
-        }
-    }
-}
-
-/// With more jobs than this the next segment waits its turn, and commits may have to wait for it. Otherwise a log
-/// that is written faster than its segments can be sealed would be read whole when opened after a crash. A rotation
-/// makes two jobs.
-const MOST_BEHIND: usize = 4;
 
 /// The next piece of work.
 #[derive(Debug)]
 pub(super) enum Work {
     CheckFiles,
+    /// Check the files, then prepare the segment with this id and first LSN.
     Prepare(SegmentId, Lsn, SpacePool),
     Job(Job),
+}
+
+/// Pending work, and the counter for segment ids. A commit may be waiting for the next segment, so
+/// that has priority unless the backlog exceeds [`MAX_BACKLOG`].
+pub(super) struct Jobs {
+    queue: Mutex<Queue>,
+    /// Notified when there is new work.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    segment_request: Option<(Lsn, SpacePool)>,
+    /// Prepared segments to discard before the next one is prepared, newest first.
+    discards: Vec<Arc<Segment>>,
+    is_file_check_due: bool,
+    jobs: VecDeque<Job>,
+    /// Footers that could not be written because their disk stalled or failed.
+    deferred: Vec<Job>,
+    next_id: SegmentId,
+    is_stopping: bool,
+    /// The manager is asleep and will not wake up in time to detect a stall.
+    is_asleep: bool,
+    /// Another thread has begun I/O that may stall. The manager's next wait has a timeout even if
+    /// that I/O has finished by then, so that it need not be woken for every call.
+    must_watch: bool,
+}
+
+impl Queue {
+    fn is_empty(&self) -> bool {
+        self.segment_request.is_none() && !self.is_file_check_due && self.jobs.is_empty()
+    }
+
+    fn next_id(&mut self) -> SegmentId {
+        let id = self.next_id;
+        self.next_id = id.next();
+        id
+    }
+}
+
+impl Jobs {
+    pub(super) fn new(next_id: SegmentId, has_obsolete_files: bool) -> Self {
+        let jobs = has_obsolete_files.then_some(Job::DeleteObsolete).into_iter().collect();
+        Jobs { queue: Mutex::new(Queue { jobs, next_id, ..Queue::default() }), changed: Condvar::new() }
+    }
+
+    /// Allocates a segment id that no file has had.
+    pub(super) fn next_id(&self) -> SegmentId {
+        self.queue.lock().next_id()
+    }
+
+    /// Requests the next segment. This replaces a request that has not been taken yet.
+    pub(super) fn request_segment(&self, first_lsn: Lsn, pool: SpacePool) {
+        self.queue.lock().segment_request = Some((first_lsn, pool));
+        self.changed.notify_all();
+    }
+
+    pub(super) fn request_file_check(&self) {
+        self.queue.lock().is_file_check_due = true;
+        self.changed.notify_all();
+    }
+
+    pub(super) fn push(&self, jobs: impl IntoIterator<Item = Job>) {
+        self.queue.lock().jobs.extend(jobs);
+        self.changed.notify_all();
+    }
+
+    pub(super) fn add_discards(&self, segments: Vec<Arc<Segment>>) {
+        self.queue.lock().discards.extend(segments);
+    }
+
+    pub(super) fn take_discards(&self) -> Vec<Arc<Segment>> {
+        std::mem::take(&mut self.queue.lock().discards)
+    }
+
+    /// Sets a job aside until [`Jobs::retry_one_deferred`] or [`Jobs::retry_all_deferred`].
+    pub(super) fn defer(&self, job: Job) {
+        self.queue.lock().deferred.push(job);
+    }
+
+    pub(super) fn retry_one_deferred(&self) {
+        let mut queue = self.queue.lock();
+        let job = queue.deferred.pop();
+        queue.jobs.extend(job);
+    }
+
+    pub(super) fn retry_all_deferred(&self) {
+        let mut queue = self.queue.lock();
+        let deferred = std::mem::take(&mut queue.deferred);
+        queue.jobs.extend(deferred);
+    }
+
+    /// Drops the queued jobs.
+    pub(super) fn cancel_queued(&self) {
+        self.queue.lock().jobs.clear();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.lock().is_empty()
+    }
+
+    /// Takes the work with the highest priority.
+    pub(super) fn take(&self) -> Option<Work> {
+        let mut queue = self.queue.lock();
+        if queue.jobs.len() > MAX_BACKLOG {
+            return queue.jobs.pop_front().map(Work::Job);
+        }
+        // Preparing a segment includes a file check.
+        let is_file_check_due = std::mem::take(&mut queue.is_file_check_due);
+        match queue.segment_request.take() {
+            Some((first_lsn, pool)) => Some(Work::Prepare(queue.next_id(), first_lsn, pool)),
+            None if is_file_check_due => Some(Work::CheckFiles),
+            None => queue.jobs.pop_front().map(Work::Job),
+        }
+    }
+
+    /// Makes a sleeping manager wake up in time to report a stall of I/O that begins now.
+    pub(super) fn watch_for_stalls(&self) {
+        let mut queue = self.queue.lock();
+        if queue.is_asleep {
+            queue.must_watch = true;
+            self.changed.notify_all();
+        }
+    }
+
+    /// Sleeps until there is work, a stall may have to be reported, or the recycle pool should
+    /// shrink. Returns `false` once the manager is stopping and no work is left.
+    pub(super) fn wait(&self, recycler: &Recycler, monitor: &Monitor) -> bool {
+        let mut queue = self.queue.lock();
+        if !queue.is_empty() {
+            return true;
+        }
+        if queue.is_stopping {
+            return false;
+        }
+        let shrink_deadline = recycler.shrink_deadline();
+        if shrink_deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            recycler.shrink_pool();
+            queue.jobs.push_back(Job::DeleteObsolete);
+            return true;
+        }
+        let watch_timeout = std::mem::take(&mut queue.must_watch).then(|| monitor.limit());
+        // The caller checks everything again, so it does not matter why a wait ends.
+        if let Some(timeout) = monitor.next_check_in().or(watch_timeout) {
+            let _timed_out = self.changed.wait_for(&mut queue, timeout);
+            return true;
+        }
+        queue.is_asleep = true;
+        match shrink_deadline {
+            Some(deadline) => {
+                let timeout = deadline.saturating_duration_since(Instant::now());
+                let _timed_out = self.changed.wait_for(&mut queue, timeout);
+            }
+            None => self.changed.wait(&mut queue),
+        }
+        queue.is_asleep = false;
+        true
+    }
+
+    /// Makes [`Jobs::wait`] return `false` once the queue is empty. `before_waking` runs after the
+    /// flag is set and before the manager is woken.
+    pub(super) fn stop(&self, before_waking: impl FnOnce()) {
+        self.queue.lock().is_stopping = true;
+        before_waking();
+        self.changed.notify_all();
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seal(n: u64) -> Job {
-        Job::Seal { id: SegmentId::new(n), end: Lsn::ZERO, digest: 0 }
+    fn footer(n: u64) -> Job {
+        Job::WriteFooter { id: SegmentId::new(n), end: Lsn::ZERO, digest: 0 }
     }
 
     #[test]
-    fn the_next_segment_goes_first_unless_footers_are_far_behind() {
-        let mut jobs = Jobs::new(SegmentId::new(1), false);
-        jobs.queue.extend((0..MOST_BEHIND as u64 + 2).map(seal));
-        jobs.prepare = Some((Lsn::ZERO, SpacePool::Ordinary));
+    fn the_next_segment_has_priority_unless_the_backlog_is_too_long() {
+        let jobs = Jobs::new(SegmentId::new(1), false);
+        jobs.push((0..MAX_BACKLOG as u64 + 2).map(footer));
+        jobs.request_segment(Lsn::ZERO, SpacePool::Ordinary);
         let before =
             std::iter::from_fn(|| jobs.take()).take_while(|work| matches!(work, Work::Job(_))).count();
         assert_eq!(before, 2);
         let after = std::iter::from_fn(|| jobs.take()).filter(|work| matches!(work, Work::Job(_))).count();
-        assert_eq!(after, MOST_BEHIND);
-        assert_eq!(jobs.next_id, SegmentId::new(2));
+        assert_eq!(after, MAX_BACKLOG);
+        assert_eq!(jobs.next_id(), SegmentId::new(2));
     }
 }

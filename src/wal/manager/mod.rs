@@ -1,28 +1,228 @@
-//! Upkeep: makes the next segment, names in the superblock what belongs to the log, and frees or reuses the rest.
+//! The segment manager: preallocates segments, records in the superblock which files belong to the
+//! log, writes footers, and recycles or deletes released files.
 //!
-//! Everything here is off the commit path. The *segment manager* prepares the next segment, writes the superblock
-//! after a rotation, and gives ended segments their footers; the commit path runs it in a thread of its own. Releases
-//! run on the caller's thread.
+//! The commit path runs the manager on a background thread, through
+//! [`SegmentSource`](crate::wal::segment::SegmentSource). A release runs on the caller's thread.
+//! During a failover or on a full disk the flush leader also calls the manager directly, so two
+//! threads may prepare segments at the same time.
 //!
-//! **Order of a release.** The superblock that names the new oldest segment is durable before any older file is
-//! touched: a crash in between leaves files that the next open removes, never a log whose oldest segment is missing
-//! unexplained. The newest segment with a durable block is never released: it records where the log ends.
+//! | part | owns |
+//! |---|---|
+//! | [`SegmentTable`] | the segments of the log |
+//! | [`SharedSuperblock`] | the open superblock file |
+//! | [`Preallocator`] | prepared segments without a durable block, and the size of the next one |
+//! | [`Recycler`] | released files, until they are reused or deleted |
+//! | [`Reserve`] | the file whose space is used when the disk is full |
+//! | [`Standby`] | the results of probing the inactive directory |
+//! | [`Jobs`] | the queue of the background thread, and the next segment id |
+//!
+//! Each part keeps its state and locks private. The operations that involve several parts are
+//! methods of [`SegmentManager`], in `next_segment`, `release`, `disk_full`, `file_check`, `work`
+//! and `standby`.
+//!
+//! # Lock order
+//!
+//! A thread takes locks from top to bottom. Only the first five levels are held during disk I/O.
+//!
+//! | level | lock | held |
+//! |---|---|---|
+//! | 1 | the log's directory lock (`inner`) | to close the log, or to add or remove the standby |
+//! | 1 | [`Holds`] | during a release |
+//! | 2 | [`SegmentManager::pause_releases`] | during a release, and while a backup lists its files |
+//! | 2 | the commit path's write lock | by a flush leader, which may fail over or free space |
+//! | 3 | [`Preallocator::exclusive`] | to prepare a segment in the background, or to prevent that |
+//! | 4 | [`SharedSuperblock::lock`] | across a superblock update and the change that it permits |
+//! | 5 | the lock of [`Reserve`] | while the reserve file is created, resized or consumed |
+//! | 6 | the commit path's state lock | while it requests or returns a segment |
+//! | 7 | the queue of [`Jobs`] | briefly; the idle manager trims the recycle pool under it |
+//! | 8 | all other locks of the parts | briefly, and one at a time |
+//! | 9 | the locks of [`Pair`](crate::io::Pair) and [`Monitor`] | briefly |
+//!
+//! No thread holds two locks of the same level among levels 1 to 8. A failover does not take
+//! [`Preallocator::exclusive`], because the background thread may hold it while it waits for the
+//! stalled disk. [`Preallocator::try_append`] resolves the resulting race.
 
+mod background_errors;
 mod disk_full;
 mod file_check;
 mod hold;
 mod jobs;
-mod preallocate;
+mod next_segment;
+mod preallocator;
+mod recycle_pool;
 mod recycler;
-mod segment_manager;
+mod release;
+mod reserve;
 mod segment_size;
 mod standby;
+mod superblock;
 mod table;
 mod work;
 
+use std::fmt;
+use std::sync::Arc;
+
+use crate::error::{Error, LogUuid, Result};
+use crate::format::superblock::Superblock;
+use crate::io::Dirs;
+use crate::lsn::{Lsn, SegmentId};
+use crate::util::sync::Mutex;
+use crate::wal::observe::stats::Counters;
+use crate::wal::options::Checked;
+use crate::wal::segment::{Progress, Segment, Summarizer, SuperblockFile};
+use crate::wal::stall_detector::Monitor;
+
+use background_errors::BackgroundErrors;
+use file_check::FileCheck;
 pub use hold::Hold;
 pub(crate) use hold::Holds;
-pub(crate) use preallocate::random_salt;
-pub(crate) use recycler::ReleasedSegment;
-pub(crate) use segment_manager::{SegmentManager, SegmentManagerParts};
+use jobs::Jobs;
+pub(crate) use next_segment::random_salt;
+use preallocator::Preallocator;
+pub(crate) use recycle_pool::ReleasedSegment;
+use recycler::Recycler;
+use reserve::Reserve;
+use standby::Standby;
+use superblock::SharedSuperblock;
 pub(crate) use table::SegmentTable;
+
+/// Manages the segment files of one log.
+pub(crate) struct SegmentManager {
+    table: SegmentTable,
+    superblock: SharedSuperblock,
+    preallocator: Preallocator,
+    recycler: Recycler,
+    reserve: Reserve,
+    standby: Standby,
+    jobs: Jobs,
+    file_check: FileCheck,
+    errors: BackgroundErrors,
+    /// See [`SegmentManager::pause_releases`].
+    release_lock: Mutex<()>,
+
+    // Fixed at open, and shared with the rest of the log.
+    dirs: Dirs,
+    options: Checked,
+    progress: Arc<Progress>,
+    summarizer: Option<Arc<dyn Summarizer>>,
+    counters: Arc<Counters>,
+    monitor: Arc<Monitor>,
+}
+
+impl fmt::Debug for SegmentManager {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SegmentManager").field("dir", &self.dirs.disk().path()).finish_non_exhaustive()
+    }
+}
+
+/// The arguments of [`SegmentManager::new`].
+pub(crate) struct SegmentManagerParts {
+    pub(crate) dirs: Dirs,
+    pub(crate) options: Checked,
+    pub(crate) superblock: SuperblockFile,
+    pub(crate) segments: Vec<Arc<Segment>>,
+    /// Files that are not part of the log and can be reused.
+    pub(crate) recyclable: Vec<String>,
+    /// Files that are not part of the log and must be deleted.
+    pub(crate) obsolete: Vec<String>,
+    /// The newest segment of the log.
+    pub(crate) newest: Option<SegmentId>,
+    pub(crate) next_id: SegmentId,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) summarizer: Option<Arc<dyn Summarizer>>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) monitor: Arc<Monitor>,
+}
+
+/// Disk space used by files other than the segments of the log, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Overhead {
+    /// Recycled files, prepared segments, and files that await deletion.
+    pub(crate) spare: u64,
+    pub(crate) reserve: u64,
+}
+
+impl SegmentManager {
+    pub(crate) fn new(parts: SegmentManagerParts) -> Self {
+        let SegmentManagerParts { dirs, options, counters, .. } = parts;
+        let limits = options.spares.clone();
+        let recycler = Recycler::new(&dirs, &counters, limits, parts.recyclable, parts.obsolete);
+        let table = SegmentTable::new(parts.segments, options.mmap);
+        SegmentManager {
+            superblock: SharedSuperblock::new(parts.superblock),
+            preallocator: Preallocator::new(parts.newest, table.newest().as_deref()),
+            reserve: Reserve::new(&dirs),
+            standby: Standby::default(),
+            jobs: Jobs::new(parts.next_id, recycler.has_obsolete()),
+            file_check: FileCheck::new(&table),
+            errors: BackgroundErrors::new(&counters, &options.observed),
+            release_lock: Mutex::default(),
+            table,
+            recycler,
+            dirs,
+            options,
+            progress: parts.progress,
+            summarizer: parts.summarizer,
+            counters,
+            monitor: parts.monitor,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn table(&self) -> &SegmentTable {
+        &self.table
+    }
+
+    pub(crate) fn progress(&self) -> &Arc<Progress> {
+        &self.progress
+    }
+
+    pub(crate) fn uuid(&self) -> LogUuid {
+        self.superblock.uuid()
+    }
+
+    /// The format version of the log.
+    pub(crate) fn version(&self) -> u32 {
+        self.superblock.version()
+    }
+
+    pub(crate) fn owner(&self) -> Option<u64> {
+        self.superblock.owner()
+    }
+
+    /// The current content of the superblock.
+    pub(crate) fn superblock(&self) -> Superblock {
+        *self.superblock.lock().content()
+    }
+
+    /// The number of files in the recycle pool.
+    pub(crate) fn spare_files(&self) -> usize {
+        self.recycler.pooled_files()
+    }
+
+    /// The first LSNs of the prepared segments that have no durable block yet, in ascending order.
+    pub(crate) fn segments_to_come(&self) -> Vec<Lsn> {
+        self.preallocator.first_lsns()
+    }
+
+    pub(crate) fn overhead(&self) -> Overhead {
+        let released = self.recycler.bytes();
+        let prepared: u64 = self.preallocator.segments().iter().map(|segment| segment.file_bytes()).sum();
+        Overhead { spare: released + prepared, reserve: self.reserve.bytes() }
+    }
+
+    /// The released segments whose files are deleted, but whose space a reader still pins.
+    pub(crate) fn unfreed(&self) -> Vec<ReleasedSegment> {
+        self.recycler.unfreed()
+    }
+
+    /// The most recent failure of background work.
+    pub(crate) fn last_error(&self) -> Option<Error> {
+        self.errors.last()
+    }
+
+    /// Records a failure that puts no acknowledged data at risk.
+    pub(crate) fn record_error<T>(&self, result: &Result<T>) {
+        self.errors.record(result);
+    }
+}

@@ -1,7 +1,9 @@
-//! How large the next segment is.
+//! Chooses the size of the next segment.
 //!
-//! A log begins with small segments: it is ready soon, and a service with few data keeps a small directory. Segments grow while they are filled
-//! quickly and with few blocks, because each one costs a few syncs; and with the log, because each one is a file. They shrink again when the log rests.
+//! A log starts with small segments, so that it opens quickly and an application with little data
+//! has a small directory. Segments grow while they fill up quickly with few blocks, because each
+//! rotation costs several syncs. They also grow with the log, to limit the number of files. They
+//! shrink again when the write rate drops.
 
 use std::time::{Duration, Instant};
 
@@ -10,89 +12,100 @@ use crate::format::block::BLOCK_HEADER;
 use crate::wal::options::Checked;
 use crate::wal::segment::Segment;
 
-/// Segments that last less than this are too small,
-const QUICK: Duration = Duration::from_secs(4);
-/// unless they hold so many blocks, each with a sync of its own; and those that last longer than this are larger than they need be.
+/// A segment that fills up faster than this is too small, unless it holds [`MANY_BLOCKS`] blocks.
+const MIN_LIFETIME: Duration = Duration::from_secs(4);
+/// With this many blocks per segment, each with its own sync, the cost of a rotation is negligible.
 const MANY_BLOCKS: u64 = 512;
-const SLOW: Duration = Duration::from_secs(60);
+/// A segment that lasts longer than this is larger than necessary.
+const MAX_LIFETIME: Duration = Duration::from_secs(60);
 
-/// In a log that is shorter than so many first segments, a quarter of those blocks is enough: its directory has five files, each as large as a segment.
-const SHORT: u64 = 8;
+/// In a log shorter than this many initial segments, a quarter of [`MANY_BLOCKS`] is enough. Disk
+/// usage matters more there, because the directory holds five files of segment size.
+const SHORT_LOG_SEGMENTS: u64 = 8;
 
-/// A segment is at least this part of the log, so that the log has some dozens of files.
-const PART: u64 = 64;
+/// A segment is at least the log's length divided by this, which keeps the log to a few dozen
+/// files.
+const TARGET_FILES: u64 = 64;
 
 #[derive(Debug)]
-pub(super) struct Growth {
-    /// Size of the file of the newest segment.
+pub(super) struct SegmentSizer {
+    /// The file size of the newest segment.
     newest: u64,
-    /// Whether it has blocks or comes after one that has. The first append after an open asks for the next segment, and has filled none.
+    /// Whether the newest segment has blocks or follows one that has. The first append after an
+    /// open requests a segment without having filled one, which says nothing about the write rate.
     is_in_use: bool,
-    /// Since when the one before it is in use.
+    /// When the log started writing to the predecessor of the newest segment.
     since: Option<Instant>,
-    /// The disk had no room for the last one that was asked for.
-    is_tight: bool,
+    /// The disk was too full for the last requested segment.
+    was_disk_full: bool,
 }
 
-/// What the size of the next segment depends on.
+/// The inputs that determine the size of the next segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Need {
-    /// Bytes from the log's beginning to its end.
-    pub(super) log: u64,
+pub(super) struct Demand {
+    /// The length of the log in bytes.
+    log: u64,
     /// The largest batch that did not fit into the segment in use.
-    pub(super) batch: u64,
-    /// The length of a block.
-    pub(super) block: u64,
+    batch: u64,
+    /// The average length of recent blocks.
+    block: u64,
 }
 
-impl Growth {
-    /// For a log with this newest segment.
+impl Demand {
+    pub(super) fn new(log: u64, batch: u64, block: u64) -> Self {
+        Demand { log, batch, block }
+    }
+}
+
+impl SegmentSizer {
+    /// `newest` is the newest segment of the log at open.
     pub(super) fn new(newest: Option<&Segment>) -> Self {
-        Growth {
+        SegmentSizer {
             newest: newest.map_or(0, |segment| segment.generation.file_len()),
             is_in_use: newest.is_some_and(|segment| segment.end().is_none()),
             since: None,
-            is_tight: false,
+            was_disk_full: false,
         }
     }
 
-    /// Bytes for blocks in the next segment.
-    pub(super) fn next(&self, need: &Need, options: &Checked) -> u64 {
-        let is_short = need.log < options.first_size.saturating_mul(SHORT);
+    /// The capacity for the next segment, in bytes of blocks.
+    pub(super) fn next_capacity(&self, demand: &Demand, options: &Checked) -> u64 {
+        let is_short = demand.log < options.first_size.saturating_mul(SHORT_LOG_SEGMENTS);
         let blocks = if is_short { MANY_BLOCKS / 4 } else { MANY_BLOCKS };
         let size = match self.since.map(|since| since.elapsed()) {
-            Some(lasted) if lasted < QUICK && self.newest < blocks * need.block => 2 * self.newest,
-            Some(lasted) if lasted > SLOW => self.newest / 2,
+            Some(lasted) if lasted < MIN_LIFETIME && self.newest < blocks * demand.block => 2 * self.newest,
+            Some(lasted) if lasted > MAX_LIFETIME => self.newest / 2,
             _ => self.newest,
         };
-        // A batch takes the header of its block, too, and the space up to the next one.
-        let of_batch = DATA_START + BLOCK_HEADER as u64 + need.batch + u64::from(options.block_align);
-        // On a full disk a small one is better than none.
-        let size = if self.is_tight { 0 } else { size.max(need.log / PART) };
-        let size = size.max(options.first_size).max(of_batch);
+        // A batch also needs a block header and alignment padding.
+        let for_batch = DATA_START + BLOCK_HEADER as u64 + demand.batch + u64::from(options.block_align);
+        // On a full disk, a small segment is better than none.
+        let size = if self.was_disk_full { 0 } else { size.max(demand.log / TARGET_FILES) };
+        let size = size.max(options.first_size).max(for_batch);
         let capacity = size.next_power_of_two().saturating_sub(DATA_START);
         (capacity & !(u64::from(options.block_align) - 1)).min(options.capacity)
     }
 
-    /// A segment with this much space was made.
-    pub(super) fn note(&mut self, capacity: u64) {
+    /// Notes that a segment with this capacity was created.
+    pub(super) fn note_created(&mut self, capacity: u64) {
         self.newest = DATA_START + capacity;
         self.since = self.is_in_use.then(Instant::now);
-        (self.is_in_use, self.is_tight) = (true, false);
+        (self.is_in_use, self.was_disk_full) = (true, false);
     }
 
-    /// Whether the disk had no room for the last one that was asked for.
-    pub(super) fn is_tight(&self) -> bool {
-        self.is_tight
+    /// Whether the disk was too full for the last requested segment.
+    pub(super) fn was_disk_full(&self) -> bool {
+        self.was_disk_full
     }
 
-    /// There was no room for the segment that was asked for.
-    pub(super) fn note_full(&mut self) {
-        self.is_tight = true;
+    /// Notes that the disk was too full for the requested segment.
+    pub(super) fn note_disk_full(&mut self) {
+        self.was_disk_full = true;
     }
 
-    /// Bytes for blocks in the newest segment, which is in use when the next one is made; 0 if there is none.
-    pub(super) fn in_use(&self) -> u64 {
+    /// The capacity of the newest segment, which is in use while the next one is prepared; 0 if
+    /// there is none.
+    pub(super) fn current_capacity(&self) -> u64 {
         self.newest.saturating_sub(DATA_START)
     }
 }
@@ -102,49 +115,49 @@ mod tests {
     use super::*;
     use crate::Options;
 
-    const NEED: Need = Need { log: 16 << 20, batch: 0, block: 256 << 10 };
+    const DEMAND: Demand = Demand { log: 16 << 20, batch: 0, block: 256 << 10 };
 
     fn ago(time: Duration) -> Option<Instant> {
         Instant::now().checked_sub(time)
     }
 
     #[test]
-    fn segments_grow_while_they_are_filled_quickly() {
+    fn segments_grow_while_they_fill_up_quickly() {
         let options = Options::new().check().unwrap();
-        let mut growth = Growth::new(None);
+        let mut sizer = SegmentSizer::new(None);
         let mut sizes = Vec::new();
         for _ in 0..9 {
-            let capacity = growth.next(&NEED, &options);
-            growth.note(capacity);
+            let capacity = sizer.next_capacity(&DEMAND, &options);
+            sizer.note_created(capacity);
             sizes.push((DATA_START + capacity) >> 20);
         }
         assert_eq!(sizes, [1, 1, 2, 4, 8, 16, 32, 64, 64]);
-        growth.newest = 1 << 20;
-        assert_eq!(growth.next(&Need { block: 4096, ..NEED }, &options), (2 << 20) - DATA_START);
+        sizer.newest = 1 << 20;
+        assert_eq!(sizer.next_capacity(&Demand { block: 4096, ..DEMAND }, &options), (2 << 20) - DATA_START);
         assert_eq!(
-            growth.next(&Need { block: 4096, log: 5 << 20, ..NEED }, &options),
+            sizer.next_capacity(&Demand { block: 4096, log: 5 << 20, ..DEMAND }, &options),
             (1 << 20) - DATA_START
         );
-        growth.newest = 2 << 20;
-        assert_eq!(growth.next(&Need { block: 4096, ..NEED }, &options), (2 << 20) - DATA_START);
-        growth.newest = 64 << 20;
-        growth.since = ago(2 * QUICK);
-        assert_eq!(growth.next(&NEED, &options), options.capacity);
-        growth.since = ago(2 * SLOW);
-        assert_eq!(growth.next(&NEED, &options), (32 << 20) - DATA_START);
-        assert_eq!(growth.next(&Need { log: 8 << 30, ..NEED }, &options), options.capacity);
+        sizer.newest = 2 << 20;
+        assert_eq!(sizer.next_capacity(&Demand { block: 4096, ..DEMAND }, &options), (2 << 20) - DATA_START);
+        sizer.newest = 64 << 20;
+        sizer.since = ago(2 * MIN_LIFETIME);
+        assert_eq!(sizer.next_capacity(&DEMAND, &options), options.capacity);
+        sizer.since = ago(2 * MAX_LIFETIME);
+        assert_eq!(sizer.next_capacity(&DEMAND, &options), (32 << 20) - DATA_START);
+        assert_eq!(sizer.next_capacity(&Demand { log: 8 << 30, ..DEMAND }, &options), options.capacity);
     }
 
     #[test]
-    fn a_batch_fits_into_the_segment_that_is_made_for_it() {
+    fn a_batch_fits_into_the_segment_sized_for_it() {
         for align in [8, 4096] {
             let options = Options::new().segment_size(4 << 20).block_align(align).check().unwrap();
-            let growth = Growth::new(None);
-            // All sizes, and those around a full file.
+            let sizer = SegmentSizer::new(None);
+            // Sample the whole range, and every size near that of a full file.
             let around = |size: u64| (size - DATA_START - 100)..=(size - DATA_START);
             let sizes = (0..options.max_body).step_by(9999).chain(around(2 << 20)).chain([options.max_body]);
             for batch in sizes {
-                let capacity = growth.next(&Need { batch, ..NEED }, &options);
+                let capacity = sizer.next_capacity(&Demand { batch, ..DEMAND }, &options);
                 let block = BLOCK_HEADER as u64 + batch;
                 assert!(block <= capacity && capacity <= options.capacity, "{batch} in {capacity}");
             }

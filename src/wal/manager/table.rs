@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::RwLock;
-
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
+use crate::util::sync::RwLock;
 use crate::wal::segment::Segment;
 
-/// The segments of a log, oldest first. All but the last have ended.
+/// The segments of a log, oldest first. All but the last are sealed.
 #[derive(Debug)]
 pub(crate) struct SegmentTable {
     segments: RwLock<Vec<Arc<Segment>>>,
-    /// Whether segments should be mapped.
+    /// Whether segments should be memory-mapped.
     mmap: bool,
     /// Number of segments that should be mapped but are not.
     without_mapping: AtomicU64,
@@ -23,27 +22,28 @@ impl SegmentTable {
     pub(crate) fn new(segments: Vec<Arc<Segment>>, mmap: bool) -> Self {
         assert!(
             segments.iter().rev().skip(1).all(|s| s.end().is_some()),
-            "a segment before the newest has not ended"
+            "a segment before the newest is not sealed"
         );
-        let without_mapping = AtomicU64::new(lacking(&segments, mmap));
+        let without_mapping = AtomicU64::new(count_unmapped(&segments, mmap));
         SegmentTable { segments: RwLock::new(segments), mmap, without_mapping }
     }
 
-    /// Number of segments read without a mapping although the options ask for one.
+    /// The number of segments that are read without a mapping although the options ask for one.
     pub(crate) fn without_mapping(&self) -> u64 {
         self.without_mapping.load(Ordering::Relaxed)
     }
 
-    /// Adds the newest segment; the one before it ended at `end`.
+    /// Appends the newest segment, and seals its predecessor at `end`.
     pub(super) fn push(&self, segment: Arc<Segment>, end: Lsn) {
         let mut segments = self.segments.write();
         if let Some(last) = segments.last()
             && last.end().is_none()
         {
-            // What a disk does with a call that was given up lies behind it.
+            // Seal at `end` rather than at the limit: an abandoned write may still land beyond it.
             last.set_end(mutant!(end, CountedTwice => last.limit()));
         }
-        self.without_mapping.fetch_add(lacking(std::slice::from_ref(&segment), self.mmap), Ordering::Relaxed);
+        self.without_mapping
+            .fetch_add(count_unmapped(std::slice::from_ref(&segment), self.mmap), Ordering::Relaxed);
         segments.push(segment);
     }
 
@@ -74,8 +74,8 @@ impl SegmentTable {
         self.segments.read().last().map(Arc::clone)
     }
 
-    /// The newest segment with a durable block, which the superblock may name, and where the one before it ended:
-    /// everything below was durable before it got one.
+    /// The newest segment with a durable block, which the superblock may record, and the end of its
+    /// predecessor. Everything below that end was durable before the block was written.
     pub(super) fn newest_with_a_block(&self) -> Option<(SegmentId, Option<Lsn>)> {
         let segments = self.segments.read();
         let (at, newest) = segments.iter().enumerate().rfind(|(_, segment)| !segment.ended_empty())?;
@@ -83,8 +83,8 @@ impl SegmentTable {
         Some((newest.id(), before.and_then(|segment| segment.end())))
     }
 
-    /// The newest segment that has ended.
-    pub(super) fn newest_ended(&self) -> Option<SegmentId> {
+    /// The newest sealed segment.
+    pub(super) fn newest_sealed(&self) -> Option<SegmentId> {
         self.segments.read().iter().rfind(|segment| segment.end().is_some()).map(|segment| segment.id())
     }
 
@@ -92,12 +92,12 @@ impl SegmentTable {
         self.segments.read().clone()
     }
 
-    /// How many of the oldest segments end at or below `lsn` and can be released, and which one would then be the
-    /// oldest.
+    /// The number of oldest segments that end at or below `lsn` and can be released, and the
+    /// segment that would then be the oldest.
     pub(super) fn releasable(&self, lsn: Lsn) -> Option<(usize, SegmentId)> {
         let segments = self.segments.read();
-        let ended = segments.iter().take_while(|s| s.end().is_some_and(|end| end <= lsn)).count();
-        let count = ended.min(segments.len().saturating_sub(1));
+        let sealed = segments.iter().take_while(|s| s.end().is_some_and(|end| end <= lsn)).count();
+        let count = sealed.min(segments.len().saturating_sub(1));
         let oldest = segments.get(count)?.id();
         (count > 0).then_some((count, oldest))
     }
@@ -106,13 +106,13 @@ impl SegmentTable {
         let mut segments = self.segments.write();
         assert!(count < segments.len(), "{count} of {} segments would be released", segments.len());
         let removed: Vec<_> = segments.drain(..count).collect();
-        self.without_mapping.fetch_sub(lacking(&removed, self.mmap), Ordering::Relaxed);
+        self.without_mapping.fetch_sub(count_unmapped(&removed, self.mmap), Ordering::Relaxed);
         removed
     }
 }
 
-/// Number of these that should be mapped but are not.
-fn lacking(segments: &[Arc<Segment>], mmap: bool) -> u64 {
+/// Counts the segments that should be mapped but are not.
+fn count_unmapped(segments: &[Arc<Segment>], mmap: bool) -> u64 {
     if mmap { segments.iter().filter(|s| s.lacks_mapping()).count() as u64 } else { 0 }
 }
 
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(windows, ignore = "files are not mapped on Windows")]
-    fn segments_that_should_be_mapped_and_are_not_are_counted_while_they_are_there() {
+    fn unmapped_segments_are_counted_while_they_are_in_the_table() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path()).unwrap();
         let segments = vec![segment(1, true, &disk), segment(2, false, &disk)];

@@ -68,7 +68,7 @@ pub(crate) use ownership::{LOCK, is_foreign, is_log_name, is_temporary};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
-use standby::Home;
+use standby::Evacuated;
 pub(crate) use standby::{clear_standby, take_lock, with_standby};
 pub use standby::{forget_standby, open_log, standby_of};
 use tail::Tail;
@@ -194,7 +194,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let since = Instant::now();
     let disk = dirs.disk();
     ownership::check_reserve(disk)?;
-    let home = if options.detach_standby { standby::bring_home(disk)? } else { Home::default() };
+    let evacuated = if options.detach_standby { standby::evacuate(disk)? } else { Evacuated::default() };
     let (superblock, created) = find_superblock(dirs, options, random)?;
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;
@@ -204,7 +204,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         ScanOptions { policy: options.tail_policy, mmap: options.mmap, cores, newest_only: false };
     let catalog = Catalog::read(disk, &sb, Access::ReadWrite, options.mmap)?;
     let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
-    let is_lost = options.detach_standby && !home.is_there;
+    let is_lost = options.detach_standby && !evacuated.was_found;
     let lost = sb.other.filter(|other| is_lost && other.is_standby && !other.is_unused);
     let lost_standby = lost.map(|other| other.path.path().to_owned());
     let mut report = Recovery { created, lost_standby, ..Recovery::default() };
@@ -226,7 +226,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
         excluded: Vec::new(),
         temporaries: catalog.temporaries,
-        left_standby: home.left,
+        left_standby: evacuated.to_clear,
         copied: None,
         since,
     };

@@ -1,4 +1,4 @@
-//! Finds the directories of a log: the one that it is known by, and its standby, which the superblock names.
+//! Finds, locks and clears the standby directory that a log's superblock records.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -17,133 +17,140 @@ use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
 use super::ownership::{LOCK, is_log_name, not_locked};
 
-/// Opens the directory of a log, and its standby if it has one, for reading.
+/// Opens the directory of a log for reading, together with its standby if it has one.
 ///
 /// # Errors
-/// [`Error::Io`] when the directory or the standby cannot be opened. A standby that is missing is an error of whatever
-/// reads the log.
+/// [`Error::Io`] if the directory or the standby cannot be opened. A missing standby is reported
+/// later, when the log is read.
 #[doc(hidden)]
 pub fn open_log(dir: &Path) -> Result<Arc<dyn Disk>> {
-    with_named(open_directory(dir)?, Failover::NEVER)
+    with_recorded_standby(open_directory(dir)?, Failover::NEVER)
 }
 
-/// The log's directory with its standby, if it has one or gets one.
+/// Combines the primary directory with the standby that the options ask for.
 pub(crate) fn with_standby(
-    first: Arc<dyn Disk>,
+    primary: Arc<dyn Disk>,
     wanted: WantedStandby<'_>,
     failover: Failover,
 ) -> Result<Arc<dyn Disk>> {
     match wanted {
-        WantedStandby::None => Ok(Arc::new(Pair::alone(first, failover))),
-        WantedStandby::AsNamed => with_named(first, failover),
+        WantedStandby::None => Ok(Arc::new(Pair::without_standby(primary, failover))),
+        WantedStandby::AsNamed => with_recorded_standby(primary, failover),
         WantedStandby::At(standby) => {
-            let second = make_directory(standby)?;
-            if second.path() == first.path() {
+            let standby_dir = make_directory(standby)?;
+            if standby_dir.path() == primary.path() {
                 let what = format!(
                     "the standby of {} must be another directory, on another disk",
                     standby.display()
                 );
                 return Err(Error::InvalidOptions { what });
             }
-            let ours = superblock_of(&first);
-            if ours.is_some_and(|superblock| is_named_by_another(&second, &first, superblock.uuid)) {
-                let (dir, standby) = (first.path().to_owned(), second.path().to_owned());
+            let ours = superblock_of(&primary);
+            if ours.is_some_and(|superblock| is_recorded_by_original(&standby_dir, &primary, superblock.uuid))
+            {
+                let (dir, standby) = (primary.path().to_owned(), standby_dir.path().to_owned());
                 return Err(Error::Standby { dir, standby, problem: StandbyProblem::AnotherLog });
             }
-            Ok(both(first, second, failover))
+            Ok(Arc::new(Pair::new(primary, standby_dir, failover)))
         }
     }
 }
 
-fn with_named(first: Arc<dyn Disk>, failover: Failover) -> Result<Arc<dyn Disk>> {
-    let standby = match superblock_of(&first) {
-        Some(superblock) => named_standby(&first, &superblock)?,
+fn with_recorded_standby(primary: Arc<dyn Disk>, failover: Failover) -> Result<Arc<dyn Disk>> {
+    let standby = match superblock_of(&primary) {
+        Some(superblock) => recorded_standby(&primary, &superblock)?,
         None => None,
     };
-    Ok(Arc::new(Pair::as_named(first, standby, failover)))
+    Ok(Arc::new(Pair::from_superblock(primary, standby, failover)))
 }
 
-/// The standby that the superblock names, if it is there. Whether it may be missing is decided where the log is read.
-fn named_standby(first: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Option<Arc<dyn Disk>>> {
-    let Some(named) = superblock.other.filter(|other| other.is_standby) else { return Ok(None) };
-    let standby = open_standby(&named)?;
-    Ok(standby.filter(|standby| !is_of_another(standby, first, superblock.uuid)))
+/// The standby that the superblock records, if it exists and belongs to this log. The code that
+/// reads the log decides whether it may be missing.
+fn recorded_standby(primary: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Option<Arc<dyn Disk>>> {
+    let Some(recorded) = superblock.other.filter(|other| other.is_standby) else { return Ok(None) };
+    let standby = open_standby(&recorded)?;
+    Ok(standby.filter(|standby| !belongs_to_original(standby, primary, superblock.uuid)))
 }
 
-/// The standby with this name; `None` if it is gone. One that is there and cannot be opened may hold what was
-/// acknowledged last.
-fn open_standby(named: &OtherDirectory) -> Result<Option<Arc<dyn Disk>>> {
+/// Opens the recorded standby, or returns `None` if it no longer exists. If it exists but cannot be
+/// opened, that is an error, because it may hold the last acknowledged records.
+fn open_standby(recorded: &OtherDirectory) -> Result<Option<Arc<dyn Disk>>> {
     let is_gone = |e: &Error| matches!(e.io_kind(), Some(ErrorKind::NotFound | ErrorKind::NotADirectory));
-    match open_directory(named.path.path()) {
-        Err(e) if named.is_unused || is_gone(&e) => Ok(None),
+    match open_directory(recorded.path.path()) {
+        Err(e) if recorded.is_unused || is_gone(&e) => Ok(None),
         opened => opened.map(Some),
     }
 }
 
-/// A copy of a log names the standby of the log that it was copied from. That one must not be touched.
-fn is_of_another(standby: &Arc<dyn Disk>, first: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
-    let named = superblock_of(standby).and_then(|superblock| superblock.other);
-    let Some(Ok(owner)) = named.map(|named| open_directory(named.path.path())) else { return false };
+/// Whether `primary` is a copy of a log and the standby belongs to the original. The copy's
+/// superblock still records that standby, but must not touch it.
+fn belongs_to_original(standby: &Arc<dyn Disk>, primary: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
+    let recorded = superblock_of(standby).and_then(|superblock| superblock.other);
+    let Some(Ok(owner)) = recorded.map(|recorded| open_directory(recorded.path.path())) else { return false };
     let is_log = superblock_of(&owner).is_some_and(|superblock| superblock.uuid == uuid);
-    let ours = first.open(FILE_NAME, Access::Read);
+    let ours = primary.open(FILE_NAME, Access::Read);
     is_log && ours.is_ok_and(|ours| !leads_to(&*owner, FILE_NAME, &*ours))
 }
 
-/// The same for a standby that is passed: a copy of it is free, unless the other log names that one.
-fn is_named_by_another(standby: &Arc<dyn Disk>, first: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
+/// The same check for a standby that the application passed. A copy of the original's standby may
+/// be used; only the directory that the original records may not.
+fn is_recorded_by_original(standby: &Arc<dyn Disk>, primary: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
     let other = |disk: &Arc<dyn Disk>| open_directory(superblock_of(disk)?.other?.path.path()).ok();
-    let Some(named) = other(standby).and_then(|owner| other(&owner)) else { return false };
+    let Some(recorded) = other(standby).and_then(|owner| other(&owner)) else { return false };
     let file = standby.open(FILE_NAME, Access::Read);
-    is_of_another(standby, first, uuid) && file.is_ok_and(|file| leads_to(&*named, FILE_NAME, &*file))
+    belongs_to_original(standby, primary, uuid)
+        && file.is_ok_and(|file| leads_to(&*recorded, FILE_NAME, &*file))
 }
 
-/// Takes the lock of the log in this directory, and in its standby.
+/// Locks the log's primary directory and its standby.
 pub(crate) fn take_lock(dirs: &Dirs) -> Result<Box<dyn Lock>> {
     let disk = dirs.disk();
     let lock = disk.lock(LOCK).map_err(|e| not_locked(disk.path(), e))?;
-    lock_named_standby(dirs)?;
+    lock_recorded_standby(dirs)?;
     Ok(lock)
 }
 
-/// Whoever had the log's lock before may have given it another standby. With the lock of its own directory, that stays; so now the standby is locked, too.
-fn lock_named_standby(dirs: &Dirs) -> Result<()> {
-    let Some(pair) = dirs.attachable().filter(|pair| pair.is_as_named()) else { return Ok(()) };
-    let first = pair.at(Side::Primary);
+/// Locks the standby that the superblock records. The previous holder of the log's lock may have
+/// changed the standby, so the superblock is read again, now that the primary is locked.
+fn lock_recorded_standby(dirs: &Dirs) -> Result<()> {
+    let Some(pair) = dirs.attachable().filter(|pair| pair.is_from_superblock()) else { return Ok(()) };
+    let primary = pair.at(Side::Primary);
     let known = dirs.standby();
-    let superblock = superblock_of(&first);
-    // One that cannot be read says nothing.
+    let superblock = superblock_of(&primary);
+    // An unreadable superblock is no evidence of a change.
     if let Some(superblock) = &superblock {
-        let named = superblock.other.filter(|other| other.is_standby);
-        if named.as_ref().map(|other| other.path.path()) != known.as_ref().map(|disk| disk.path()) {
-            drop(pair.take_second());
-            if let Some(standby) = named_standby(&first, superblock)? {
-                pair.add_second(pair.second_directory(standby));
+        let recorded = superblock.other.filter(|other| other.is_standby);
+        if recorded.as_ref().map(|other| other.path.path()) != known.as_ref().map(|disk| disk.path()) {
+            drop(pair.detach_standby());
+            if let Some(standby) = recorded_standby(&primary, superblock)? {
+                pair.attach_standby(pair.candidate_standby(standby));
             }
         }
     }
     let Some(standby) = dirs.standby() else { return Ok(()) };
     let is_unused = superblock.and_then(|superblock| superblock.other).is_some_and(|other| other.is_unused);
-    match pair.lock_second(LOCK) {
-        // Its disk may have failed, and the log needs nothing there.
-        Err(e) if is_unused && e.kind() != ErrorKind::WouldBlock => drop(pair.take_second()),
+    match pair.lock_standby(LOCK) {
+        // The standby's disk may have failed, and the log has no data there.
+        Err(e) if is_unused && e.kind() != ErrorKind::WouldBlock => drop(pair.detach_standby()),
         locked => locked.map_err(|e| not_locked(standby.path(), e))?,
     }
     Ok(())
 }
 
-/// The standby that a log names, and whether it holds nothing.
+/// The path of the standby that a log records, and whether that standby is unused.
 #[doc(hidden)]
 #[must_use]
 pub fn standby_of(disk: &Arc<dyn Disk>) -> Option<(PathBuf, bool)> {
-    let first = Dirs::of(disk).at(Side::Primary);
-    let other = superblock_of(&first)?.other.filter(|other| other.is_standby)?;
+    let primary = Dirs::of(disk).at(Side::Primary);
+    let other = superblock_of(&primary)?.other.filter(|other| other.is_standby)?;
     Some((other.path.path().to_owned(), other.is_unused))
 }
 
-/// From now on the log in this directory has no other one, whatever is missing then. Only a repair can go on from there.
+/// Removes the standby from the superblock of the log in `dir`, even if records are lost with it.
+/// The log may need a repair afterwards.
 ///
 /// # Errors
-/// [`Error::Locked`] beside a writer; [`Error::Io`].
+/// [`Error::Locked`] if a writer has the log open; [`Error::Io`].
 #[doc(hidden)]
 pub fn forget_standby(dir: &Path) -> Result<()> {
     let disk = open_directory(dir)?;
@@ -154,45 +161,45 @@ pub fn forget_standby(dir: &Path) -> Result<()> {
     }
 }
 
-/// What became of the segments in a standby that is given up.
+/// The result of [`evacuate`].
 #[derive(Default)]
-pub(super) struct Home {
-    /// Whether it was there, so that they are in the log's own directory now.
-    pub(super) is_there: bool,
-    /// The standby, if it is this log's and has to be cleared.
-    pub(super) left: Option<StandbyDir>,
+pub(super) struct Evacuated {
+    /// Whether the standby was found, so that its segments are now in the primary.
+    pub(super) was_found: bool,
+    /// The standby, if it belongs to this log and must be cleared.
+    pub(super) to_clear: Option<StandbyDir>,
 }
 
-/// Copies the segments that the log has in its standby into its own directory, if the standby is there. Until the superblock says that it has none, they
-/// count in either place.
-pub(super) fn bring_home(first: &Arc<dyn Disk>) -> Result<Home> {
-    let Some(found) = superblock_of(first) else { return Ok(Home::default()) };
-    let named = found.other.filter(|other| other.is_standby);
-    let Some(named) = named else { return Ok(Home::default()) };
-    let Some(standby) = open_standby(&named)? else { return Ok(Home::default()) };
-    // That of another log is read, and stays as it is.
-    let is_ours = !is_of_another(&standby, first, found.uuid);
-    let pair = Dirs::from(Pair::new(Arc::clone(first), Arc::clone(&standby), Failover::NEVER));
+/// Copies the log's segments from the standby to the primary, if the standby exists. Until the
+/// superblock stops recording the standby, recovery accepts the segments in either directory.
+pub(super) fn evacuate(primary: &Arc<dyn Disk>) -> Result<Evacuated> {
+    let Some(found) = superblock_of(primary) else { return Ok(Evacuated::default()) };
+    let recorded = found.other.filter(|other| other.is_standby);
+    let Some(recorded) = recorded else { return Ok(Evacuated::default()) };
+    let Some(standby) = open_standby(&recorded)? else { return Ok(Evacuated::default()) };
+    // The standby of another log is read, but not modified.
+    let is_ours = !belongs_to_original(&standby, primary, found.uuid);
+    let pair = Dirs::from(Pair::new(Arc::clone(primary), Arc::clone(&standby), Failover::NEVER));
     let superblock = match SuperblockFile::find(&pair, Access::ReadWrite) {
         Ok(FoundSuperblock::Some(superblock)) if superblock.has_both() => *superblock.content(),
-        // It may hold what was written last.
-        Ok(FoundSuperblock::Damaged(damage)) if !named.is_unused => return Err(damage.into()),
-        // What is there now is not the log's standby.
-        Ok(_) | Err(Error::Standby { .. }) => return Ok(Home::default()),
+        // The standby may hold the most recent writes.
+        Ok(FoundSuperblock::Damaged(damage)) if !recorded.is_unused => return Err(damage.into()),
+        // The directory at that path is no longer this log's standby.
+        Ok(_) | Err(Error::Standby { .. }) => return Ok(Evacuated::default()),
         Err(e) => return Err(e),
     };
     let lock = take_lock(&Dirs::single(&standby))?;
-    let here = segments_from(superblock.oldest, first)?;
-    for name in segments_from(superblock.oldest, &standby)?.iter().filter(|name| !here.contains(name)) {
-        copy_durably(&standby, first, name)?;
+    let on_primary = segments_from(superblock.oldest, primary)?;
+    for name in segments_from(superblock.oldest, &standby)?.iter().filter(|name| !on_primary.contains(name)) {
+        copy_durably(&standby, primary, name)?;
     }
-    sync_names(&**first)?;
+    sync_names(&**primary)?;
     SuperblockFile::write_to_primary(&pair)?;
-    Ok(Home { is_there: true, left: is_ours.then(|| StandbyDir::left(standby, lock)) })
+    Ok(Evacuated { was_found: true, to_clear: is_ours.then(|| StandbyDir::detached(standby, lock)) })
 }
 
 fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<()> {
-    // An interrupted open leaves a file that the next one removes.
+    // If this is interrupted, the next open deletes the temporary file.
     let temporary = format!("{name}{TEMPORARY}");
     let path = to.path().join(&temporary);
     let io = |op| {
@@ -208,9 +215,10 @@ fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<
     to.rename(&temporary, name).map_err(io("rename"))
 }
 
-/// Removes the files of the log from a directory that was its standby, the superblock last: without it the rest would be taken for a damaged log.
-pub(crate) fn clear_standby(mut left: StandbyDir) -> Result<()> {
-    let (disk, lock) = (Arc::clone(left.disk()), left.lock.take());
+/// Deletes the log's files from a former standby. The superblock goes last, because segments
+/// without one would look like a corrupt log.
+pub(crate) fn clear_standby(mut standby: StandbyDir) -> Result<()> {
+    let (disk, lock) = (Arc::clone(standby.disk()), standby.take_lock());
     let (last, segments): (Vec<_>, Vec<_>) = names(&*disk)?
         .into_iter()
         .filter(|name| is_log_name(name) && name != LOCK)
@@ -219,13 +227,14 @@ pub(crate) fn clear_standby(mut left: StandbyDir) -> Result<()> {
     if let (Some(highest), FoundSuperblock::Some(mut superblock)) =
         (highest, SuperblockFile::find(&Dirs::single(&disk), Access::ReadWrite)?)
     {
-        // If this is interrupted, whoever uses the directory next knows that none of them counts.
+        // Mark all segments as released first, so that the directory can be reused if the deletion
+        // is interrupted.
         superblock.update(|sb| (sb.oldest, sb.newest, sb.ready) = (highest.next(), None, None))?;
     }
     for names in [segments, last] {
         for name in &names {
             match disk.remove(name) {
-                // The log, which tried this directory, has removed its file meanwhile.
+                // A concurrent probe has deleted its own temporary file.
                 Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
                 removed => removed.map_err(Error::at("remove", disk.path().join(name)))?,
             }
@@ -236,14 +245,10 @@ pub(crate) fn clear_standby(mut left: StandbyDir) -> Result<()> {
     released.map_err(Error::at("unlock", disk.path().join(LOCK)))
 }
 
-fn both(first: Arc<dyn Disk>, second: Arc<dyn Disk>, failover: Failover) -> Arc<dyn Disk> {
-    Arc::new(Pair::new(first, second, failover))
-}
-
 fn superblock_of(directory: &Arc<dyn Disk>) -> Option<Superblock> {
     match SuperblockFile::find(&Dirs::single(directory), Access::Read) {
         Ok(FoundSuperblock::Some(superblock)) => Some(*superblock.content()),
-        // What is wrong with it is said where the log is read.
+        // The problem is reported later, when the log is read.
         Ok(FoundSuperblock::None | FoundSuperblock::Damaged(_)) | Err(_) => None,
     }
 }

@@ -1,20 +1,17 @@
 //! The interface through which the commit path uses the segment manager.
 //!
-//! ```text
-//!  commit path                               segment manager
-//!   owns it    want, watch, started  ------>  notes the work to do
-//!              check, once a second  ------>  looks whether the log's files are in their places, and whether the other directory is well
-//!   runs it    has_work, work, rest  ------>  does it, and hands over the requested segment
-//!   goes on    fail_over             ------>  makes a segment in the other directory, when the disk of this one fails or hangs
-//!              take_return           ------>  the log is in its first directory again, so the next block begins a segment
-//!   gives up   hold_room             ------>  makes no segment meanwhile
-//!              make_room, take_back  ------>  frees files, where prepared space does not hold
-//!              give_up               ------>  frees segments that are too small for a batch
-//!   publishes  Progress              ------>  the progress of commits, while a file is filled beside them
-//! ```
+//! | purpose | methods |
+//! |---|---|
+//! | rotation | `request`, `started`, `discard`, `discard_later` |
+//! | running the manager | `has_work`, `work`, `wait_for_work`, `stop` |
+//! | health checks | `watch_for_stalls`, `request_file_check`, `is_degraded` |
+//! | a failed or stalled disk | `fail_over`, `take_failback` |
+//! | a full disk | `pause_preallocation`, `reclaim_space` |
 //!
-//! The manager never calls back: the commit path runs it, in a thread started for that, or on the caller's thread if
-//! the log has no threads. So the commit path holds the manager, and nothing holds the commit path.
+//! The commit path also publishes its [`Progress`](super::Progress), which paces the zero-fill.
+//!
+//! The manager holds no reference to the commit path. The commit path owns the manager and runs it,
+//! on a dedicated thread or, in a log without threads, on the caller's thread.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,62 +23,69 @@ use crate::util::sync::MutexGuard;
 
 /// The segment manager, as the commit path sees it.
 pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
-    /// Requests the segment that begins at `first_lsn`, from this pool of space; [`SegmentSource::work`] hands it over.
+    /// Requests a segment that starts at `first_lsn` and takes its space from `pool`.
+    /// [`SegmentSource::work`] delivers it.
     fn request(&self, first_lsn: Lsn, pool: SpacePool);
 
-    /// The first block of `segment` is durable, and with it the end of its predecessor. Called before this becomes
-    /// visible to anyone.
+    /// Notes that the first block of `segment` is durable, which seals its predecessor. Called
+    /// before the new durable LSN is published.
     fn started(&self, segment: &Arc<Segment>, predecessor: Tip);
 
-    /// No segment is made while this is held, so that none takes the room that is made for a block. Waits for the one that is being made.
+    /// Waits for the segment that is being prepared, and blocks further ones until the guard is
+    /// dropped, so that none of them takes the space that is being freed for a block.
     fn pause_preallocation(&self) -> MutexGuard<'_, ()>;
 
-    /// A write to a segment found the disk full, although its space had been prepared. Gives up what the log keeps beside
-    /// its records. Returns whether there was anything: then the write may succeed now.
+    /// Frees files that hold no records, after a write to preallocated space failed with `ENOSPC`.
+    /// Returns whether anything was freed, in which case the write is worth retrying.
     fn reclaim_space(&self) -> bool;
 
-    /// A segment in the other directory, if the log has one: for what was to go into `left` from `first_lsn` on.
-    fn fail_over(&self, left: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {
-        let _ = (left, first_lsn);
+    /// Creates a segment on the other disk that replaces `failed` from `first_lsn` on. Returns
+    /// `None` if the log has no standby.
+    fn fail_over(&self, failed: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {
+        let _ = (failed, first_lsn);
         None
     }
 
-    /// Whether one of two directories is not well: then they are [checked](SegmentSource::request_file_check) also while nothing is written.
+    /// Whether the primary or the standby is unhealthy. If so, even an idle log keeps calling
+    /// [`SegmentSource::request_file_check`].
     fn is_degraded(&self) -> bool {
         false
     }
 
-    /// Whether the log has returned to its first directory since this was last asked: no other block is to go into the segments at hand.
+    /// Whether the log has failed back to the primary since the last call. If so, no more blocks
+    /// should go to the segments that the commit path holds.
     fn take_failback(&self) -> bool {
         false
     }
 
-    /// Takes back a segment that was handed over and has no block.
+    /// Discards a delivered segment that has no block. This writes the superblock.
     fn discard(&self, segment: Arc<Segment>);
 
-    /// The same for several, newest first, before the next segment is made. Only notes it, so it may be called under the commit lock.
+    /// Queues segments, newest first, to be discarded before the next one is prepared. This does no
+    /// I/O, so the caller may hold the commit path's state lock.
     fn discard_later(&self, segments: Vec<Arc<Segment>>);
 
-    /// Announces work: a thread in [`SegmentSource::wait_for_work`] must notice if that work hangs.
+    /// Announces I/O on another thread, so that a thread in [`SegmentSource::wait_for_work`] wakes
+    /// up in time to report a stall.
     fn watch_for_stalls(&self);
 
-    /// Has it checked, when there is time, that the log's files are in their places.
+    /// Requests a check that the log's files still exist, and a probe of the inactive directory.
     fn request_file_check(&self);
 
-    /// Whether there is something to do.
+    /// Whether [`SegmentSource::work`] has anything to do.
     fn has_work(&self) -> bool;
 
-    /// Does the next piece of work. The requested segment, or the error if it could not be made, is passed to
-    /// `offer`.
+    /// Does the next piece of work. If that is a requested segment, passes the segment or the error
+    /// to `offer`.
     ///
     /// # Errors
-    /// A file of the log is gone: nothing more may be acknowledged.
+    /// A file of the log is missing. The log must stop acknowledging writes.
     fn work(&self, offer: &dyn Fn(Result<Arc<Segment>>)) -> Result<()>;
 
-    /// Sleeps until there is something to do, or until a hanging call may have to be reported. `false` when
-    /// everything is done and nothing more will come.
+    /// Sleeps until there is work or a stall may have to be reported. Returns `false` once the
+    /// manager has been stopped and no work is left.
     fn wait_for_work(&self) -> bool;
 
-    /// No more work will come. What was already requested is done at full speed.
+    /// Announces that no more work will be requested. Pending work is finished without pacing.
     fn stop(&self);
 }

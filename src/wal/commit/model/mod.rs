@@ -143,7 +143,7 @@ impl Manager {
         };
         let file: Arc<dyn File> = Arc::new(ModelFile { device: Arc::clone(&self.device), at });
         let file = match &*self.calls.lock() {
-            Some(calls) => calls.limit_file(file),
+            Some(calls) => calls.wrap_file(file),
             None => file,
         };
         Segment::new(generation, file, format!("{id}"), "model".into(), false).map(Arc::new)
@@ -164,7 +164,7 @@ impl Log {
         let options = options.clone().segment_size(SEGMENT).block_align(512).check().unwrap();
         let calls = device.hangs.then(|| {
             let calls = Arc::new(TimedCalls::new(Duration::from_secs(3600)));
-            calls.begin(&(Arc::new(|| true) as UrgencyCheck));
+            calls.enable_timeouts(&(Arc::new(|| true) as UrgencyCheck));
             calls
         });
         let device = Arc::new(device);
@@ -353,7 +353,7 @@ fn together_on(device: Device, options: &Options, parts: Vec<Part>) -> Result<()
     }
     let closed = log.pipeline.close();
     // Only then may somebody else use the files.
-    while log.calls.as_ref().is_some_and(|calls| calls.hang()) {
+    while log.calls.as_ref().is_some_and(|calls| calls.is_stalled()) {
         thread::yield_now();
     }
     closed

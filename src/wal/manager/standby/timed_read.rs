@@ -1,55 +1,54 @@
-//! Reading a segment whose disk may hang.
+//! Prefetches a segment from a disk that may stall.
 //!
-//! What the system has in memory is read at once. For the rest it asks the disk, and nothing interrupts that. So with a second disk another thread reads
-//! the segment first, and is left behind if the disk does not answer: commits may need the manager's next segment. Of each disk at most one is.
+//! A read that misses the page cache blocks on the disk and cannot be interrupted. The manager must
+//! not block, because commits may need its next segment. In a log with a standby, a helper thread
+//! therefore reads the segment first, and is abandoned if the disk does not respond. At most one
+//! such thread exists per disk.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{RecvTimeoutError, channel};
 
-use crate::io::{PIECE, Side};
-use crate::wal::manager::segment_manager::SegmentManager;
+use crate::io::PIECE;
+use crate::util::sync::mpsc::{RecvTimeoutError, channel};
+use crate::util::sync::thread;
+use crate::wal::manager::SegmentManager;
 use crate::wal::segment::Segment;
 
-/// While no commit waits, a piece may take so many times as long as the call of a commit.
-const WITHOUT_HASTE: u32 = 10;
+/// While no commit is waiting, each read may take this many times the timeout of a commit.
+const BACKGROUND_FACTOR: u32 = 10;
 
 impl SegmentManager {
-    /// Whether the segment can be read now: then it is in the system's memory.
-    pub(in crate::wal::manager) fn answers_reads(&self, segment: &Segment) -> bool {
-        let Some(pair) = self.pair().filter(|pair| self.options.threads && pair.gives_up()) else {
+    /// Reads the segment into the page cache. Returns `false` if reading it now could block.
+    pub(in crate::wal::manager) fn prefetch(&self, segment: &Segment) -> bool {
+        let Some(pair) = self.dirs.pair().filter(|pair| self.options.threads && pair.has_timeouts()) else {
             return true;
         };
-        let [first, second] = &self.readers;
-        let is_busy = Arc::clone(if pair.side_of(&segment.path) == Side::Primary { first } else { second });
-        if is_busy.swap(true, Ordering::Relaxed) {
-            return false;
-        }
-        let (file, is_read, (done, pieces)) = (Arc::clone(&segment.file), Arc::clone(&is_busy), channel());
+        let Some(permit) = self.standby.prefetch_permit(pair.side_of(&segment.path)) else { return false };
+        let (file, (progress, pieces)) = (Arc::clone(&segment.file), channel());
         let read = move || {
             let (mut piece, mut at) = (vec![0; PIECE], 0);
             while let Ok(read @ 1..) = file.read_at(&mut piece, at)
-                && done.send(()).is_ok()
+                && progress.send(()).is_ok()
             {
                 at += read as u64;
             }
-            is_read.store(false, Ordering::Relaxed);
-            drop(done);
+            // In this order, so that the manager can start the next prefetch at once.
+            drop(permit);
+            drop(progress);
         };
-        if std::thread::Builder::new().name("seawall-disk".into()).spawn(read).is_err() {
-            // If nobody does it later, the next open does.
-            is_busy.store(false, Ordering::Relaxed);
+        if thread::Builder::new().name("seawall-disk".into()).spawn(read).is_err() {
+            // The footer is deferred. At the latest, the next open writes it.
             return false;
         }
-        let mut looks = 0;
+        let mut timeouts = 0;
         loop {
-            match pieces.recv_timeout(pair.limit()) {
-                Ok(()) => looks = 0,
-                // To the end, or up to an error that the manager will get, too.
+            match pieces.recv_timeout(pair.timeout()) {
+                Ok(()) => timeouts = 0,
+                // The thread reached the end of the file, or an error that the manager will see
+                // too.
                 Err(RecvTimeoutError::Disconnected) => return true,
                 Err(RecvTimeoutError::Timeout) => {
-                    looks += 1;
-                    if looks == WITHOUT_HASTE || self.progress.is_in_a_hurry() {
+                    timeouts += 1;
+                    if timeouts == BACKGROUND_FACTOR || self.progress.is_in_a_hurry() {
                         return false;
                     }
                 }

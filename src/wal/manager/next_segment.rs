@@ -1,0 +1,263 @@
+//! Prepares the next segment from a recycled file, a new file or the reserve, and records it in
+//! the superblock.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::SegmentManager;
+use super::preallocator::Discard;
+use super::segment_size::Demand;
+use super::standby::Retry;
+use crate::error::{Error, Result};
+use crate::format::DATA_START;
+use crate::format::superblock::Superblock;
+use crate::io::{Disk, reset_timeouts};
+use crate::lsn::{Lsn, SegmentId};
+use crate::util::mutant::mutant;
+use crate::util::sync::{has_passed, thread};
+use crate::util::trace::span;
+use crate::wal::segment::{Plan, RESERVE_FILE, Segment, SpacePool, Unprepared, prepare};
+
+impl SegmentManager {
+    /// Prepares the segment that the commit path requested, failing over if necessary.
+    pub(super) fn prepare_requested(
+        &self,
+        id: SegmentId,
+        first_lsn: Lsn,
+        pool: SpacePool,
+    ) -> Result<Arc<Segment>> {
+        // A log that probes its directories fails back after a successful probe instead.
+        if pool == SpacePool::Ordinary && !self.probes_directories() {
+            self.try_fail_back();
+        }
+        let prepared =
+            self.with_failover(id, Retry::WhileBothStall, |id| self.prepare_and_record(id, first_lsn, pool));
+        reset_timeouts();
+        if pool == SpacePool::Ordinary {
+            self.monitor.note_segment(prepared.as_ref().err());
+        }
+        if prepared.as_ref().is_err_and(Error::is_full) {
+            self.progress.forget_batches();
+            self.preallocator.note_disk_full();
+        }
+        prepared
+    }
+
+    /// Returns a prepared segment that the superblock records. A segment whose superblock update
+    /// failed earlier is used if it fits; otherwise a new one is created.
+    fn prepare_and_record(&self, mut id: SegmentId, first_lsn: Lsn, pool: SpacePool) -> Result<Arc<Segment>> {
+        let segment = loop {
+            match self.preallocator.unrecorded(first_lsn) {
+                Some((segment, true)) => break segment,
+                Some((unusable, false)) => {
+                    self.discard_segment(&unusable)?;
+                    self.preallocator.clear_unrecorded();
+                }
+                None => {}
+            }
+            let segment = Arc::new(self.create_from_pool(id, first_lsn, pool)?);
+            if self.append_to_chain(&segment) {
+                self.preallocator.set_unrecorded(&segment);
+                break segment;
+            }
+            id = self.jobs.next_id();
+        };
+        self.record_prepared(&segment)?;
+        self.counters.segments_prepared.add(1);
+        Ok(segment)
+    }
+
+    /// Appends a new segment to the chain of prepared segments. If another thread prepared one
+    /// first, schedules the file for deletion and returns `false`: the caller must start over.
+    pub(super) fn append_to_chain(&self, segment: &Segment) -> bool {
+        let is_appended = self.preallocator.try_append(segment);
+        if !is_appended {
+            self.recycler.discard_unused(segment);
+        }
+        is_appended
+    }
+
+    /// Records a prepared segment in the superblock, along with the progress of the earlier ones.
+    pub(super) fn record_prepared(&self, segment: &Arc<Segment>) -> Result<()> {
+        let started = self.table.newest_with_a_block();
+        let mut superblock = self.superblock.lock();
+        if self.dirs.attachable().is_some_and(|pair| !pair.contains(&segment.path)) {
+            return Err(Error::internal("the standby was removed while a segment was being created in it"));
+        }
+        let record = |sb: &mut Superblock| {
+            // If a later segment is already recorded, that one links to this one.
+            if sb.ready.is_none_or(|(id, _)| id < segment.id()) {
+                sb.ready = Some((segment.id(), segment.first_lsn()));
+            }
+            if let Some((newest, start)) = started {
+                sb.newest = sb.newest.max(Some(newest));
+                if let Some(start) = start {
+                    sb.durable = sb.durable.max(start);
+                }
+            }
+        };
+        mutant!(self.update_superblock(&mut superblock, record)?, ReadyName => ());
+        self.preallocator.mark_recorded(segment);
+        Ok(())
+    }
+
+    /// Discards a prepared segment that has no block. Its file is deleted later, and only once the
+    /// superblock no longer leads to it: recovery must assume that such a file holds acknowledged
+    /// blocks.
+    pub(super) fn discard_segment(&self, segment: &Arc<Segment>) -> Result<()> {
+        let Discard::RollBackTo(previous) = self.preallocator.begin_discard(segment) else { return Ok(()) };
+        self.update_superblock(&mut self.superblock.lock(), |sb| {
+            self.record_progress(sb);
+            if sb.ready.is_none_or(|(id, _)| id == segment.id()) {
+                sb.ready = previous;
+            }
+        })?;
+        if self.preallocator.finish_discard(segment) {
+            self.recycler.discard_unused(segment);
+        }
+        Ok(())
+    }
+
+    fn create_from_pool(&self, id: SegmentId, first_lsn: Lsn, pool: SpacePool) -> Result<Segment> {
+        match pool {
+            SpacePool::Ordinary => match self.create_ordinary(id, first_lsn) {
+                Err(e) if e.is_full() && self.recycler.shrink_pool() => {
+                    self.create_ordinary(self.jobs.next_id(), first_lsn)
+                }
+                created => created,
+            },
+            SpacePool::Reserve => self.create_from_reserve(id, first_lsn),
+        }
+    }
+
+    fn create_ordinary(&self, id: SegmentId, first_lsn: Lsn) -> Result<Segment> {
+        let _span = span!(DEBUG, "prepare", segment = id.get());
+        // Obsolete files may be filling the disk. Failing to delete them is no reason to stop.
+        self.errors.record(&self.recycler.delete_obsolete(&self.monitor.background));
+        let capacity = self.next_capacity(first_lsn);
+        self.progress.set_in_use(self.preallocator.current_capacity());
+        let is_urgent = self.preallocator.take_urgent();
+        if !is_urgent {
+            self.wait_for_first_block();
+        }
+        if !is_urgent || self.table.oldest().is_none() {
+            self.replenish_reserve(capacity)?;
+        }
+        let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
+        while let Some(recycled) = self.recycler.take() {
+            match self.create_in(&self.dirs.active_disk(), &plan, Some(&recycled)) {
+                // The file was too short and could not be extended. It has been deleted, which
+                // frees space for the next attempt. That attempt needs a new id, and so a new file
+                // name, in case the deletion failed and is still pending.
+                Err(e) if e.is_full() => plan.id = self.jobs.next_id(),
+                created => {
+                    let segment = created?;
+                    self.preallocator.note_created(capacity);
+                    self.counters.segments_recycled.add(u64::from(segment.generation.recycled));
+                    return Ok(segment);
+                }
+            }
+        }
+        let segment = self.create_new_file(&plan)?;
+        self.preallocator.note_created(capacity);
+        Ok(segment)
+    }
+
+    fn create_from_reserve(&self, id: SegmentId, first_lsn: Lsn) -> Result<Segment> {
+        self.unshare_superblock()?;
+        self.reserve.consume(|disk, bytes| {
+            let align = u64::from(self.options.block_align);
+            let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
+            self.create_in(disk, &Plan { id, first_lsn, ..plan }, Some(RESERVE_FILE))
+        })
+    }
+
+    /// Creates a segment in a new file in the active directory. If something else has created a
+    /// file of that name since the log was opened, leaves it alone and tries the next id.
+    pub(super) fn create_new_file(&self, plan: &Plan) -> Result<Segment> {
+        const ATTEMPTS: usize = 16;
+        let mut plan = *plan;
+        for _ in 1..ATTEMPTS {
+            match self.create_in(&self.dirs.active_disk(), &plan, None) {
+                Err(Error::Io { op: "create", source, .. }) if source.kind() == ErrorKind::AlreadyExists => {
+                    plan.id = self.jobs.next_id();
+                }
+                created => return created,
+            }
+        }
+        self.create_in(&self.dirs.active_disk(), &plan, None)
+    }
+
+    fn create_in(&self, disk: &Arc<dyn Disk>, plan: &Plan, recycled: Option<&str>) -> Result<Segment> {
+        // Each segment links to the one prepared before it, and has a higher id.
+        let before = self.preallocator.last();
+        let id = if Some(plan.id) > before { plan.id } else { self.jobs.next_id() };
+        let plan = &Plan { id, before, ..*plan };
+        prepare(disk, plan, recycled, &self.progress, &self.monitor.background).map_err(
+            |Unprepared { error, left }| {
+                // If the reserve file still exists, it remains the reserve.
+                self.recycler.discard_files(left.into_iter().filter(|(name, _)| name != RESERVE_FILE));
+                error
+            },
+        )
+    }
+
+    /// The parameters of a new segment. The caller sets `id` and `first_lsn`.
+    pub(super) fn plan(&self, capacity: u64, pool: SpacePool) -> Plan {
+        Plan {
+            version: self.version(),
+            uuid: self.uuid(),
+            id: SegmentId::default(),
+            before: self.preallocator.last(),
+            first_lsn: Lsn::ZERO,
+            capacity,
+            block_align: self.options.block_align,
+            salt: mutant!(random_salt(), Salt => 1),
+            mmap: self.options.mmap,
+            pool,
+            fill: true,
+        }
+    }
+
+    /// Waits briefly until a new log's first block is durable. That block triggers the request for
+    /// the second segment, and would otherwise queue at the device behind the zero-fill.
+    fn wait_for_first_block(&self) {
+        const MAX_WAIT: Duration = Duration::from_millis(10);
+        let deadline = Instant::now() + MAX_WAIT;
+        while self.table.oldest().is_none() && !self.progress.is_in_a_hurry() && !has_passed(deadline) {
+            thread::sleep(MAX_WAIT / 20);
+        }
+    }
+
+    /// The capacity for the segment that starts at `first_lsn`.
+    fn next_capacity(&self, first_lsn: Lsn) -> u64 {
+        let log_len = self.table.oldest().and_then(|oldest| first_lsn.distance_from(oldest.first_lsn()));
+        let demand =
+            Demand::new(log_len.unwrap_or(0), self.progress.largest_batch(), self.progress.block_len());
+        self.preallocator.next_capacity(&demand, &self.options)
+    }
+
+    /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
+    /// the reserve to rewrite the tail of the newest segment, which determines its size.
+    fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
+        let tracker = &self.monitor.background;
+        let largest = self.preallocator.current_capacity().max(next_capacity);
+        let wanted = DATA_START + largest.min(self.options.most_rewritten);
+        // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
+        let shrink = self.preallocator.was_disk_full();
+        let is_new_log = || self.table.oldest().is_none();
+        self.reserve
+            .replenish(wanted, shrink, tracker, is_new_log, || self.recycler.delete_one_pooled(tracker))
+    }
+}
+
+/// Returns a salt that no earlier generation of any file has used. The randomness comes from the
+/// seeds of the standard library's hash maps.
+pub(crate) fn random_salt() -> u64 {
+    use std::hash::{BuildHasher as _, Hasher as _};
+    let mut hasher = std::collections::hash_map::RandomState::new().build_hasher();
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    hasher.write_u128(now.as_nanos());
+    hasher.finish()
+}

@@ -1,0 +1,58 @@
+//! Releases the oldest segments of the log.
+//!
+//! **Invariants.** The superblock records the new oldest segment durably before any older file is
+//! touched. A crash in between leaves files that the next open deletes, never a log whose oldest
+//! segment is missing. The newest segment with a durable block is never released, because it
+//! records where the log ends.
+
+use super::SegmentManager;
+use crate::error::Result;
+use crate::format::superblock::Superblock;
+use crate::lsn::{Lsn, SegmentId};
+use crate::util::mutant::mutant;
+use crate::util::sync::MutexGuard;
+use crate::util::trace::{event, span};
+
+impl SegmentManager {
+    /// Blocks releases until the guard is dropped.
+    pub(crate) fn pause_releases(&self) -> MutexGuard<'_, ()> {
+        self.release_lock.lock()
+    }
+
+    /// Releases the segments that end at or below `lsn`, oldest first. Returns their number.
+    pub(crate) fn release(&self, lsn: Lsn) -> Result<usize> {
+        let _span = span!(DEBUG, "release", below = lsn.get());
+        let released = self.release_segments(lsn);
+        self.monitor.report_resumed();
+        let (ids, deleted) = released?;
+        ids.iter().for_each(|id| self.options.observed.notify(|o| o.released(*id)));
+        deleted?;
+        Ok(ids.len())
+    }
+
+    /// The part of a release that runs under locks. Returns the released segments, and the result
+    /// of deleting the files that are not recycled.
+    fn release_segments(&self, lsn: Lsn) -> Result<(Vec<SegmentId>, Result<()>)> {
+        let one_at_a_time = self.pause_releases();
+        let mut superblock = self.superblock.lock();
+        let Some((count, oldest)) = self.table.releasable(lsn) else { return Ok((Vec::new(), Ok(()))) };
+        self.superblock.check_not_replaced(&self.dirs)?;
+        let newest = self.table.newest_with_a_block().map(|(id, _)| id);
+        let record_remaining = |sb: &mut Superblock| {
+            sb.oldest = oldest;
+            // If the remaining segments are lost too, only this shows that the log had records.
+            sb.newest = sb.newest.max(newest);
+        };
+        mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());
+        let released = self.table.remove_oldest(count);
+        drop(superblock);
+        event!(debug, segments = count, oldest = oldest.get(), "segments released");
+        self.counters.segments_released.add(count as u64);
+        let ids = released.iter().map(|segment| segment.id()).collect();
+        self.recycler.add_released(released);
+        let deleted = self.recycler.delete_obsolete(&self.monitor.release);
+        mutant!(ReleaseOrder => self.superblock.lock().update(record_remaining)?);
+        drop(one_at_a_time);
+        Ok((ids, deleted))
+    }
+}
