@@ -1,7 +1,8 @@
-//! Batches: the changes that one commit makes to any number of groups.
+//! `WriteBatch`: an atomic set of changes to any number of Raft groups.
 //!
-//! Raft's rules are checked here, on a view of the group's state. Rules that hold for any log are checked by the
-//! batch below, which also frames the records while operations are staged, outside any lock.
+//! This layer checks Raft's invariants against a view of each group's state. The underlying
+//! `groups::WriteBatch` checks the invariants of any log, and frames the records as operations are
+//! staged, outside any lock.
 
 use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{LightReady, Ready};
@@ -19,30 +20,31 @@ use crate::groups::{self, Position};
 use crate::util::mutant::mutant;
 use crate::{Flush, Lsn, Ticket, Wait};
 
-/// Operations on groups that become durable together or not at all.
+/// Operations on groups that become durable atomically.
 ///
-/// Each call is checked against the group as it is, including what the batch has already done to it. A call that
-/// returns an error stages nothing, and the batch stays usable. Nothing is visible before
-/// [`RaftLog::submit`](super::RaftLog::submit) or [`RaftLog::commit`](super::RaftLog::commit); a dropped batch has no
-/// effect.
+/// Each call is validated against the group's current state plus the batch's earlier operations. A
+/// call that returns an error stages nothing, and the batch stays usable. Nothing is visible before
+/// [`RaftLog::submit`](super::RaftLog::submit) or [`RaftLog::commit`](super::RaftLog::commit); a
+/// dropped batch has no effect.
 ///
-/// Two batches may be built concurrently. If both concern the same side of the same group (its entries and HardState;
-/// or its applied index, ConfState and compaction), the one submitted second gets [`Error::BatchConflict`].
+/// Batches may be built concurrently. Each group has two conflict sets: its entries and HardState;
+/// and its applied index, ConfState and compaction point. If two batches touch the same set of the
+/// same group, the one submitted second fails with [`Error::BatchConflict`].
 #[derive(Debug)]
 pub struct WriteBatch {
     shared: RaftShared,
     groups: groups::WriteBatch,
-    /// The groups' states as the batch sees them, by their position in the batch below; `None` as long as a group was only
-    /// given entries.
+    /// Each group's state as the batch sees it, indexed by the group's slot in `groups`. `None`
+    /// while the batch has only appended entries to that group.
     views: Vec<Option<View>>,
     /// Whether the batch changes which snapshot a group refers to.
     changes_snapshots: bool,
-    /// Snapshot files written for this batch; not needed if it is not submitted.
+    /// Snapshot files written for this batch. They are discarded if it is never submitted.
     files: Vec<(u64, SnapshotRef)>,
     /// Received snapshots that this batch installs.
     received: Vec<ReceivedSnapshot>,
     /// Snapshot files that their groups no longer need once the batch is durable.
-    let_go: Vec<(u64, SnapshotRef)>,
+    superseded: Vec<(u64, SnapshotRef)>,
 }
 
 impl WriteBatch {
@@ -54,7 +56,7 @@ impl WriteBatch {
             changes_snapshots: false,
             files: Vec::new(),
             received: Vec::new(),
-            let_go: Vec::new(),
+            superseded: Vec::new(),
         }
     }
 
@@ -64,23 +66,25 @@ impl WriteBatch {
         self.groups.is_empty()
     }
 
-    /// Stages what a Ready must persist: its snapshot, entries and HardState, as one unit.
+    /// Stages a Ready's snapshot, entries and HardState as one unit.
     ///
     /// A snapshot's data is written to its file here, before this returns.
     ///
     /// # Errors
-    /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and [`WriteBatch::set_hard_state`].
+    /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
+    /// [`WriteBatch::set_hard_state`].
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
         self.stage_ready(group, rd, None)
     }
 
     /// Like [`WriteBatch::ready`], for a Ready whose snapshot data was received separately
-    /// ([`GroupStorage::snapshot_receiver`](super::GroupStorage::snapshot_receiver)); any data in the Ready is
-    /// ignored.
+    /// ([`GroupStorage::snapshot_receiver`](super::GroupStorage::snapshot_receiver)); any data in
+    /// the Ready is ignored.
     ///
     /// # Errors
-    /// As [`WriteBatch::ready`]; [`Error::OtherSnapshot`] when the Ready's snapshot is not the one that was received.
-    /// The received data are removed with the last clone of `received`.
+    /// As [`WriteBatch::ready`]; [`Error::OtherSnapshot`] when the Ready's snapshot is not the one
+    /// that was received. The received file is then removed when the last clone of `received` is
+    /// dropped.
     pub fn ready_received(&mut self, group: u64, rd: &Ready, received: ReceivedSnapshot) -> Result<()> {
         self.stage_ready(group, rd, Some(received))
     }
@@ -109,7 +113,7 @@ impl WriteBatch {
         if let Some(hard) = hard {
             self.stage_hard(group, hard)?;
         }
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
@@ -118,19 +122,20 @@ impl WriteBatch {
     /// `Entry::sync_log` is deprecated in raft and is not kept.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::Gap`], [`Error::BelowFirst`], [`Error::NotContiguous`], [`Error::TermFalls`],
-    /// [`Error::OverwritesCommitted`].
+    /// [`Error::NoSuchGroup`], [`Error::Gap`], [`Error::BelowFirst`], [`Error::NotContiguous`],
+    /// [`Error::TermFalls`], [`Error::OverwritesCommitted`].
     pub fn append(&mut self, group: u64, entries: &[Entry]) -> Result<()> {
         let known = self.groups.looked_at();
         let nth = self.groups.existing(group)?;
-        if let Some(mut view) = self.known(nth) {
+        if let Some(mut view) = self.cached_view(nth) {
             view.append(&|index| self.groups.term(nth, index), entries)?;
             self.stage_entries(nth, entries)?;
-            self.settle(nth, view);
+            self.store_view(nth, view);
             return Ok(());
         }
-        // In a batch of many groups that each get an entry, their states would take a third of the time. Entries behind the last one replace
-        // nothing, so what is committed does not matter.
+        // Fast path: skip decoding the group's state, which would take a third of the time in a
+        // batch that appends one entry to each of many groups. An append after the last entry
+        // overwrites nothing, so the commit index is irrelevant.
         let (mut extent, mut commit) = (self.extent(group, nth)?, 0);
         if nth < known || !extent.ends_before(entries) {
             commit = self.groups.look(nth, |group| fields::commit_of(group.state()))?;
@@ -143,19 +148,20 @@ impl WriteBatch {
     /// Stages a HardState.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::HardStateTermFalls`], [`Error::CommitFalls`], [`Error::VoteChanges`],
-    /// [`Error::CommitBeyondLast`].
+    /// [`Error::NoSuchGroup`], [`Error::HardStateTermFalls`], [`Error::CommitFalls`],
+    /// [`Error::VoteChanges`], [`Error::CommitBeyondLast`].
     pub fn set_hard_state(&mut self, group: u64, hs: &HardState) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         let hard = Hard::of(hs);
         view.set_hard(hard)?;
         self.stage_hard(group, hard)?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages the commit index of a LightReady, if it has one. Raft does not require it to be stored; a stored one saves
-    /// entries from being handed out late after a restart, and no sync has to wait for it: stage it with the next batch.
+    /// Stages the commit index of a LightReady, if it has one. Raft does not require it to be
+    /// stored, but storing it lets committed entries be applied sooner after a restart. It needs no
+    /// fsync of its own: stage it with the next batch.
     ///
     /// # Errors
     /// As [`WriteBatch::set_commit`].
@@ -172,11 +178,12 @@ impl WriteBatch {
         let hard = Hard { commit: index, ..view.fixed().hard };
         view.set_hard(hard)?;
         self.stage_hard(group, hard)?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages a ConfState that holds from `index` on: the result of `RawNode::apply_conf_change` for the entry there.
+    /// Stages the ConfState in effect from `index` on: the result of `RawNode::apply_conf_change`
+    /// for that entry.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::ConfStateFalls`], [`Error::ConfStateBeyondCommit`].
@@ -184,37 +191,39 @@ impl WriteBatch {
         let (nth, mut view) = self.view(group)?;
         view.set_conf(index)?;
         self.groups.set(group, fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Without this on the disk no snapshot can be saved, and nothing compacted.
+    /// Lets the batch use the disk reserve, because snapshots and compaction depend on it.
     pub(crate) fn allow_reserve(&mut self) {
         self.groups.allow_reserve();
     }
 
-    /// Stages the trace of a recovery.
+    /// Stages the record of a forced recovery from a lost quorum.
     pub(crate) fn set_forced(&mut self, group: u64, forced: &ForcedConf) -> Result<()> {
         let at = Position { index: forced.index, term: forced.term };
         Ok(self.groups.set(group, fields::FORCED, at, &encode_forced(forced))?)
     }
 
-    /// Stages the progress of the state machine. It may lag behind: later entries are applied again.
+    /// Stages the applied index. It may lag the state machine; later entries are then applied again
+    /// after a restart.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::AppliedFalls`], [`Error::AppliedBeyondCommit`], [`Error::TermMismatch`].
+    /// [`Error::NoSuchGroup`], [`Error::AppliedFalls`], [`Error::AppliedBeyondCommit`],
+    /// [`Error::TermMismatch`].
     pub fn set_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         let applied = Position { index, term };
         view.set_applied(&|index| self.groups.term(nth, index), applied)?;
         self.groups.set(group, fields::APPLIED, applied, &[])?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages the progress of a state machine that is durable by itself: everything up to `index` is in it for good,
-    /// whatever happens to the process and the machine. The log may be compacted up to here, so nothing else may be
-    /// reported: what is applied and not yet synced goes to [`WriteBatch::set_applied`].
+    /// Stages the durably applied index of a state machine with its own durable storage. Everything
+    /// up to `index` must survive any process or machine crash, because the log may be compacted up
+    /// to it. Use [`WriteBatch::set_applied`] for entries that are applied but not yet synced.
     ///
     /// # Errors
     /// As [`WriteBatch::set_applied`]; [`Error::SnapshotsAreKept`].
@@ -226,17 +235,18 @@ impl WriteBatch {
             self.groups.set(group, fields::APPLIED, to, &[])?;
         }
         self.groups.set(group, fields::DURABLE, to, &fields::ON_DEMAND)?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages the change of a group to a state machine that is durable by itself
-    /// ([`SnapshotPolicy::OnDemand`](super::SnapshotPolicy)), which has durably applied everything up to this entry. The
-    /// file of the group's newest snapshot is removed. In a group that is so already, the same as
-    /// [`WriteBatch::set_durably_applied`].
+    /// Switches a group to on-demand snapshots
+    /// ([`SnapshotPolicy::OnDemand`](super::SnapshotPolicy)). Its state machine must have durably
+    /// applied everything up to this entry. The group's snapshot file is removed. If the group
+    /// already has this policy, equivalent to [`WriteBatch::set_durably_applied`].
     ///
     /// # Errors
-    /// As [`WriteBatch::set_applied`]; [`Error::BelowFirst`] for an entry below the start of the log.
+    /// As [`WriteBatch::set_applied`]; [`Error::BelowFirst`] for an entry below the start of the
+    /// log.
     pub fn snapshots_on_demand(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         let to = Position { index, term };
@@ -245,16 +255,16 @@ impl WriteBatch {
             if let Some(file) = file {
                 let none = fields::snapshot(SnapshotRef::default());
                 self.groups.set(group, fields::SNAPSHOT, none.at, &none.bytes)?;
-                self.let_go.push((group, file));
+                self.superseded.push((group, file));
             }
             self.changes_snapshots = true;
-            self.settle(nth, view);
+            self.store_view(nth, view);
         }
         self.set_durably_applied(group, index, term)
     }
 
-    /// Stages the change of a group back to snapshots kept beside the log. It has none then: nothing can be compacted,
-    /// and no member can be brought back, until one is saved
+    /// Switches a group back to snapshot files beside the log. The group then has no snapshot, so
+    /// it can neither compact nor catch up a lagging member until one is saved
     /// ([`GroupStorage::save_snapshot`](super::GroupStorage::save_snapshot)).
     ///
     /// # Errors
@@ -266,17 +276,18 @@ impl WriteBatch {
         self.groups.set(group, fields::DURABLE, none, &fields::NOT_ON_DEMAND)?;
         self.groups.set(group, fields::ANNOUNCED, none, &[])?;
         self.changes_snapshots = true;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages a notice that the state machine, which is durable by itself, is about to install this snapshot. Once the
-    /// notice is durable, the state machine installs the snapshot durably and in one step; then
-    /// [`WriteBatch::ready`] or [`WriteBatch::install_snapshot`] accepts it.
+    /// Stages an announcement that a durable state machine is about to install this snapshot. Once
+    /// the announcement is durable, install the snapshot in the state machine, atomically and
+    /// durably. Then install it in the log with [`WriteBatch::ready`] or
+    /// [`WriteBatch::install_snapshot`].
     ///
-    /// After a crash between the two, the state machine is ahead of the log, and
-    /// [`GroupStorage::finish_snapshot`](super::GroupStorage::finish_snapshot) completes the installation. The notice
-    /// distinguishes this from a log that has lost entries.
+    /// After a crash between the two installations, the state machine is ahead of the log, and
+    /// [`GroupStorage::finish_snapshot`](super::GroupStorage::finish_snapshot) completes the
+    /// second. The announcement distinguishes this case from a log that has lost entries.
     ///
     /// # Errors
     /// As [`WriteBatch::ready`]; [`Error::SnapshotsAreKept`].
@@ -285,55 +296,58 @@ impl WriteBatch {
         let (at, conf) = position_and_members(metadata);
         view.announce(&|index| self.groups.term(nth, index), at, conf)?;
         self.groups.set(group, fields::ANNOUNCED, at, &[])?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages a snapshot from the leader: it replaces the whole log. Commit, applied, ConfState and, if the
-    /// snapshot's is higher, the term follow it. One at the commit index is accepted, as raft accepts it: it asks for one after
+    /// Stages a snapshot from the leader, which replaces the whole log. The commit index, applied
+    /// index and ConfState are set from the snapshot, and so is the term if the snapshot's is
+    /// higher. A snapshot exactly at the commit index is accepted, because raft accepts one after
     /// `request_snapshot`.
     ///
-    /// The data is written to its file and synced before this returns. If the batch is not submitted, the file is
-    /// removed later.
+    /// The data is written to its file and synced before this returns. If the batch is not
+    /// submitted, the file is removed later.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotOutOfDate`], [`Error::SnapshotTermFalls`];
-    /// [`Error::Log`] when the file cannot be written.
+    /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotOutOfDate`],
+    /// [`Error::SnapshotTermFalls`]; [`Error::Log`] when the file cannot be written.
     pub fn install_snapshot(&mut self, group: u64, snapshot: &Snapshot) -> Result<()> {
         let (nth, before) = self.view(group)?;
         let mut view = before;
         let (at, conf) = position_and_members(snapshot.get_metadata());
         view.install(&|index| self.groups.term(nth, index), at, conf)?;
         self.stage_install(group, snapshot, None, &before, &mut view)?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages the removal of the entries up to and including `index`. Removing what is already gone does nothing.
+    /// Stages the removal of the entries up to and including `index`. Removing what is already gone
+    /// does nothing.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::CompactBeyondApplied`]; [`Error::CompactBeyondSnapshot`] or, in a group whose
-    /// snapshots are made on demand, [`Error::CompactBeyondDurable`].
+    /// [`Error::NoSuchGroup`], [`Error::CompactBeyondApplied`]; [`Error::CompactBeyondSnapshot`]
+    /// or, in a group whose snapshots are made on demand, [`Error::CompactBeyondDurable`].
     pub fn compact(&mut self, group: u64, index: u64) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         if let Some(to) = view.compact(&|index| self.groups.term(nth, index), index)? {
             self.groups.purge(group, to)?;
-            self.settle(nth, view);
+            self.store_view(nth, view);
         }
         Ok(())
     }
 
-    /// Stages what the group's replica must have again before it votes; `None` ends that.
+    /// Stages the position that the replica must reach before it votes again. `None` clears it.
     pub(crate) fn set_forgotten(&mut self, group: u64, forgotten: Option<Forgotten>) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         view.set_forgotten(forgotten);
         let (at, bytes) = fields::forgotten(forgotten);
         self.groups.set(group, fields::FORGOTTEN, at, bytes)?;
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok(())
     }
 
-    /// Stages the removal of a group and everything it has. Afterwards the id can be used for another group.
+    /// Stages the removal of a group and everything it has. Afterwards the id can be used for
+    /// another group.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -358,8 +372,9 @@ impl WriteBatch {
         Ok(self.groups.set(group, fields::HARD, value.at, &value.bytes)?)
     }
 
-    /// The only staging step that can fail: it writes the snapshot's file, unless it was received as one, before it
-    /// stages anything. `before` and `view`: the group without and with the snapshot.
+    /// Stages a snapshot installation. This is the only staging step that can fail, so it writes
+    /// the snapshot file (unless one was received) before it stages anything. `before` and `view`
+    /// are the group's state without and with the snapshot.
     fn stage_install(
         &mut self,
         group: u64,
@@ -389,56 +404,57 @@ impl WriteBatch {
         self.changes_snapshots = true;
         let nth = self.groups.existing(group)?;
         let mut state = fields::encode(&fixed, conf);
-        // A recovery stays in the replica's history.
+        // The record of a forced recovery survives the snapshot.
         if let Some((at, bytes)) = self.groups.before(nth)?.state().get(fields::FORCED) {
             state.set(fields::FORCED, at, bytes);
         }
         Ok(self.groups.reset(group, Some(at), state)?)
     }
 
-    /// The group's number in the batch below, and its view for trying out an operation.
+    /// Returns the group's slot in the underlying batch, and a copy of its view on which to
+    /// validate an operation.
     fn view(&mut self, group: u64) -> Result<(usize, View), Error> {
         let nth = self.groups.existing(group)?;
-        if let Some(view) = self.known(nth) {
+        if let Some(view) = self.cached_view(nth) {
             return Ok((nth, view));
         }
-        // In this order: the draft may be made anew to fit the state.
+        // Read the state first: `look` may rebuild the draft, which changes the extent.
         let fixed = self.groups.look(nth, |group| fields::fixed_of(group.state()))?;
         let view = View::new(self.extent(group, nth)?, fixed);
-        self.settle(nth, view);
+        self.store_view(nth, view);
         Ok((nth, view))
     }
 
     #[inline]
-    fn known(&self, nth: usize) -> Option<View> {
+    fn cached_view(&self, nth: usize) -> Option<View> {
         *self.views.get(nth)?
     }
 
-    /// Where the log of the group with this number begins and ends, with the changes of this batch.
+    /// The bounds of the log of the group in slot `nth`, including this batch's changes.
     #[inline]
     fn extent(&self, group: u64, nth: usize) -> Result<Extent> {
         let (purged, last) = self.groups.ends(nth)?;
         Ok(Extent::of(group, purged, last))
     }
 
-    /// The operation is staged: the view it was tried on becomes the group's.
-    fn settle(&mut self, nth: usize, view: View) {
+    /// Stores the updated view after its operation was staged.
+    fn store_view(&mut self, nth: usize, view: View) {
         if self.views.len() <= nth {
             self.views.resize(nth + 1, None);
         }
-        if let Some(settled) = self.views.get_mut(nth) {
-            *settled = Some(view);
+        if let Some(slot) = self.views.get_mut(nth) {
+            *slot = Some(view);
         }
     }
 
-    /// Whether it is for this log, in this process.
+    /// Checks that the batch belongs to this log, and that this process opened the log.
     pub(crate) fn check(&self, shared: &RaftShared) -> Result<()> {
         shared.check_opener()?;
         if self.shared.is_same(shared) { Ok(()) } else { Err(Error::ForeignBatch) }
     }
 
-    /// Submits the batch to the log; `None` if it would have to wait, and `wait` does not block. Snapshots that it replaces are removed once it is
-    /// durable.
+    /// Submits the batch. Returns `None` if that would block and `wait` does not allow blocking.
+    /// The snapshot files that the batch replaces are removed once it is durable.
     pub(crate) fn submit(&mut self, flush: Flush, mut wait: Wait<'_, '_>) -> Result<Option<Ticket>> {
         let referring = self.changes_snapshots.then(|| self.shared.clone());
         let referring = referring.as_ref().map(|shared| shared.referring(&mut wait));
@@ -451,14 +467,14 @@ impl WriteBatch {
         // From here on the files belong to the groups.
         self.files.clear();
         self.received.iter().for_each(ReceivedSnapshot::set_installing);
-        for (group, file) in self.let_go.drain(..).chain(lost) {
+        for (group, file) in self.superseded.drain(..).chain(lost) {
             self.shared.snapshots().discard(group, file, ticket.end());
         }
         Ok(Some(ticket))
     }
 }
 
-/// Notes the snapshots of states that a batch has replaced.
+/// Returns a callback that collects the snapshot files of the states that a batch replaces.
 fn note_snapshots(lost: &mut Vec<(u64, SnapshotRef)>) -> impl FnMut(u64, &groups::State) {
     |group, state| lost.extend(fields::fixed_of(state).snapshot().map(|file| (group, file)))
 }

@@ -1,8 +1,9 @@
-//! Raft's rules for batches, checked before anything is staged.
+//! Validates batch operations against Raft's invariants before anything is staged.
 //!
-//! A [`View`] is a group's state as a batch sees it: its state when the batch first touched the group, plus the
-//! changes of the batch. Each method either refuses and changes nothing, or changes the view exactly as the group
-//! will change. Questions about the group's log go to the batch's draft.
+//! A [`View`] is a group's state as a batch sees it: the state when the batch first touched the
+//! group, plus the batch's changes. Each method either returns an error and changes nothing, or
+//! updates the view exactly as the group will be updated. Terms of entries are looked up in the
+//! batch's draft.
 
 use ::raft::eraftpb::{ConfState, Entry};
 
@@ -13,10 +14,10 @@ use crate::groups::Position;
 use crate::groups::protocol::Contents;
 use crate::util::mutant::mutant;
 
-/// The term of an entry of the group before the operation being checked.
+/// Looks up the term of an entry, as it is before the operation being checked.
 pub(crate) type TermAt<'a> = &'a dyn Fn(u64) -> Option<u64>;
 
-/// Where a group's log begins and ends.
+/// The bounds of a group's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Extent {
     group: u64,
@@ -25,7 +26,7 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// The last purged entry and the last one.
+    /// Builds the bounds from the last purged entry and the last entry.
     pub(crate) fn of(group: u64, purged: Option<Position>, last: Option<Position>) -> Extent {
         let compacted = purged.unwrap_or_default();
         Extent { group, compacted, last: last.unwrap_or(compacted) }
@@ -42,8 +43,8 @@ impl Extent {
         entries.first().is_some_and(|first| first.index > self.last.index)
     }
 
-    /// Entries must be consecutive, leave no gap, not touch what is compacted or committed, and terms must never
-    /// fall.
+    /// Entries must be contiguous, leave no gap, and not overwrite compacted or committed entries.
+    /// Their terms must not decrease.
     #[inline]
     pub(crate) fn append(&mut self, terms: TermAt<'_>, commit: u64, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first().map(|e| e.index) else { return Ok(()) };
@@ -90,8 +91,8 @@ impl Extent {
     }
 }
 
-/// A group's state as a batch sees it. The draft of the layer below would not do: a Ready is checked as a whole before
-/// any of it is staged there.
+/// A group's state as a batch sees it. It is separate from the draft in `groups`, because a whole
+/// Ready must be validated before any part of it is staged there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View {
     log: Extent,
@@ -108,7 +109,7 @@ impl View {
         View::new(Extent::of(group, contents.before(), contents.last()), fields::fixed_of(contents.state()))
     }
 
-    /// What the group has forgotten follows from messages alone, so there is nothing to check it against.
+    /// Not validated: the data-loss state is derived from messages, not from the log.
     pub(crate) fn set_forgotten(&mut self, forgotten: Option<Forgotten>) {
         self.fixed.forgotten = forgotten;
     }
@@ -118,7 +119,7 @@ impl View {
         &self.fixed
     }
 
-    /// The installed snapshot is in this file.
+    /// Records the file of the installed snapshot.
     pub(crate) fn installed(&mut self, file: SnapshotRef) {
         self.fixed.snapshots = Snapshots::Kept(Some(file));
     }
@@ -128,11 +129,13 @@ impl View {
         self.log.append(terms, self.fixed.hard.commit, entries)
     }
 
-    /// Term and commit must never fall, a vote must not change within its term, and committed entries must exist:
-    /// raft refuses to start with a commit index beyond the last one (`raft.rs`, `load_state`).
+    /// Term and commit index must not decrease, a vote must not change within its term, and
+    /// committed entries must exist: raft refuses to start with a commit index beyond the last
+    /// index (`raft.rs`, `load_state`).
     ///
-    /// Whether the terms of entries stay at or below the HardState's is not checked: raft may return an entry and the
-    /// HardState of its term in one Ready, and they arrive here one after the other.
+    /// Whether the terms of entries stay at or below the HardState's is not checked: raft may
+    /// return an entry and the HardState of its term in one Ready, and they arrive here one after
+    /// the other.
     pub(crate) fn set_hard(&mut self, hard: Hard) -> Result<()> {
         let (group, now) = (self.log.group, self.fixed.hard);
         if hard.term < now.term {
@@ -152,7 +155,8 @@ impl View {
         Ok(())
     }
 
-    /// Applied must never fall or exceed commit, and must name an entry in the log.
+    /// The applied index must not decrease or exceed the commit index, and its term must match the
+    /// log.
     pub(crate) fn set_applied(&mut self, terms: TermAt<'_>, applied: Position) -> Result<()> {
         let (group, Position { index, term }) = (self.log.group, applied);
         if index < self.fixed.applied.index {
@@ -176,7 +180,8 @@ impl View {
         }
     }
 
-    /// As [`View::set_applied`], for a state machine that is durable by itself; what is durably applied is applied.
+    /// Like [`View::set_applied`], for the durably applied index. Raises the applied index too if
+    /// necessary.
     pub(crate) fn set_durably_applied(&mut self, terms: TermAt<'_>, to: Position) -> Result<()> {
         let (group, now) = (self.log.group, self.durable()?);
         if to.index < now.applied.index {
@@ -191,7 +196,7 @@ impl View {
         Ok(())
     }
 
-    /// An entry of the log, or the last compacted one, with its term.
+    /// Checks that `at` matches an entry in the log or the compaction point.
     fn check_known(&self, terms: TermAt<'_>, at: Position) -> Result<()> {
         let (group, Position { index, term }) = (self.log.group, at);
         if index < self.log.compacted.index {
@@ -205,7 +210,7 @@ impl View {
         Ok(())
     }
 
-    /// From now on the state machine, which has durably applied everything up to `to`, makes the snapshots itself.
+    /// Switches to on-demand snapshots, with everything up to `to` durably applied.
     pub(crate) fn snapshots_on_demand(&mut self, terms: TermAt<'_>, to: Position) -> Result<()> {
         self.check_known(terms, to)?;
         let before = self.fixed;
@@ -213,14 +218,15 @@ impl View {
         self.set_durably_applied(terms, to).inspect_err(|_| self.fixed = before)
     }
 
-    /// From now on snapshots are files beside the log.
+    /// Switches to snapshot files beside the log.
     pub(crate) fn keep_snapshots(&mut self) -> Result<()> {
         self.durable()?;
         self.fixed.snapshots = Snapshots::Kept(None);
         Ok(())
     }
 
-    /// The state machine is about to install this snapshot; only such a one may replace the log.
+    /// Records that the state machine is about to install this snapshot. With on-demand snapshots,
+    /// only an announced one may replace the log.
     pub(crate) fn announce(&mut self, terms: TermAt<'_>, at: Position, conf: &ConfState) -> Result<()> {
         let durable = Durable { announced: Some(at), ..self.durable()? };
         let mut tried = *self;
@@ -242,7 +248,7 @@ impl View {
         Ok(())
     }
 
-    /// The entry that becomes the last compacted one; `None` if everything is already gone.
+    /// Returns the new compaction point, or `None` if the log is already compacted that far.
     pub(crate) fn compact(&mut self, terms: TermAt<'_>, index: u64) -> Result<Option<Position>> {
         let group = self.log.group;
         if index <= self.log.compacted.index {
@@ -269,10 +275,11 @@ impl View {
         Ok(Some(to))
     }
 
-    /// A snapshot must name members, lie at or beyond the commit index, and have a term that does not contradict the log.
+    /// A snapshot must name members, lie at or beyond the commit index, and have a term that does
+    /// not contradict the log.
     ///
-    /// Raft restores a snapshot at its commit index after `request_snapshot` (`raft.rs`, `restore`: only a lower one is
-    /// dropped), and its Ready must be stored.
+    /// Raft restores a snapshot at its commit index after `request_snapshot` (`raft.rs`, `restore`:
+    /// only a lower one is dropped), and its Ready must be stored.
     pub(crate) fn install(&mut self, terms: TermAt<'_>, at: Position, conf: &ConfState) -> Result<()> {
         let (group, Position { index, term }, commit) = (self.log.group, at, self.fixed.hard.commit);
         if conf.voters.is_empty() {
@@ -304,18 +311,20 @@ impl View {
     }
 }
 
-/// The last compacted entry. Raft's logs begin at index 1, so there is one.
+/// The compaction point: the entry before the first. It always exists, because Raft logs start at
+/// index 1.
 pub(crate) fn compacted(contents: &Contents) -> Position {
     contents.before().unwrap_or_default()
 }
 
-/// Checks whether a group may begin after this entry, by the rule for installing a snapshot in an empty group.
-pub(crate) fn begin_behind(id: u64, at: Position, conf: &ConfState) -> Result<()> {
+/// Checks that a new group may start after this entry, using the rule for installing a snapshot in
+/// an empty group.
+pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Result<()> {
     let mut empty = View::of(id, &Contents::default());
     empty.install(&|_| None, at, conf)
 }
 
-/// Checks whether the application may save a snapshot here; returns the entry it stands for.
+/// Checks that the application may save a snapshot at `index`. Returns the position of that entry.
 pub(crate) fn save_snapshot(id: u64, contents: &Contents, index: u64, conf: &ConfState) -> Result<Position> {
     let Fixed { applied, snapshots, .. } = fields::fixed_of(contents.state());
     let current = match snapshots {
@@ -338,7 +347,7 @@ pub(crate) fn save_snapshot(id: u64, contents: &Contents, index: u64, conf: &Con
 }
 
 /// Checks that replay produced a group that raft can be started with.
-pub(crate) fn verify_whole(group: u64, contents: &Contents) -> Result<()> {
+pub(crate) fn verify_complete(group: u64, contents: &Contents) -> Result<()> {
     let missing = |index, what| Err(Error::Incomplete { group, index, what });
     let lsn = contents.state_lsn();
     let content = |problem| Error::Content { group, index: 0, lsn, problem };

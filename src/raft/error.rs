@@ -17,20 +17,21 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Errors of a Raft log.
 ///
-/// All except [`Error::Log`], [`Error::Content`] and [`Error::Incomplete`] are refusals: the operation was checked
-/// before anything was staged, and nothing changed. What any log of groups refuses has the words of [`groups::Error`].
+/// Every variant except [`Error::Log`], [`Error::Content`] and [`Error::Incomplete`] is a
+/// validation error: nothing was staged and nothing changed. Variants shared with [`groups::Error`]
+/// have the same messages.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The log below failed, or found damage.
+    /// The underlying log failed or found corruption.
     #[error(transparent)]
     Log(#[from] crate::Error),
 
-    /// Node id 0 is invalid: raft uses it for "nobody".
+    /// Node id 0 is invalid: raft uses it to mean "no node".
     #[error("node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1")]
     InvalidNodeId,
 
-    /// The directory holds another program's log.
+    /// The directory holds a log that was not written as a log of groups.
     #[error("{}", Below::NotGroups { dir: dir.clone() })]
     NotGroups {
         /// The directory.
@@ -58,7 +59,7 @@ pub enum Error {
         group: u64,
     },
 
-    /// The batch was made by another log.
+    /// The batch was created by another log.
     #[error("{}", Below::ForeignBatch)]
     ForeignBatch,
 
@@ -87,7 +88,7 @@ pub enum Error {
         first: u64,
     },
 
-    /// An index that has no successor. Raft needs the number after its last index.
+    /// The index is `u64::MAX`. Raft needs to be able to represent the last index plus one.
     #[error("{}", Below::IndexExhausted { group: *group, index: *index })]
     IndexExhausted {
         /// The group.
@@ -109,8 +110,7 @@ pub enum Error {
 
     /// An entry's term is lower than that of the entry before it.
     #[error(
-        "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must never \
-         fall: reject the message that contained it"
+        "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not decrease: reject the message that contained it"
     )]
     TermFalls {
         /// The group.
@@ -139,7 +139,7 @@ pub enum Error {
 
     /// A `HardState` has a lower term than the one stored.
     #[error(
-        "group {group}: HardState term {term} is below the stored {current}. Terms must never fall: store \
+        "group {group}: HardState term {term} is below the stored {current}. Terms must not decrease: store \
          the HardStates in raft's order"
     )]
     HardStateTermFalls {
@@ -153,7 +153,7 @@ pub enum Error {
 
     /// A `HardState` has a lower commit index than the one stored.
     #[error(
-        "group {group}: HardState commit {index} is below the stored {current}. It must never fall: store \
+        "group {group}: HardState commit {index} is below the stored {current}. It must not decrease: store \
          the HardStates in raft's order"
     )]
     CommitFalls {
@@ -181,7 +181,8 @@ pub enum Error {
         current: u64,
     },
 
-    /// A `HardState` commits entries that the log does not have. Raft would refuse to start with it.
+    /// A `HardState` commits entries that the log does not have. Raft would refuse to start with
+    /// it.
     #[error(
         "group {group}: HardState commit {index} is beyond the last index {last}: append the entries first"
     )]
@@ -247,7 +248,7 @@ pub enum Error {
         received: u64,
     },
 
-    /// A snapshot of a state that is not applied yet.
+    /// A snapshot's index is beyond the applied index.
     #[error(
         "group {group}: snapshot at {index} is beyond the applied index {applied}: record what is \
          applied first"
@@ -286,7 +287,8 @@ pub enum Error {
         applied: u64,
     },
 
-    /// Compaction would remove entries that no durable snapshot covers: a lagging follower could not catch up.
+    /// Compaction would remove entries that no durable snapshot covers: a lagging follower could
+    /// not catch up.
     #[error(
         "group {group}: compaction to {index} is beyond the newest snapshot ({snapshot}, 0 = none): \
          save a snapshot first"
@@ -300,7 +302,8 @@ pub enum Error {
         snapshot: u64,
     },
 
-    /// Compaction would remove entries that a durable state machine has not reported as durably applied.
+    /// Compaction would remove entries that a durable state machine has not reported as durably
+    /// applied.
     #[error(
         "group {group}: compaction to {index} is beyond what the state machine has durably applied ({durable}): report \
          what is durable first, or compact less"
@@ -314,27 +317,28 @@ pub enum Error {
         durable: u64,
     },
 
-    /// Something that only a group with snapshots on demand has.
+    /// The operation requires on-demand snapshots, but the group stores snapshot files.
     #[error(
-        "group {group}: its snapshots are kept beside the log: save one with `save_snapshot`, or turn to a state machine \
-         that is durable by itself with `snapshots_on_demand`"
+        "group {group}: its snapshots are kept beside the log: save one with `save_snapshot`, or switch to a durable \
+         state machine with `snapshots_on_demand`"
     )]
     SnapshotsAreKept {
         /// The group.
         group: u64,
     },
 
-    /// Something that only a group has whose snapshots are kept beside the log.
+    /// The operation requires snapshot files, but the group creates snapshots on demand.
     #[error(
         "group {group}: its snapshots are made on demand, and none is kept beside the log: report what is durably applied, \
-         answer with a `SnapshotProvider`, or turn to files with `keep_snapshots`"
+         answer with a `SnapshotProvider`, or switch to files with `keep_snapshots`"
     )]
     SnapshotsOnDemand {
         /// The group.
         group: u64,
     },
 
-    /// A snapshot would replace the log of a durable state machine that was not told to install it first.
+    /// A snapshot would replace the log of a group with a durable state machine, but was not
+    /// announced first.
     #[error(
         "group {group}: snapshot at {index} was not announced: announce it with `announce_snapshot`, commit, install it in \
          the state machine, and only then in the log"
@@ -362,7 +366,7 @@ pub enum Error {
 
     /// An applied index is below the stored one.
     #[error(
-        "group {group}: applied {index} is below the stored {current}. It must never fall: report what is \
+        "group {group}: applied {index} is below the stored {current}. It must not decrease: report what is \
          applied in order"
     )]
     AppliedFalls {
@@ -415,7 +419,7 @@ pub enum Error {
     UnusableConfState {
         /// The group.
         group: u64,
-        /// The index from which it holds.
+        /// The index from which the ConfState is in effect.
         index: u64,
         /// What is wrong with it.
         why: &'static str,
@@ -462,14 +466,14 @@ pub enum Error {
         commit: u64,
     },
 
-    /// Stored bytes verify but cannot be interpreted by this build.
+    /// A record passes its checksum, but this build cannot decode it.
     #[error("{}", Below::Content { group: *group, index: *index, lsn: *lsn, problem: *problem })]
     Content {
         /// The group in the record's label.
         group: u64,
         /// The index in the record's label.
         index: u64,
-        /// Where the record lies.
+        /// The record's LSN.
         lsn: Lsn,
         /// What is wrong with it.
         problem: ContentProblem,
@@ -487,14 +491,14 @@ pub enum Error {
     },
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message rather than the fields, like [`crate::Error`].
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// What a group lacks after replay.
+/// The part of a group that is missing after replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Missing {
@@ -513,14 +517,15 @@ pub enum Missing {
 }
 
 impl Error {
-    /// Whether the disk or a quota is full: see [`is_full`](crate::Error::is_full) of the log's errors.
+    /// Whether the disk or a quota is full: see [`is_full`](crate::Error::is_full) of the log's
+    /// errors.
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Error::Log(e) if e.is_full())
     }
 }
 
-/// Refusals of the layer below keep their names here.
+/// Maps each error of the `groups` layer to the variant with the same name.
 impl From<Below> for Error {
     fn from(e: Below) -> Self {
         match e {
@@ -551,8 +556,9 @@ impl From<Below> for Error {
     }
 }
 
-/// The error of [`SnapshotSink`](super::SnapshotSink) and [`SnapshotSource`](super::SnapshotSource): the system's
-/// error kind, `InvalidData` for damage, with this error inside (`io::Error::get_ref`).
+/// Converts for [`SnapshotSink`](super::SnapshotSink) and
+/// [`SnapshotSource`](super::SnapshotSource). The kind is the OS error's, or `InvalidData` for
+/// corruption; `io::Error::get_ref` returns the original error.
 impl From<Error> for io::Error {
     fn from(e: Error) -> Self {
         let kind = match &e {
@@ -566,8 +572,9 @@ impl From<Error> for io::Error {
 
 /// The error that raft 0.7 expects from a failed call of its `Storage`.
 ///
-/// Raft gives a meaning to `Compacted`, `Unavailable` and `SnapshotTemporarilyUnavailable`, which `GroupStorage`
-/// returns directly; it stops at any other error (`raft_log.rs`, `slice` and `term`).
+/// Raft handles `Compacted`, `Unavailable` and `SnapshotTemporarilyUnavailable`, which
+/// `GroupStorage` returns directly. It panics on any other error (`raft_log.rs`, `slice` and
+/// `term`).
 impl From<Error> for ::raft::Error {
     fn from(e: Error) -> Self {
         ::raft::Error::Store(match e {

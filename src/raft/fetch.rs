@@ -1,26 +1,30 @@
-//! Reads that raft does not wait for: entries for a member that lags.
+//! Asynchronous fetching of old entries for lagging members.
 //!
-//! A leader that sends old entries reads them from the disk. On a slow one that would stop the ticks and heartbeats of all
-//! groups of its thread, and start elections. So a [`Node`](super::Node) has them read by a thread of the log:
+//! A leader that sends old entries must read them from disk. A slow read would delay the ticks and
+//! heartbeats of every group on its thread, and trigger elections. A [`Node`](super::Node)
+//! therefore delegates such reads to a background thread:
 //!
 //! ```text
-//!   Storage::entries ── bytes may not be in memory ──> request ──> the reading thread
+//!   Storage::entries ── bytes may not be in memory ──> request ──> the fetch thread
 //!        │  LogTemporarilyUnavailable                                    │ entries, waker
 //!        v                                                               v
 //!   raft sends nothing to that member            Node::drive ──> on_entries_fetched ──> Storage::entries, from here
 //! ```
 //!
-//! **What is cold.** Whether a page is in memory cannot be asked cheaply, and the answer may be wrong a moment later.
-//! Entries are taken for cold if their positions are not in memory: they lie in a segment that has ended and has its
-//! footer. The youngest entries, which healthy members get, do not.
+//! **Cold entries.** There is no cheap and reliable way to ask whether a page is resident. Entries
+//! count as cold if their offsets are no longer in the in-memory index, that is, if their segment
+//! is sealed and has its footer. The newest entries, which up-to-date members receive, are not
+//! cold.
 //!
-//! **What is still read at once.** Committed entries for a state machine, which are young unless it lags; and the positions of
-//! old entries, which the reading thread looks up in a mapped footer while it holds the group's lock.
+//! **Reads that remain synchronous.** Committed entries for the state machine, which are recent
+//! unless it lags. A caller may also wait for the group's lock, which the fetch thread holds while
+//! it looks up offsets in a mapped footer.
 //!
-//! **Invariants.** At most [`REQUESTS`] requests wait and as many results are kept, each of one message. A request
-//! beyond that is dropped: raft asks again after the member's next heartbeat. A result is used once, and only if its last
-//! entry is still in the log with its term; by log matching, so are those before it. The thread starts with the first
-//! request. It has no handle on the log, so it has ended before the log is closed.
+//! **Invariants.** At most [`REQUESTS`] requests are queued and at most as many results are cached,
+//! each one message in size. Excess requests are dropped; raft asks again after the member's next
+//! heartbeat response. A result is used once, and only if its last entry is still in the log with
+//! the same term; by log matching, so are the earlier ones. The thread starts with the first
+//! request. It holds no handle on the log, and exits before the log is closed.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -36,64 +40,64 @@ use super::error::Result;
 use crate::io::Opener;
 use crate::util::trace::event;
 
-/// Requests that wait, and results that are kept.
+/// Maximum number of queued requests, and of cached results.
 const REQUESTS: usize = 32;
 
-/// Members that wait for the same entries; more are answered after their next heartbeat.
+/// Maximum number of members waiting for one request. Others retry after their next heartbeat.
 const CONTEXTS: usize = 8;
 
-/// What to read: the entries of a group from an index on, as many as raft's limit allows.
+/// A range of one group's entries to read, with raft's size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchRange {
     pub(crate) group: u64,
     pub(crate) low: u64,
     pub(crate) high: u64,
     pub(crate) max_size: Option<u64>,
 }
 
-impl Wanted {
-    fn is_for(&self, other: &Wanted) -> bool {
+impl FetchRange {
+    fn is_for(&self, other: &FetchRange) -> bool {
         (self.group, self.low, self.max_size) == (other.group, other.low, other.max_size)
     }
 }
 
 /// The result of asking for entries.
 pub(crate) enum Fetch {
-    Here(Vec<Entry>),
-    /// They are being read, or raft must ask again.
-    Later,
-    /// There is no thread to read them.
-    ReadItYourself,
+    Ready(Vec<Entry>),
+    /// The read is in progress, or raft must ask again.
+    Pending,
+    /// There is no fetch thread, so the caller must read synchronously.
+    ReadSynchronously,
 }
 
 type Read = Box<dyn FnOnce() -> Result<Vec<Entry>> + Send>;
 
 struct Request {
-    wanted: Wanted,
+    wanted: FetchRange,
     contexts: Vec<GetEntriesContext>,
     read: Read,
 }
 
-/// The reading thread, as seen by those who ask. It ends when this is dropped.
+/// The handle on the fetch thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub(crate) struct Fetcher {
     opener: Opener,
-    shelf: Arc<Shelf>,
+    queue: Arc<FetchQueue>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the thread and the others share.
+/// State shared between the fetch thread and its callers.
 #[derive(Default)]
-struct Shelf {
+struct FetchQueue {
     state: Mutex<State>,
     wake: Condvar,
-    /// Groups with answers.
+    /// The number of groups with completed requests, readable without the lock.
     answered: AtomicUsize,
 }
 
-impl std::fmt::Debug for Shelf {
+impl std::fmt::Debug for FetchQueue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shelf").finish_non_exhaustive()
+        f.debug_struct("FetchQueue").finish_non_exhaustive()
     }
 }
 
@@ -101,9 +105,9 @@ impl std::fmt::Debug for Shelf {
 struct State {
     stop: bool,
     waiting: VecDeque<Request>,
-    /// What is being read, and for whom.
-    reading: Option<(Wanted, Vec<GetEntriesContext>)>,
-    read: VecDeque<(Wanted, Vec<Entry>)>,
+    /// The request in progress, and the contexts waiting for it.
+    reading: Option<(FetchRange, Vec<GetEntriesContext>)>,
+    read: VecDeque<(FetchRange, Vec<Entry>)>,
     /// Finished requests by group, with the error if there is one.
     answers: HashMap<u64, Vec<(GetEntriesContext, Result<()>)>>,
     wakers: HashMap<u64, Waker>,
@@ -111,23 +115,24 @@ struct State {
 
 impl Fetcher {
     pub(crate) fn new(opener: Opener) -> Self {
-        Fetcher { opener, shelf: Arc::default(), thread: Mutex::new(None) }
+        Fetcher { opener, queue: Arc::default(), thread: Mutex::new(None) }
     }
 
-    /// The entries, if they were read for this. `term` is the term of an entry in the log now.
+    /// Returns cached entries for this request, or queues it. `term` looks up an entry's current
+    /// term.
     pub(crate) fn fetch(
         &self,
-        wanted: Wanted,
+        wanted: FetchRange,
         context: GetEntriesContext,
         term: impl FnOnce(u64) -> Option<u64>,
         read: impl FnOnce() -> Result<Vec<Entry>> + Send + 'static,
     ) -> Fetch {
-        let mut state = self.shelf.state.lock();
+        let mut state = self.queue.state.lock();
         if let Some(entries) = state.take_read(&wanted, term) {
-            return Fetch::Here(entries);
+            return Fetch::Ready(entries);
         }
         if state.stop || !self.is_running() {
-            return Fetch::ReadItYourself;
+            return Fetch::ReadSynchronously;
         }
         if let Some(contexts) = state.contexts_of(&wanted) {
             if contexts.len() < CONTEXTS {
@@ -135,17 +140,17 @@ impl Fetcher {
             }
         } else if state.waiting.len() < REQUESTS {
             state.waiting.push_back(Request { wanted, contexts: vec![context], read: Box::new(read) });
-            self.shelf.wake.notify_one();
+            self.queue.wake.notify_one();
         }
-        Fetch::Later
+        Fetch::Pending
     }
 
-    /// Whether the thread runs; starts it for the first request.
+    /// Whether the thread is running. Starts it on the first call.
     fn is_running(&self) -> bool {
         let mut thread = self.thread.lock();
         if thread.is_none() {
-            let shelf = Arc::clone(&self.shelf);
-            let spawned = std::thread::Builder::new().name("seawall-read".into()).spawn(move || shelf.run());
+            let queue = Arc::clone(&self.queue);
+            let spawned = std::thread::Builder::new().name("seawall-read".into()).spawn(move || queue.run());
             match spawned {
                 Ok(started) => *thread = Some(started),
                 Err(e) => {
@@ -158,18 +163,18 @@ impl Fetcher {
 
     /// The finished requests of this group.
     pub(crate) fn answers(&self, group: u64) -> Vec<(GetEntriesContext, Result<()>)> {
-        if self.shelf.answered.load(Ordering::Acquire) == 0 {
+        if self.queue.answered.load(Ordering::Acquire) == 0 {
             return Vec::new();
         }
-        let mut state = self.shelf.state.lock();
+        let mut state = self.queue.state.lock();
         let answers = state.answers.remove(&group).unwrap_or_default();
-        self.shelf.answered.store(state.answers.len(), Ordering::Release);
+        self.queue.answered.store(state.answers.len(), Ordering::Release);
         answers
     }
 
     /// Wakes this waker each time a request of the group is finished.
     pub(crate) fn set_waker(&self, group: u64, waker: &Waker) {
-        let mut state = self.shelf.state.lock();
+        let mut state = self.queue.state.lock();
         state.wakers.insert(group, waker.clone());
         let missed = state.answers.contains_key(&group);
         drop(state);
@@ -178,33 +183,33 @@ impl Fetcher {
         }
     }
 
-    /// Nobody waits for this group any more.
+    /// Drops the group's requests, results and waker.
     pub(crate) fn forget(&self, group: u64) {
-        let mut state = self.shelf.state.lock();
+        let mut state = self.queue.state.lock();
         state.waiting.retain(|request| request.wanted.group != group);
         state.read.retain(|(wanted, _)| wanted.group != group);
         state.answers.remove(&group);
-        // Dropped after the lock: it is the program's.
+        // Dropping a waker runs user code, so do it outside the lock.
         let waker = state.wakers.remove(&group);
-        self.shelf.answered.store(state.answers.len(), Ordering::Release);
+        self.queue.answered.store(state.answers.len(), Ordering::Release);
         drop(state);
         drop(waker);
     }
 
     /// Stops the thread after its current read.
     pub(crate) fn stop(&self) {
-        let mut state = self.shelf.state.lock();
+        let mut state = self.queue.state.lock();
         state.stop = true;
         let unread = std::mem::take(&mut state.waiting);
         drop(state);
         drop(unread);
-        self.shelf.wake.notify_one();
+        self.queue.wake.notify_one();
         let thread = self.thread.lock().take();
         if let Some(thread) = thread
             // A waker may drop the last handle of the log on that thread.
             && thread.thread().id() != std::thread::current().id()
         {
-            // A panic of the thread would be a defect here; the thread itself has reported it.
+            // A panic on that thread is a bug, and the panic hook has already reported it.
             drop(thread.join());
         }
     }
@@ -215,14 +220,18 @@ impl Drop for Fetcher {
         if self.opener.is_here() {
             self.stop();
         } else {
-            // The thread belongs to the opener; in this process there is nothing to join or release.
+            // In a forked child the thread does not exist, so there is nothing to join or release.
             std::mem::forget(self.thread.get_mut().take());
         }
     }
 }
 
 impl State {
-    fn take_read(&mut self, wanted: &Wanted, term: impl FnOnce(u64) -> Option<u64>) -> Option<Vec<Entry>> {
+    fn take_read(
+        &mut self,
+        wanted: &FetchRange,
+        term: impl FnOnce(u64) -> Option<u64>,
+    ) -> Option<Vec<Entry>> {
         let at = self.read.iter().position(|(read, _)| read.is_for(wanted))?;
         let (_, entries) = self.read.remove(at)?;
         let last = entries.last()?;
@@ -230,8 +239,8 @@ impl State {
         still_there.then_some(entries)
     }
 
-    /// Who waits for the same.
-    fn contexts_of(&mut self, wanted: &Wanted) -> Option<&mut Vec<GetEntriesContext>> {
+    /// The waiters of a queued or running request for the same range.
+    fn contexts_of(&mut self, wanted: &FetchRange) -> Option<&mut Vec<GetEntriesContext>> {
         if let Some((reading, contexts)) = &mut self.reading
             && reading.is_for(wanted)
         {
@@ -240,7 +249,7 @@ impl State {
         self.waiting.iter_mut().find(|r| r.wanted.is_for(wanted)).map(|r| &mut r.contexts)
     }
 
-    /// Keeps a result, and answers those who wait for it.
+    /// Caches a result and queues the answers for its waiters.
     fn finish(&mut self, result: Result<Vec<Entry>>) -> Option<Waker> {
         let (wanted, contexts) = self.reading.take()?;
         let outcome = result.map(|entries| {
@@ -255,7 +264,7 @@ impl State {
     }
 }
 
-impl Shelf {
+impl FetchQueue {
     fn run(&self) {
         while let Some(read) = self.next() {
             let result = read();
@@ -299,8 +308,8 @@ mod tests {
         e
     }
 
-    fn wanted(group: u64, low: u64) -> Wanted {
-        Wanted { group, low, high: 100, max_size: Some(10) }
+    fn wanted(group: u64, low: u64) -> FetchRange {
+        FetchRange { group, low, high: 100, max_size: Some(10) }
     }
 
     fn context() -> GetEntriesContext {
@@ -319,27 +328,27 @@ mod tests {
         }
     }
 
-    fn ask(fetcher: &Fetcher, wanted: Wanted, term_now: u64) -> Fetch {
+    fn ask(fetcher: &Fetcher, wanted: FetchRange, term_now: u64) -> Fetch {
         let low = wanted.low;
         fetcher.fetch(wanted, context(), move |_| Some(term_now), move || Ok(vec![entry(low, 3)]))
     }
 
     #[test]
-    fn what_was_read_is_handed_out_once_and_only_if_it_is_still_the_log() {
+    fn a_result_is_used_once_and_only_if_it_still_matches_the_log() {
         let fetcher = Fetcher::new(Opener::of(std::path::Path::new("log")));
-        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Later));
+        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Pending));
         assert_eq!(answers(&fetcher, 1), 1);
-        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Here(e) if e == [entry(5, 3)]));
-        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Later), "it is read again");
+        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Ready(e) if e == [entry(5, 3)]));
+        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::Pending), "it is read again");
         assert_eq!(answers(&fetcher, 1), 1);
-        assert!(matches!(ask(&fetcher, wanted(1, 5), 4), Fetch::Later), "another leader replaced it");
+        assert!(matches!(ask(&fetcher, wanted(1, 5), 4), Fetch::Pending), "another leader replaced it");
         assert_eq!(answers(&fetcher, 1), 1);
-        let shorter = Wanted { high: 5, ..wanted(1, 5) };
-        assert!(matches!(ask(&fetcher, shorter, 3), Fetch::Later));
+        let shorter = FetchRange { high: 5, ..wanted(1, 5) };
+        assert!(matches!(ask(&fetcher, shorter, 3), Fetch::Pending));
         assert_eq!(answers(&fetcher, 1), 1);
         fetcher.stop();
         fetcher.forget(1);
-        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::ReadItYourself));
+        assert!(matches!(ask(&fetcher, wanted(1, 5), 3), Fetch::ReadSynchronously));
     }
 
     #[test]
@@ -350,42 +359,42 @@ mod tests {
             hang.recv().unwrap();
             Ok(vec![entry(1, 3)])
         };
-        assert!(matches!(fetcher.fetch(wanted(1, 1), context(), |_| None, hangs), Fetch::Later));
-        while fetcher.shelf.state.lock().reading.is_none() {
+        assert!(matches!(fetcher.fetch(wanted(1, 1), context(), |_| None, hangs), Fetch::Pending));
+        while fetcher.queue.state.lock().reading.is_none() {
             std::thread::yield_now();
         }
-        // More members want the same; and more is wanted than fits.
+        // Exceed both limits: waiters per request, and queued requests.
         for _ in 0..20 {
-            assert!(matches!(ask(&fetcher, wanted(1, 1), 3), Fetch::Later));
+            assert!(matches!(ask(&fetcher, wanted(1, 1), 3), Fetch::Pending));
         }
         for low in 0..200 {
-            assert!(matches!(ask(&fetcher, wanted(2, low), 3), Fetch::Later));
+            assert!(matches!(ask(&fetcher, wanted(2, low), 3), Fetch::Pending));
         }
-        assert_eq!(fetcher.shelf.state.lock().waiting.len(), REQUESTS);
+        assert_eq!(fetcher.queue.state.lock().waiting.len(), REQUESTS);
         release.send(()).unwrap();
         assert_eq!(answers(&fetcher, 1), CONTEXTS);
         let mut answered = 0;
         while answered < REQUESTS {
             answered += answers(&fetcher, 2);
         }
-        assert!(fetcher.shelf.state.lock().read.len() <= REQUESTS);
+        assert!(fetcher.queue.state.lock().read.len() <= REQUESTS);
         fetcher.forget(2);
-        assert!(fetcher.shelf.state.lock().read.iter().all(|(wanted, _)| wanted.group == 1));
+        assert!(fetcher.queue.state.lock().read.iter().all(|(wanted, _)| wanted.group == 1));
     }
 
     #[test]
-    fn an_error_is_the_answer_and_a_waker_is_woken() {
-        struct Told(AtomicUsize);
-        impl std::task::Wake for Told {
+    fn a_read_error_is_reported_and_wakes_the_waker() {
+        struct WakeCount(AtomicUsize);
+        impl std::task::Wake for WakeCount {
             fn wake(self: Arc<Self>) {
                 self.0.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let told = Arc::new(Told(AtomicUsize::new(0)));
+        let told = Arc::new(WakeCount(AtomicUsize::new(0)));
         let fetcher = Fetcher::new(Opener::of(std::path::Path::new("log")));
         fetcher.set_waker(1, &Waker::from(Arc::clone(&told)));
         let fails = || Err(Error::NoSuchGroup { group: 1 });
-        assert!(matches!(fetcher.fetch(wanted(1, 1), context(), |_| None, fails), Fetch::Later));
+        assert!(matches!(fetcher.fetch(wanted(1, 1), context(), |_| None, fails), Fetch::Pending));
         while told.0.load(Ordering::Relaxed) == 0 {
             std::thread::yield_now();
         }

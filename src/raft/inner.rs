@@ -1,4 +1,5 @@
-//! The shared part of the handles on a Raft log: the groups below, the snapshots beside them, and the purge thread.
+//! The state shared by all handles on a Raft log: the groups, the snapshot files and the fetch
+//! thread.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,32 +14,32 @@ use super::fetch::Fetcher;
 use super::options::RaftOptions;
 use super::snapshot::SnapshotDir;
 use super::snapshot::provider::Providers;
-use super::snapshot::refs::{References, Unchanged};
+use super::snapshot::refs::{FrozenReferences, References};
 use super::state::SnapshotRef;
 use crate::groups::protocol::{Accept, AfterPurge, Groups};
 use crate::groups::{self, Group, GroupLog};
 use crate::{FoundLog, Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
 
-/// Owned by every handle of the program. A clone is another handle on the same log.
+/// Held by every public handle. A clone refers to the same log.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftShared {
-    /// Dropped before `log`; joins the reading thread.
+    /// Declared first, so that the fetch thread is joined before `log` is dropped.
     fetcher: Option<Arc<Fetcher>>,
     log: GroupLog,
     files: Arc<Files>,
 }
 
-/// What a Raft log has besides its groups.
+/// The state of a Raft log other than its groups.
 #[derive(Debug)]
 struct Files {
     snapshots: Arc<SnapshotDir>,
     references: References,
-    /// The groups that a node drives.
+    /// The groups that currently have a `Node`.
     driven: Mutex<HashSet<u64>>,
     providers: Providers,
 }
 
-/// The right to drive a group; one node has it at a time.
+/// A guard for the exclusive right to drive a group.
 #[derive(Debug)]
 pub(crate) struct Drive {
     shared: RaftShared,
@@ -47,7 +48,7 @@ pub(crate) struct Drive {
 
 impl Drop for Drive {
     fn drop(&mut self) {
-        // In a forked child the lock may be held by a thread that is not there.
+        // In a forked child, the lock may be held by a thread that does not exist there.
         if self.shared.is_here() {
             self.shared.providers().stop(self.group);
             self.shared.files.driven.lock().remove(&self.group);
@@ -59,7 +60,8 @@ impl Drop for Drive {
 }
 
 impl RaftShared {
-    /// Opens a log if raft can be started with all of its groups. `open` opens the log below.
+    /// Opens a log, and checks that raft can start on each of its groups. `open` opens the
+    /// underlying WAL.
     pub(crate) fn open(
         options: &RaftOptions,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, Error>) -> Result<Wal>,
@@ -67,11 +69,13 @@ impl RaftShared {
         let (groups, chunk) = (options.groups()?, options.checked_chunk()?);
         let (mut found, mut referred) = (None, Vec::new());
         let accept = |all: &Groups, log: &FoundLog| {
-            if let Some(e) = all.find(|id, group| check::verify_whole(id, group).err()).into_iter().next() {
+            if let Some(e) = all.find(|id, group| check::verify_complete(id, group).err()).into_iter().next()
+            {
                 return Err(e);
             }
             let snapshots = Arc::new(SnapshotDir::beside(log, chunk)?);
-            // Whether a file is there and whole concerns its group alone, and whoever reads it finds out.
+            // Snapshot files are not checked here. A missing or corrupt one affects only its group,
+            // and is reported when it is read.
             referred = references(all);
             found = Some(Arc::clone(&snapshots));
             let sweep: AfterPurge = Arc::new(move |wal| {
@@ -120,7 +124,7 @@ impl RaftShared {
         Ok(self.wal().opener().check()?)
     }
 
-    /// The right to drive this group, unless somebody has it.
+    /// Claims the right to drive this group. `None` if it is already claimed.
     pub(crate) fn drive(&self, group: u64) -> Option<Drive> {
         let is_free = self.files.driven.lock().insert(group);
         is_free.then(|| {
@@ -133,7 +137,8 @@ impl RaftShared {
         &self.files.providers
     }
 
-    /// Held until a change of a group's snapshot has its place in the log; `None` if it would have to wait, and `wait` does not block.
+    /// Takes the lock that a batch holds while it changes a group's snapshot, until the batch is
+    /// assigned its LSN. `None` if that would block and `wait` does not allow blocking.
     pub(crate) fn referring(&self, wait: &mut Wait<'_, '_>) -> Option<RwLockReadGuard<'_, ()>> {
         let references = &self.files.references;
         match wait {
@@ -143,21 +148,21 @@ impl RaftShared {
         }
     }
 
-    /// No group changes its snapshot while this is held.
-    pub(crate) fn hold_references(&self) -> Unchanged<'_> {
+    /// Blocks all changes of snapshot references while the guard is held.
+    pub(crate) fn hold_references(&self) -> FrozenReferences<'_> {
         self.files.references.hold()
     }
 
-    /// Removes obsolete snapshot files; returns the number that must wait, because their replacement is not durable
-    /// yet or because they cannot be removed.
+    /// Removes obsolete snapshot files; returns the number that must wait, because their
+    /// replacement is not durable yet or because they cannot be removed.
     pub(crate) fn sweep_snapshots(&self) -> usize {
         self.files.snapshots.sweep(self.wal().durable_lsn())
     }
 
-    /// Makes a complete file the group's newest snapshot, or removes it. Its record changes nothing that a batch
-    /// checks, so no batch is refused for it.
-    pub(crate) fn refer_durably(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
-        let saved = self.refer_to_snapshot(group, conf, file);
+    /// Durably makes a complete file the group's newest snapshot, or removes the file on failure.
+    /// The snapshot field has its own conflict set, so this never makes another batch conflict.
+    pub(crate) fn commit_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
+        let saved = self.submit_snapshot_reference(group, conf, file);
         if saved.is_err() {
             self.files.snapshots.discard(group.id(), file, Lsn::ZERO);
         }
@@ -166,20 +171,25 @@ impl RaftShared {
         durable.map(|_| ())
     }
 
-    /// The commit point of a saved snapshot.
-    fn refer_to_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<Ticket> {
+    /// Submits the record that references the file. This is the commit point of a saved snapshot.
+    fn submit_snapshot_reference(
+        &self,
+        group: &Group,
+        conf: &ConfState,
+        file: SnapshotRef,
+    ) -> Result<Ticket> {
         let (id, value) = (group.id(), fields::snapshot(file));
         let _referring = self.files.references.change();
         loop {
             let mut batch = self.log.batch();
             batch.set(id, fields::SNAPSHOT, value.at, &value.bytes)?;
-            // A newer one may have been installed or saved while the file was being written. If that happens from
-            // here on, the batch is refused and this check is repeated.
+            // A newer one may have been installed or saved while the file was being written. If
+            // that happens from here on, the batch is refused and this check is repeated.
             let now = group.read()?;
             check::save_snapshot(id, &now, file.at.index, conf)?;
             let old = fields::fixed_of(now.state()).snapshot();
             drop(now);
-            // Also on a full disk: without a snapshot nothing can be compacted.
+            // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
             let how = SubmitOptions::new().from_reserve(true);
             match Wait::block(|wait| batch.submit(how, wait, &mut |_, _| {})) {
                 Ok(ticket) => {

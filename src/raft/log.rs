@@ -1,4 +1,4 @@
-//! The log of all groups of one node.
+//! `RaftLog`: the shared log for all Raft groups of one node.
 
 use std::fmt;
 use std::path::Path;
@@ -24,13 +24,13 @@ use crate::{
     Wal,
 };
 
-/// Number of groups that are declared with one batch.
+/// Number of groups that `declare_restored` marks per batch.
 const DECLARED_TOGETHER: usize = 1000;
 
 /// All Raft groups of one node, in one log.
 ///
-/// Everything is written through a [`WriteBatch`]: the Readys of any number of groups become durable together with
-/// one sync. Raft reads one group through a [`GroupStorage`].
+/// Everything is written through a [`WriteBatch`]: the Readys of any number of groups become
+/// durable together with one sync. Raft reads one group through a [`GroupStorage`].
 ///
 /// A clone is another handle on the same log.
 #[derive(Clone)]
@@ -62,9 +62,9 @@ impl RaftLog {
         self.wal().owner()
     }
 
-    /// Creates a group that starts at index 0 with these members; all members of a new group start alike. A node that
-    /// joins a group later starts with an empty `ConfState` and learns it from its first snapshot; until then its
-    /// [`Node`](super::Node) takes no entries.
+    /// Creates a group that starts at index 0 with these members; all members of a new group start
+    /// alike. A node that joins a group later starts with an empty `ConfState` and learns it from
+    /// its first snapshot; until then its [`Node`](super::Node) takes no entries.
     ///
     /// The group is durable when this returns.
     ///
@@ -74,7 +74,8 @@ impl RaftLog {
         self.create_group_with(id, conf_state, self.shared.providers().policy())
     }
 
-    /// Like [`RaftLog::create_group`], with this way of making snapshots instead of the log's.
+    /// Like [`RaftLog::create_group`], with an explicit snapshot policy instead of the log's
+    /// default.
     ///
     /// # Errors
     /// As [`RaftLog::create_group`].
@@ -85,26 +86,28 @@ impl RaftLog {
         snapshots: SnapshotPolicy,
     ) -> Result<GroupStorage> {
         let nothing = Position::default();
-        self.create(id, nothing, &Fixed::behind(nothing, snapshots), &conf_state)
+        self.create(id, nothing, &Fixed::starting_after(nothing, snapshots), &conf_state)
     }
 
-    /// Creates a group whose log begins after an entry that the state machine already contains; `metadata` has index,
-    /// term and members. For a node whose state and earlier log were kept elsewhere.
+    /// Creates a group whose log starts after an entry that the state machine already contains.
+    /// `metadata` gives that entry's index, term and configuration. Use this when migrating a node
+    /// from another store.
     ///
-    /// If its snapshots are kept, the log has none of the group then: `Storage::snapshot` returns `SnapshotTemporarilyUnavailable`, and
-    /// nothing can be compacted, until one is saved ([`GroupStorage::save_snapshot`]). The HardState has the
-    /// metadata's term, no vote, and its index as the commit index: a node with a HardState of its own stores it with
+    /// Under [`SnapshotPolicy::Kept`] the new group has no snapshot: `Storage::snapshot` returns
+    /// `SnapshotTemporarilyUnavailable`, and nothing can be compacted, until one is saved
+    /// ([`GroupStorage::save_snapshot`]). The HardState gets the metadata's term, no vote, and the
+    /// metadata's index as its commit index. A node that has its own HardState must store it with
     /// [`WriteBatch::set_hard_state`] before it runs.
     ///
     /// The group is durable when this returns.
     ///
     /// # Errors
-    /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0, for which
-    /// [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
+    /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0,
+    /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
     pub fn create_group_behind(&self, id: u64, metadata: &SnapshotMetadata) -> Result<GroupStorage> {
         let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
-        check::begin_behind(id, at, conf)?;
-        self.create(id, at, &Fixed::behind(at, self.shared.providers().policy()), conf)
+        check::check_start_after(id, at, conf)?;
+        self.create(id, at, &Fixed::starting_after(at, self.shared.providers().policy()), conf)
     }
 
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
@@ -130,7 +133,7 @@ impl RaftLog {
         WriteBatch::new(self.shared.clone())
     }
 
-    /// Commits a batch: submits it and waits until it is durable. Returns the address of its first record.
+    /// Submits a batch and waits until it is durable. Returns the LSN of its first record.
     ///
     /// # Errors
     /// As [`RaftLog::submit`]; and [`Error::Log`] when it cannot be made durable.
@@ -138,12 +141,14 @@ impl RaftLog {
         Ok(self.put(batch, Flush::ByCaller)?.wait()?)
     }
 
-    /// Submits a batch. When this returns, its order is fixed and its entries are readable, but nothing is durable
-    /// before the ticket says so, and no message that depends on it may be sent before that.
+    /// Submits a batch. When this returns, the batch is ordered and its entries are readable, but
+    /// it is not durable until the ticket resolves. Do not send any message that depends on it
+    /// before then.
     ///
     /// # Errors
-    /// [`Error::BatchConflict`] when another batch changed one of the groups after this one was checked,
-    /// [`Error::NoSuchGroup`] when one was removed, [`Error::ForeignBatch`] for a batch of another log;
+    /// [`Error::BatchConflict`] when another batch changed one of the groups after this one was
+    /// checked, [`Error::NoSuchGroup`] when one was removed, [`Error::ForeignBatch`] for a batch of
+    /// another log;
     /// [`Error::Log`]: `RecordTooLarge`, `BatchTooLarge`, `Poisoned`, `Closed`. In all these cases nothing in the
     /// batch was done.
     pub fn submit(&self, batch: WriteBatch) -> Result<Ticket> {
@@ -155,23 +160,24 @@ impl RaftLog {
         Wait::block(|wait| batch.submit(flush, wait))
     }
 
-    /// Like [`RaftLog::submit`], but never waits: a batch that would have to wait is given back. See
-    /// [`Wal::try_submit`]. (A snapshot's data was written before, when it was put into the batch.)
+    /// Like [`RaftLog::submit`], but returns the batch instead of blocking. See
+    /// [`Wal::try_submit`]. (Snapshot data was already written when the snapshot was staged.)
     ///
     /// # Errors
-    /// [`TrySubmitError::WouldBlock`], also while a backup is about to copy the snapshots that the batch would replace;
-    /// otherwise as [`RaftLog::submit`].
+    /// [`TrySubmitError::WouldBlock`], also while a backup is about to copy the snapshots that the
+    /// batch would replace; otherwise as [`RaftLog::submit`].
     #[allow(clippy::result_large_err)] // the batch moves in, and out again
     pub fn try_submit(&self, mut batch: WriteBatch) -> Result<Ticket, TrySubmitError<WriteBatch, Error>> {
         let outcome = batch.check(&self.shared).and_then(|()| batch.submit(Flush::Now, Wait::Never));
         TrySubmitError::or_batch(outcome, batch)
     }
 
-    /// Like [`RaftLog::submit`], for a task: the future waits for room without blocking the thread that polls it, and is
-    /// then ready with the ticket, which can be awaited in turn. See [`Wal::submit_async`].
+    /// Async version of [`RaftLog::submit`]. The future waits under backpressure without blocking
+    /// its thread, and resolves to the ticket, which can be awaited in turn. See
+    /// [`Wal::submit_async`].
     ///
-    /// The batch is compared with its groups when it gets its place. One that waits for long is more likely to meet
-    /// [`Error::BatchConflict`].
+    /// Conflicts are detected when the batch is assigned its LSN, so a long wait makes
+    /// [`Error::BatchConflict`] more likely.
     ///
     /// # Errors
     /// When polled: as [`RaftLog::submit`].
@@ -191,9 +197,10 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Frees the segments that no group needs, as [`GroupLog::purge`](crate::groups::GroupLog::purge) does, and the snapshot files
-    /// that none refers to. Call this regularly, for example after each segment's worth of writes, or have it called
-    /// ([`RaftOptions::purge_in_background`]).
+    /// Frees the segments that no group needs, as
+    /// [`GroupLog::purge`](crate::groups::GroupLog::purge) does, and the snapshot files that none
+    /// refers to. Call this regularly, for example after each segment's worth of writes, or have it
+    /// called ([`RaftOptions::purge_in_background`]).
     ///
     /// # Errors
     /// As [`GroupLog::purge`](crate::groups::GroupLog::purge).
@@ -201,8 +208,8 @@ impl RaftLog {
         Ok(self.shared.log().purge()?)
     }
 
-    /// Removes obsolete snapshot files; returns the number left: those whose replacement is not durable yet, and
-    /// those that could not be removed. [`RaftLog::purge`] does the same.
+    /// Removes obsolete snapshot files; returns the number left: those whose replacement is not
+    /// durable yet, and those that could not be removed. [`RaftLog::purge`] does the same.
     pub fn remove_obsolete_snapshots(&self) -> usize {
         self.shared.sweep_snapshots()
     }
@@ -215,15 +222,15 @@ impl RaftLog {
         self.remove_obsolete_snapshots()
     }
 
-    /// Why the last purge by [`RaftOptions::purge_in_background`] failed, if it did. Nothing is lost: what should
-    /// have been freed is still there, and it will be retried.
+    /// The error of the last purge by [`RaftOptions::purge_in_background`], if it failed. No data
+    /// is lost, and the purge is retried.
     #[must_use]
     pub fn background_purge_error(&self) -> Option<Error> {
         self.shared.log().background_purge_error().map(Error::from)
     }
 
-    /// Space usage: live and dead bytes of each segment, and what each group pins. Visits each group, but no entry
-    /// whose size is known.
+    /// Space usage: live and dead bytes of each segment, and what each group pins. Visits each
+    /// group, but no entry whose size is known.
     ///
     /// # Errors
     /// [`Error::Log`] when a record's header cannot be read.
@@ -231,7 +238,8 @@ impl RaftLog {
         Ok(self.shared.log().space()?)
     }
 
-    /// [`RaftLog::space`], counted from the headers of all records: a check of that account.
+    /// Recomputes [`RaftLog::space`] from the headers of all records, to cross-check the
+    /// incremental accounting.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -242,17 +250,19 @@ impl RaftLog {
         Ok(self.shared.log().recount_space()?)
     }
 
-    /// Copies the log and the snapshots that its groups refer to into this directory, which must be empty or missing:
-    /// all groups as they are at one moment, with everything verified on the way. Batches that install or remove
-    /// snapshots wait for one sync while that moment is captured; others do not wait.
+    /// Copies the log and the snapshots that its groups reference into `dir`, which must be empty
+    /// or missing. The copy is a consistent point-in-time image of all groups, and all checksums
+    /// are verified. Batches that install or remove snapshots wait for one fsync while that point
+    /// is captured; other batches do not wait.
     ///
-    /// A replica restored from a backup has forgotten votes and entries that it acknowledged since. Raft does not
-    /// survive that: remove it from its groups and add it as a new one, or restore all replicas of a group from
-    /// backups and start from there. [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup)
-    /// keeps one that must have its id from voting before it has caught up.
+    /// A replica restored from a backup has lost the votes and entries that it acknowledged after
+    /// the backup, which breaks Raft's safety. Either remove it from its groups and add it under a
+    /// new id, or restore all replicas of a group from backups. If it must keep its id,
+    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) prevents it
+    /// from voting until it has caught up.
     ///
     /// # Errors
-    /// As [`Wal::backup`]; [`Error::Log`] also when a snapshot does not verify.
+    /// As [`Wal::backup`]; [`Error::Log`] also when a snapshot fails its checksum.
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.shared.check_opener()?;
         self.backup_on(Options::new().disk(dir.as_ref())?)
@@ -274,18 +284,22 @@ impl RaftLog {
         Ok(report)
     }
 
-    /// The log at one moment, and the snapshots that its groups refer to.
+    /// Captures a point in the log, together with the snapshots that its groups reference at that
+    /// point.
     fn capture(&self) -> crate::Result<(Capture, Vec<(u64, SnapshotRef)>)> {
-        let _unchanged = self.shared.hold_references();
+        let _frozen = self.shared.hold_references();
         Ok((self.wal().capture()?, references(self.shared.log().all_groups())))
     }
 
-    /// Declares that this log was restored from a backup or an archive, before any node is started on it:
-    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) for all groups at once. Their replicas follow, but neither
-    /// vote nor campaign until they have again what they acknowledged. Returns those groups.
+    /// Declares that this log was restored from a backup or an archive. Call it before starting any
+    /// node. It applies
+    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) to all groups
+    /// at once: their replicas follow, but neither vote nor campaign until they have caught up.
+    /// Returns the groups that were marked.
     ///
-    /// Groups of which this node is the only voter are left as they are: they have nobody to wait for. If all replicas of a group were restored,
-    /// [`lost_quorum`](super::lost_quorum) lets the most advanced one go on.
+    /// Groups in which this node is the only voter are not marked, because they have no peer to
+    /// catch up from. If all replicas of a group were restored, use
+    /// [`lost_quorum`](super::lost_quorum) on the most advanced one.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -296,7 +310,7 @@ impl RaftLog {
             let Some(recovered) = self.group(id).map(|group| group.recovered()) else { continue };
             let members = &recovered.conf_state;
             let mut voters = members.get_voters().iter().chain(members.get_voters_outgoing()).peekable();
-            // Without voters it was about to join others.
+            // A group without voters was still joining, so it has peers.
             if voters.peek().is_some() && voters.all(|voter| Some(*voter) == self.node_id()) {
                 continue;
             }
@@ -310,10 +324,11 @@ impl RaftLog {
         Ok(declared)
     }
 
-    /// The log below.
+    /// The underlying write-ahead log.
     ///
     /// Other users may append to it: records without a label, or with kinds below 0x80, are theirs.
-    /// [`RaftLog::purge`] releases what no group needs, so other users must hold what they need with [`Wal::hold`].
+    /// [`RaftLog::purge`] releases what no group needs, so other users must hold what they need
+    /// with [`Wal::hold`].
     #[must_use]
     pub fn wal(&self) -> &Wal {
         self.shared.wal()
@@ -332,7 +347,7 @@ impl RaftLog {
         Ok(self.shared.log().close()?)
     }
 
-    /// Opens a log that is locked, without a thread that purges.
+    /// Opens an already locked log, without a background purge thread.
     pub(super) fn open_offline(log: OfflineLog, options: &RaftOptions, view: &LogView) -> Result<RaftLog> {
         let options = options.clone().without_background_purge();
         let shared = RaftShared::open(&options, |below, summarizer, accept| {
@@ -359,13 +374,14 @@ impl RaftOptions {
     /// Opens the log in this directory, creating it if it is missing.
     ///
     /// # Errors
-    /// [`Error::InvalidNodeId`] for node 0. [`Error::Log`] with an error of the log below: `Locked`, `OwnerMismatch`,
-    /// `Corruption`, and so on; `UnknownCodec` or `Undecodable` for a log made with a codec that is not given here, or has another key.
-    /// [`Error::Incomplete`] when a group is incomplete; [`Error::Content`] for a record of a newer release;
-    /// [`Error::NotGroups`] for another program's log.
+    /// [`Error::InvalidNodeId`] for node 0. [`Error::Log`] with an error of the underlying log,
+    /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `Undecodable` if the
+    /// log's codec is not configured or has a different key. [`Error::Incomplete`] when a group is
+    /// incomplete; [`Error::Content`] for a record in a newer format version; [`Error::NotGroups`]
+    /// for a log that does not hold groups.
     ///
-    /// A snapshot that is missing or damaged is an error of whoever reads it, such as [`GroupStorage::snapshot_data`]; all other groups
-    /// go on.
+    /// A missing or corrupt snapshot does not fail the open. It is reported by the call that reads
+    /// it, such as [`GroupStorage::snapshot_data`], and does not affect other groups.
     pub fn open(self, dir: impl AsRef<Path>) -> Result<RaftLog> {
         let disk = self.below()?.disk(dir.as_ref())?;
         self.open_on(disk)

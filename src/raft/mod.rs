@@ -1,8 +1,10 @@
-//! tikv/raft 0.7 on [`groups`](crate::groups): all groups of one node in one log.
+//! Storage and a driver for tikv/raft 0.7, built on [`groups`](crate::groups): all groups of one
+//! node share one log.
 //!
-//! A [`RaftLog`] keeps the entries, HardState, ConfState and snapshots of any number of groups. A [`GroupStorage`] is
-//! the view of one group and implements `raft::Storage` of raft 0.7. Everything is written through a [`WriteBatch`],
-//! which is checked against the stored state before anything is staged, and becomes durable as a whole or not at all.
+//! A [`RaftLog`] keeps the entries, HardState, ConfState and snapshots of any number of groups. A
+//! [`GroupStorage`] is the view of one group and implements `raft::Storage` of raft 0.7. Everything
+//! is written through a [`WriteBatch`], which is checked against the stored state before anything
+//! is staged, and becomes durable as a whole or not at all.
 //!
 //! ```text
 //!   raft ── Ready ──> WriteBatch ── submit ──> Wal            one block, one sync, any number of groups
@@ -11,7 +13,7 @@
 //!    └── Storage ── GroupStorage <───────────────┘             positions of sealed segments: mapped, in place
 //! ```
 //!
-//! # A group from nothing
+//! # Example
 //!
 //! ```
 //! use raft::Storage;
@@ -37,7 +39,7 @@
 //! log.commit(batch)?; // Entry and HardState are durable, together.
 //! assert_eq!(group.last_index()?, 1);
 //!
-//! // What raft must never do is refused before anything is staged.
+//! // A violation of Raft's invariants is rejected before anything is staged.
 //! let mut batch = log.batch();
 //! hs.commit = 0;
 //! assert!(batch.set_hard_state(7, &hs).is_err());
@@ -47,23 +49,23 @@
 //!
 //! # Order
 //!
-//! Batches change the groups, and readers see the changes, in [the order of the layer below](crate::groups#order).
+//! Batches are applied, and become visible to readers, in [the order defined by
+//! `groups`](crate::groups#order).
 //!
 //! # Layers
 //!
-//! Entries, positions, space, purging, replay and the view of a log that is not open belong to [`crate::groups`], of which this
-//! module uses the public API and `groups::protocol`. Here are:
+//! [`crate::groups`] implements entries, the index, space accounting, purging, replay and offline
+//! inspection. This module uses its public API and `groups::protocol`, and adds:
 //!
-//! | | |
+//! | module | contents |
 //! |---|---|
-//! | `error`, `state`, `codec` | errors; what a group has besides entries, and its encoding in fields |
-//! | `check` | raft's rules |
-//! | `snapshot`, `sink`, `receiver` | snapshot files, and writing them piece by piece |
-//! | `provider`, `references`, `fetch` | snapshots for members; which of them a backup may copy; old entries, read by a thread |
-//! | `options`, `store` | how a log is opened; what its handles share |
-//! | `storage`, `start`, `safe` | [`GroupStorage`], which raft reads; where raft starts from; answers that raft survives |
-//! | `batch`, `submitting`, `log` | [`WriteBatch`], a submit that is awaited, [`RaftLog`] |
-//! | `view`, `verify`, `repair`, `lost_quorum` | a log that is not open |
+//! | `log`, `options`, `inner` | [`RaftLog`], its options, and the state that handles share |
+//! | `batch`, `check`, `submit_async` | [`WriteBatch`], its validation, and async submission |
+//! | `storage`, `safe_storage` | [`GroupStorage`], and a wrapper that keeps raft from panicking |
+//! | `start`, `fetch` | reconciling log and state machine at start; async entry reads |
+//! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
+//! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
+//! | `view`, `verify`, `repair`, `lost_quorum` | offline inspection and repair |
 //! | `node` | [`Node`], which drives raft |
 
 mod batch;
@@ -92,7 +94,7 @@ mod submit_async;
 mod verify;
 mod view;
 
-/// The crate with which the messages of raft 0.7 are encoded, in the version that raft uses.
+/// The protobuf crate that encodes the messages of raft 0.7, in the version that raft uses.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub use ::protobuf;
 /// The raft crate that this crate was built with.
@@ -125,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handles_and_batches_go_between_threads() {
+    fn handles_and_batches_are_send_and_sync() {
         fn shared<T: Send + Sync + 'static>() {}
         shared::<RaftLog>();
         shared::<GroupStorage>();

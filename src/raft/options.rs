@@ -9,7 +9,7 @@ use super::state::SnapshotPolicy;
 use crate::Options;
 use crate::groups::GroupOptions;
 
-/// Default size of the pieces in which snapshot data is checksummed.
+/// Default size of a checksummed chunk of snapshot data.
 const SNAPSHOT_CHUNK: u32 = 1 << 20;
 
 /// Options for opening a [`RaftLog`](super::RaftLog).
@@ -50,31 +50,34 @@ impl RaftOptions {
         }
     }
 
-    /// The id of the raft node that this directory belongs to. The first one given is pinned to the directory; from
-    /// then on, opening it as another node is an error.
+    /// The id of the raft node that this directory belongs to. The first one given is pinned to the
+    /// directory; from then on, opening it as another node is an error.
     #[must_use]
     pub fn node_id(mut self, id: u64) -> Self {
         self.node_id = Some(id);
         self
     }
 
-    /// Options of the log below. The Raft log sets its owner and its summarizer.
+    /// Options for the underlying write-ahead log. The Raft log overrides its owner and its
+    /// summarizer.
     ///
-    /// Through [`Options::codec`] pass the data and contexts of entries, which are stored nowhere else. Stored as they
-    /// are: group, index, term and kind of each record; term, vote, commit, applied index and members of each group,
-    /// which the footers repeat; and **the snapshot files**.
+    /// [`Options::codec`] applies to the data and contexts of entries, which are stored nowhere
+    /// else. It does not apply to the group, index, term and kind of each record; to each group's
+    /// term, vote, commit index, applied index and members, which the footers repeat; or to **the
+    /// snapshot files**.
     #[must_use]
     pub fn wal(mut self, options: Options) -> Self {
         self.groups = self.groups.wal(options);
         self
     }
 
-    /// Groups created from now on have a state machine that is durable by itself, and `provider` makes their snapshots
-    /// ([`SnapshotPolicy::OnDemand`]). It is also asked for groups that were created so earlier.
+    /// Makes [`SnapshotPolicy::OnDemand`] the policy for new groups, for state machines with their
+    /// own durable storage. `provider` creates their snapshots, and also those of existing groups
+    /// with that policy.
     ///
-    /// By default, snapshots of new groups are kept beside the log. A single group's way is chosen with
-    /// [`RaftLog::create_group_with`](super::RaftLog::create_group_with), and changed with
-    /// [`WriteBatch::snapshots_on_demand`](super::WriteBatch::snapshots_on_demand) and
+    /// By default, new groups store snapshot files beside the log. To choose the policy for one
+    /// group, use [`RaftLog::create_group_with`](super::RaftLog::create_group_with). To change it,
+    /// use [`WriteBatch::snapshots_on_demand`](super::WriteBatch::snapshots_on_demand) and
     /// [`WriteBatch::keep_snapshots`](super::WriteBatch::keep_snapshots).
     #[must_use]
     pub fn snapshots_on_demand(mut self, provider: Arc<dyn SnapshotProvider>) -> Self {
@@ -83,7 +86,7 @@ impl RaftOptions {
         self
     }
 
-    /// Bytes of snapshot data under one checksum (1 MiB).
+    /// Bytes of snapshot data per checksum. Default: 1 MiB.
     #[must_use]
     pub fn snapshot_chunk(mut self, bytes: u32) -> Self {
         self.snapshot_chunk = bytes;
@@ -106,30 +109,32 @@ impl RaftOptions {
         self.max_relocated_size(bytes)
     }
 
-    /// [`RaftLog::purge`](super::RaftLog::purge) reports groups with more live bytes than this, so that they can be
-    /// made to compact: see [`GroupOptions::group_limit`].
+    /// [`RaftLog::purge`](super::RaftLog::purge) reports groups with more live bytes than this, so
+    /// that they can be made to compact: see [`GroupOptions::group_limit`].
     #[must_use]
     pub fn group_limit(mut self, bytes: u64) -> Self {
         self.groups = self.groups.group_limit(bytes);
         self
     }
 
-    /// Starts a thread that calls [`RaftLog::purge`](super::RaftLog::purge) each time `bytes` were appended, and half a second
-    /// after groups were compacted or removed: see [`GroupOptions::purge_in_background`].
+    /// Starts a thread that calls [`RaftLog::purge`](super::RaftLog::purge) each time `bytes` were
+    /// appended, and half a second after groups were compacted or removed: see
+    /// [`GroupOptions::purge_in_background`].
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.groups = self.groups.purge_in_background(bytes);
         self
     }
 
-    /// Whether a log that has records, but none of a group, may be opened: see [`GroupOptions::allow_other_records`].
+    /// Whether a log that has records, but none of a group, may be opened: see
+    /// [`GroupOptions::allow_other_records`].
     #[must_use]
     pub fn allow_other_records(mut self, yes: bool) -> Self {
         self.groups = self.groups.allow_other_records(yes);
         self
     }
 
-    /// The options of the log below, with its owner.
+    /// The options of the underlying log, with the node id as its owner.
     pub(crate) fn below(&self) -> Result<Options> {
         let below = self.groups.below().clone();
         match self.node_id {
@@ -139,12 +144,12 @@ impl RaftOptions {
         }
     }
 
-    /// The options of the log of groups, with the owner of the log below.
+    /// The options of the `groups` layer, with the node id as the log's owner.
     pub(crate) fn groups(&self) -> Result<GroupOptions> {
         Ok(self.groups.clone().wal(self.below()?))
     }
 
-    /// Without a thread that purges.
+    /// Disables the background purge thread.
     pub(crate) fn without_background_purge(mut self) -> Self {
         self.groups = self.groups.without_background_purge();
         self
@@ -154,7 +159,7 @@ impl RaftOptions {
         Providers::new(self.snapshots, self.provider.as_ref().map(|provider| Arc::clone(&provider.0)))
     }
 
-    /// Bytes of snapshot data under one checksum; not 0.
+    /// The snapshot chunk size; an error if it is 0.
     pub(crate) fn checked_chunk(&self) -> Result<usize> {
         match self.snapshot_chunk {
             0 => Err(Error::Log(crate::Error::InvalidOptions {

@@ -1,11 +1,11 @@
-//! Drops the groups that need something unreadable, and no others: an entry ([`crate::groups::repair`]), or the
-//! snapshot that the group refers to.
+//! Repairs a Raft log by dropping only the groups that need a corrupt entry
+//! ([`crate::groups::repair`]) or a corrupt snapshot.
 //!
-//! What a group has besides entries (HardState, ConfState, applied index, the snapshot that it refers to) is in the
-//! summaries of segments, so an unreadable record of that kind costs nothing.
+//! A group's other state (HardState, ConfState, applied index, snapshot reference) is repeated in
+//! the segment summaries, so a corrupt record of that kind loses nothing.
 //!
-//! **A dropped replica must not continue under its old id**: it has acknowledged entries and given votes that are now
-//! forgotten. Remove it from the group, and add this node again under a new id.
+//! **A dropped replica must not rejoin under its old id**: it has lost acknowledged entries and
+//! votes. Remove it from the group, and add this node again under a new id.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -42,31 +42,31 @@ use crate::repair::{Layer, OfflineLog, Repaired};
 
 pub use crate::groups::repair::LostEntries;
 
-/// The files that a Raft log keeps beside its segments, its snapshots: a repair of the log copies them too.
+/// Describes the snapshot files of a Raft log, so that a repair includes them in its undo copies.
 #[must_use]
 pub fn files_beside_the_log() -> Layer {
     Layer { directory: snapshot::DIRECTORY.to_owned(), ending: snapshot::SUFFIX.to_owned() }
 }
 
-/// What dropping groups would do. Making a plan changes nothing.
+/// A plan for dropping the groups affected by corruption. Creating it changes nothing.
 #[derive(Debug)]
 pub struct DropPlan {
     disk: Arc<dyn Disk>,
     options: RaftOptions,
     damage: Damage,
-    /// Everything that does not verify, in segments and in snapshots.
+    /// All corruption found in segments and snapshots.
     problems: Vec<Corruption>,
     dropped: Vec<Dropped>,
     survivors: BTreeMap<u64, Recovered>,
 }
 
-/// A group that needs something unreadable. Everything else it has is dropped as well.
+/// A group that needs corrupt data. The whole group is dropped.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Dropped {
     /// The group.
     pub group: u64,
-    /// What is known about it.
+    /// Its last known state.
     pub state: Recovered,
     /// The unreadable entries that it needs, ascending.
     pub entries: Vec<LostEntries>,
@@ -87,19 +87,20 @@ pub struct LostSnapshot {
 }
 
 impl DropPlan {
-    /// Examines the Raft log in `disk` and determines which groups would be dropped. Takes no lock and changes
-    /// nothing. Uses the node id and the codecs of `options`.
+    /// Examines the Raft log in `disk` and determines which groups would be dropped. Takes no lock
+    /// and changes nothing. Uses the node id and the codecs of `options`.
     ///
     /// # Errors
-    /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot be determined: its
-    /// problem says why, and what else can be done. With `Corruption` when both slots of the superblock are damaged,
-    /// with `Io` when something cannot be read: copy the directory to a healthy device, and repair the copy. With
-    /// `OwnerMismatch` for another node's directory. [`Error::Incomplete`](super::Error::Incomplete) when a group
-    /// lacks something that is not damaged but missing, as after a cut; [`Error::Content`](super::Error::Content).
+    /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot
+    /// be determined; its problem gives the reason and the alternatives. With `Corruption` when
+    /// both slots of the superblock are corrupt. With `Io` when a read fails: copy the directory to
+    /// a healthy device, and repair the copy. With `OwnerMismatch` for another node's directory.
+    /// [`Error::Incomplete`](super::Error::Incomplete) when a group's data is missing rather than
+    /// corrupt, as after a truncation; [`Error::Content`](super::Error::Content).
     pub fn of(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<DropPlan> {
         let damage = Damage::of(disk, &options.below()?)?;
         for (id, contents) in &damage.groups {
-            check::verify_whole(*id, contents)?;
+            check::verify_complete(*id, contents)?;
         }
         let snapshots = lost_snapshots(disk, &damage)?;
         let mut plan = DropPlan {
@@ -124,13 +125,13 @@ impl DropPlan {
         Ok(plan)
     }
 
-    /// Whether no group would be dropped: nothing is damaged, or nothing that a group still needs.
+    /// Whether no group would be dropped, because no live data is corrupt.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.dropped.is_empty()
     }
 
-    /// Everything that does not verify, in segments and in the snapshots that groups refer to.
+    /// All corruption found in segments and in referenced snapshots.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
         &self.problems
@@ -142,33 +143,35 @@ impl DropPlan {
         &self.dropped
     }
 
-    /// The groups that would stay, with everything they have, and what is known about each.
+    /// The groups that would be kept intact, with their state.
     #[must_use]
     pub fn survivors(&self) -> &BTreeMap<u64, Recovered> {
         &self.survivors
     }
 
-    /// Whether an open accepts the log as it is, so that only reads of the damaged parts fail. That is so wherever groups can be
-    /// dropped one by one.
+    /// Whether the log opens without repair, so that only reads of the corrupt parts fail. This is
+    /// always true when groups can be dropped individually.
     #[must_use]
     pub fn opens_as_it_is(&self) -> bool {
         true
     }
 
-    /// Where the log ends. Dropping groups gives up nothing after the damage.
+    /// The end of the log. Dropping groups does not truncate the records after the corruption.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.damage.view.end_lsn()
     }
 
-    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new directory `repair-<n>`
-    /// in the log's directory, then removes the groups. [`undo`](crate::repair::undo) restores the earlier state, as
-    /// long as the log has not released anything that was not copied.
+    /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new
+    /// directory `repair-<n>` in the log's directory, then removes the groups.
+    /// [`undo`](crate::repair::undo) restores the earlier state, as long as the log has not
+    /// released anything that was not copied.
     ///
     /// # Errors
-    /// [`LogError::Locked`] beside a writer; [`LogError::Repair`] when the log has changed since the plan was made,
-    /// or `undo_dir` is in use: nothing was changed. [`LogError::Io`]: run it again, or undo it; nothing was changed
-    /// if the copies were not complete yet.
+    /// [`LogError::Locked`] while a writer has the log open; [`LogError::Repair`] when the log has
+    /// changed since the plan was made, or `undo_dir` is in use. In these cases nothing was
+    /// changed. After [`LogError::Io`], run the repair again or undo it; nothing was changed if the
+    /// undo copies were not complete yet.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
         let log = OfflineLog::lock(&self.disk)?;
         let again = DropPlan::of(&self.disk, &self.options)?;
@@ -181,7 +184,7 @@ impl DropPlan {
     }
 }
 
-/// The unreadable snapshots, by group. All others were read to their end.
+/// Verifies every referenced snapshot in full, and returns the corrupt ones by group.
 fn lost_snapshots(
     disk: &Arc<dyn Disk>,
     damage: &Damage,

@@ -1,15 +1,17 @@
-//! Answers that raft survives.
+//! `SafeStorage`: a `Storage` wrapper that keeps raft from panicking on storage errors.
 //!
-//! Raft 0.7.0 panics at an error of its storage that it has no use for. What it can take depends on what it asks for:
+//! raft 0.7.0 panics on any storage error that it does not expect. The answers that it tolerates
+//! depend on the request:
 //!
-//! | raft asks for | so an error becomes | and raft |
+//! | raft requests | an error is replaced by | so that raft |
 //! |---|---|---|
 //! | entries for a member | `LogTemporarilyUnavailable` | sends nothing |
-//! | committed entries | none | hands out nothing, or sees no configuration change among them |
+//! | committed entries | an empty list | applies nothing, and sees no configuration change |
 //! | a snapshot for a member | `SnapshotTemporarilyUnavailable` | sends nothing |
-//! | an index or a term, of a group that was removed | what it was at last | goes on |
+//! | an index or term of a removed group | the last value before the removal | continues |
 //!
-//! These answers are not true, so the error is remembered, and whoever entered raft must look for it before anything leaves.
+//! These answers are false, so the real error is recorded. The caller must check for it before it
+//! uses any of raft's output.
 
 use std::sync::OnceLock;
 
@@ -22,13 +24,14 @@ use super::storage::{GroupStorage, last, term_in};
 use crate::groups::protocol::Contents;
 use crate::util::mutant::mutant;
 
-/// A group as raft's `Storage`, at whose errors raft does not panic: for programs that drive `RawNode` themselves.
+/// A `Storage` for one group whose errors do not make raft panic. For applications that drive
+/// `RawNode` themselves.
 ///
-/// When something cannot be read, or the group was removed, raft gets an answer that lets it do nothing, and the error is kept.
-/// Look for it with [`SafeStorage::error`] after each call of `RawNode`. If there is one, the group's node is at its end:
-/// use nothing that it returned since, and drop it. All other groups go on.
+/// When a read fails or the group was removed, raft gets a harmless answer and the error is
+/// recorded. Check [`SafeStorage::error`] after each call of `RawNode`. If it is set, discard
+/// everything that the call returned, and drop the `RawNode`. Other groups are not affected.
 ///
-/// A [`Node`](super::Node) does this by itself.
+/// A [`Node`](super::Node) does this automatically.
 ///
 /// ```
 /// # use raft::eraftpb::ConfState;
@@ -52,7 +55,7 @@ pub struct SafeStorage {
 }
 
 impl SafeStorage {
-    /// This group, for a new `RawNode`.
+    /// Wraps a group for a new `RawNode`.
     #[must_use]
     pub fn new(group: GroupStorage) -> SafeStorage {
         SafeStorage { group, error: OnceLock::new() }
@@ -64,19 +67,20 @@ impl SafeStorage {
         &self.group
     }
 
-    /// The first error that raft did not see. It stays.
+    /// The first error that was hidden from raft. It is never cleared.
     #[must_use]
     pub fn error(&self) -> Option<&Error> {
         self.error.get()
     }
 
-    /// Keeps the error, and gives raft this answer.
-    fn instead<T>(&self, error: Error, answer: ::raft::Result<T>) -> ::raft::Result<T> {
+    /// Records the error, and returns `answer` to raft instead.
+    fn record_error<T>(&self, error: Error, answer: ::raft::Result<T>) -> ::raft::Result<T> {
         self.error.get_or_init(|| error);
         answer
     }
 
-    /// The group, also after its removal. In a process that did not open the log nobody may read it.
+    /// Locks the group for reading, even after its removal. Fails in a process that did not open
+    /// the log.
     fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         let group = self.group.read_last()?;
         if group.is_gone() {
@@ -87,7 +91,7 @@ impl SafeStorage {
 }
 
 impl Storage for SafeStorage {
-    /// An error is the result of `RawNode::new`.
+    /// Errors are passed through, because `RawNode::new` returns them.
     fn initial_state(&self) -> ::raft::Result<RaftState> {
         self.group.initial_state()
     }
@@ -99,16 +103,16 @@ impl Storage for SafeStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        // Only for a member can raft do without.
+        // Raft accepts "temporarily unavailable" only when it reads entries to send to a member.
         let for_member = context.can_async();
         let later = || Err(StorageError::LogTemporarilyUnavailable.into());
         match self.group.entries_for(low..high, max_size.into(), context) {
             Ok(Some(entries)) => Ok(entries),
             Ok(None) => later(),
-            // It sends a snapshot.
+            // Raft then sends a snapshot instead.
             Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
-            Err(e) if for_member => self.instead(e, later()),
-            Err(e) => mutant!(self.instead(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
+            Err(e) if for_member => self.record_error(e, later()),
+            Err(e) => mutant!(self.record_error(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
         }
     }
 
@@ -129,7 +133,7 @@ impl Storage for SafeStorage {
         match self.group.snapshot_for(request_index, to) {
             Ok(Some(snapshot)) => Ok(snapshot),
             Ok(None) => later(),
-            Err(e) => self.instead(e, later()),
+            Err(e) => self.record_error(e, later()),
         }
     }
 }

@@ -1,18 +1,19 @@
-//! Where a member of a group continues after a restart.
+//! Reconciles a group's log with its state machine before raft starts.
 //!
-//! The log and the state machine need not remember the same. A state machine in memory has only what was in its snapshot. One that
-//! is durable by itself may be ahead of the log's commit index, because a commit index alone needs no sync. raft is started with
-//! one number, `Config::applied`, and panics if it lies beyond the commit index. [`GroupStorage::start_from`] settles the rest:
+//! After a restart the two may be at different positions. An in-memory state machine has only its
+//! snapshot. A durable one may be ahead of the stored commit index, because a commit index alone is
+//! not synced. Raft takes one number, `Config::applied`, and panics if it is beyond the commit
+//! index. [`GroupStorage::start_from`] resolves the differences:
 //!
 //! ```text
-//!    compacted      ConfState holds from       applied             commit         last
+//!    compacted      ConfState index            applied             commit         last
 //!  ──────┼───────────────────┼────────────────────┼───────────────────┼─────────────┤
 //!        │                   └─ conf_changes ─────┘ └──── replayed ───┘
 //!        └ the lowest possible `applied`               the highest possible `applied` ┘
 //! ```
 //!
-//! What a state machine applied was committed, and the entry with that index and term is the only one there can be. So the commit
-//! index is raised to it, durably, before raft starts.
+//! An applied entry was committed, and its index and term identify it uniquely. It is therefore
+//! safe to raise the commit index to it, which is done durably before raft starts.
 
 use std::ops::Range;
 
@@ -21,10 +22,10 @@ use ::raft::eraftpb::{ConfState, Entry, EntryType};
 use super::error::{Error, Result};
 use super::storage::GroupStorage;
 
-/// Entries read at a time while configuration changes are looked for, in bytes.
+/// Bytes of entries read at a time when scanning for configuration changes.
 const CHUNK: u64 = 1 << 20;
 
-/// What a member of a group starts with; from [`GroupStorage::start_from`].
+/// The starting point for a member of a group, returned by [`GroupStorage::start_from`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Start {
@@ -32,16 +33,19 @@ pub struct Start {
     pub applied: u64,
     /// The indexes of the committed entries after it. Raft hands them out first.
     pub replayed: Range<u64>,
-    /// The index from which the stored ConfState holds. Raft starts with that ConfState, so a configuration change at or
-    /// below this index must not be applied again, although raft hands it out if it is among the replayed entries.
+    /// The index from which the stored ConfState holds. Raft starts with that ConfState, so a
+    /// configuration change at or below this index must not be applied again, although raft hands
+    /// it out if it is among the replayed entries.
     pub conf_state_index: u64,
-    /// The configuration changes that the state machine contains and the stored ConfState does not, ascending. Pass each to
-    /// `RawNode::apply_conf_change` before anything else, and store the resulting ConfState with the next batch.
+    /// The configuration changes that the state machine contains and the stored ConfState does not,
+    /// ascending. Pass each to `RawNode::apply_conf_change` before anything else, and store the
+    /// resulting ConfState with the next batch.
     pub conf_changes: Vec<Entry>,
 }
 
 impl Start {
-    /// Whether the ConfState that raft started with includes the configuration change at this index.
+    /// Whether the ConfState that raft started with includes the configuration change at this
+    /// index.
     #[must_use]
     pub fn includes_change(&self, index: u64) -> bool {
         index <= self.conf_state_index
@@ -49,25 +53,27 @@ impl Start {
 }
 
 impl GroupStorage {
-    /// Prepares the start of raft for a state machine that contains everything up to this entry; `(0, 0)` if it is empty. Raises
-    /// the stored commit index if the state machine is ahead of it; this is durable when the call returns.
+    /// Prepares the start of raft for a state machine that contains everything up to this entry;
+    /// `(0, 0)` if it is empty. Raises the stored commit index if the state machine is ahead of it;
+    /// this is durable when the call returns.
     ///
-    /// A state machine in memory starts with the snapshot that it was restored from. Give its index and term
-    /// (`Recovered::snapshot`), not `Recovered::applied`: entries in between would be missing. One that is durable by itself
-    /// gives what it stored with its data.
+    /// For an in-memory state machine, pass the index and term of the snapshot that it was restored
+    /// from (`Recovered::snapshot`), not `Recovered::applied`: the entries in between would be
+    /// skipped. For a durable state machine, pass the position that it stored with its data.
     ///
-    /// Store a ConfState before the applied index that includes its change, or in the same batch: changes up to the stored
-    /// applied index are taken to be in the stored ConfState.
+    /// Store a ConfState before the applied index that includes its change, or in the same batch:
+    /// changes up to the stored applied index are taken to be in the stored ConfState.
     ///
     /// # Errors
-    /// [`Error::AppliedOutOfRange`], [`Error::AppliedTermMismatch`] when log and state machine do not belong together;
-    /// [`Error::UnusableConfState`]; [`Error::NoSuchGroup`]; [`Error::Log`].
+    /// [`Error::AppliedOutOfRange`], [`Error::AppliedTermMismatch`] when log and state machine do
+    /// not belong together; [`Error::UnusableConfState`]; [`Error::NoSuchGroup`]; [`Error::Log`].
     pub fn start_from(&self, index: u64, term: u64) -> Result<Start> {
         let group = self.id();
         let found = self.read()?.term(index);
         let recovered = self.recovered();
         let lowest = recovered.first_index.saturating_sub(1);
-        // The commit index in the log may be older than what was applied. What was applied was durable here before.
+        // The stored commit index may lag the applied index, but every applied entry was durable in
+        // this log first.
         let highest = recovered.last_index;
         let Some(found) = found.filter(|_| (lowest..=highest).contains(&index)) else {
             return Err(Error::AppliedOutOfRange { group, index, lowest, highest });
@@ -105,8 +111,8 @@ impl GroupStorage {
     }
 }
 
-/// Whether raft can be started on a group with these members, which hold from `index` on. One that waits for its first
-/// snapshot has none.
+/// Checks that raft can start with this configuration, in effect from `index` on. An empty one is
+/// valid: the node is waiting for its first snapshot.
 pub(crate) fn check_members(group: u64, index: u64, members: &ConfState) -> Result<()> {
     match check_conf_state(members) {
         Err(why) if *members != ConfState::default() => Err(Error::UnusableConfState { group, index, why }),
@@ -116,7 +122,8 @@ pub(crate) fn check_members(group: u64, index: u64, members: &ConfState) -> Resu
 
 /// Whether raft can be started with this configuration; if not, the reason.
 ///
-/// raft 0.7.0 (`confchange::restore`, `Raft::restore`) panics if it cannot rebuild a ConfState exactly.
+/// raft 0.7.0 (`confchange::restore`, `Raft::restore`) panics if it cannot rebuild a ConfState
+/// exactly.
 pub(crate) fn check_conf_state(state: &ConfState) -> Result<(), &'static str> {
     let (voters, outgoing) = (state.get_voters(), state.get_voters_outgoing());
     let (learners, next) = (state.get_learners(), state.get_learners_next());

@@ -25,8 +25,9 @@ impl Hard {
         hs
     }
 
-    /// The HardState once a snapshot at `at` is in place: the snapshot's contents are committed, and its term has
-    /// been seen. A vote belongs to its term, so it is cleared when the term rises.
+    /// The HardState once a snapshot at `at` is in place: the snapshot's contents are committed,
+    /// and its term has been seen. A vote belongs to its term, so it is cleared when the term
+    /// rises.
     pub(crate) fn raised_to(self, at: Position) -> Self {
         Hard {
             term: self.term.max(at.term),
@@ -44,21 +45,21 @@ pub(crate) struct SnapshotRef {
     pub(crate) serial: u64,
 }
 
-/// Who makes a group's snapshots, and so what its compaction rests on.
+/// A group's snapshot policy, with the state that limits its compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Snapshots {
     /// Files beside the log; the newest, if there is one.
     Kept(Option<SnapshotRef>),
-    /// The state machine, which is durable by itself.
+    /// Created on demand by a durable state machine.
     OnDemand(Durable),
 }
 
-/// What is known of a state machine that is durable by itself.
+/// The recorded progress of a state machine with its own durable storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Durable {
-    /// It has durably applied everything up to here.
+    /// The last durably applied entry.
     pub(crate) applied: Position,
-    /// The snapshot that it is to install, or has installed, before the log does.
+    /// The snapshot that the state machine is installing, or has installed, ahead of the log.
     pub(crate) announced: Option<Position>,
 }
 
@@ -68,19 +69,21 @@ impl Default for Snapshots {
     }
 }
 
-/// What a replica that lost something it had acknowledged must have again before it votes (W16).
+/// The position that a replica must reach before it votes again, after it has lost acknowledged
+/// data (W16).
 ///
-/// It ends when the log is committed and durable up to `index`, or holds a committed entry of a term above `term`: the
-/// leader of that term was elected without this replica, so its log has everything that was committed before.
+/// The restriction ends when the log is committed and durable up to `index`, or holds a committed
+/// entry of a term above `term`. The leader of such a term was elected without this replica, so its
+/// log has every previously committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Forgotten {
     /// The index that must be reached.
     pub index: u64,
-    /// The term in which the loss was proved; the log's own if it was declared.
+    /// The term in which the loss was detected, or the replica's own term if the loss was declared.
     pub term: u64,
-    /// Whether the index is final. Until the next append of a leader it is only known to be too low or right.
+    /// Whether `index` is final. Until the next append from a leader, it is only a lower bound.
     pub is_final: bool,
 }
 
@@ -97,8 +100,8 @@ pub(crate) struct Fixed {
 
 impl Fixed {
     /// The state of a group whose log begins after this entry, without a snapshot of it.
-    pub(crate) fn behind(at: Position, policy: SnapshotPolicy) -> Self {
-        Fixed::default().restarted_from(at, policy.behind(at))
+    pub(crate) fn starting_after(at: Position, policy: SnapshotPolicy) -> Self {
+        Fixed::default().restarted_from(at, policy.starting_after(at))
     }
 
     /// The state of this group once it restarts from a snapshot.
@@ -116,24 +119,25 @@ impl Fixed {
     }
 }
 
-/// Who makes the snapshots of a group.
+/// How a group's snapshots are created and stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SnapshotPolicy {
-    /// The program saves snapshots of its state machine into files beside the log
-    /// ([`GroupStorage::save_snapshot`](super::GroupStorage::save_snapshot)); the log is compacted up to the newest.
-    /// For a state machine in memory.
+    /// The application saves snapshots into files beside the log
+    /// ([`GroupStorage::save_snapshot`](super::GroupStorage::save_snapshot)), and the log can be
+    /// compacted up to the newest one. For in-memory state machines.
     #[default]
     Kept,
-    /// The state machine is durable by itself, in a database of its own. No file is written. The log is compacted up
-    /// to what was reported as durably applied
-    /// ([`WriteBatch::set_durably_applied`](super::WriteBatch::set_durably_applied)), and a snapshot is made when a
-    /// member needs one ([`SnapshotProvider`](super::SnapshotProvider)).
+    /// The state machine has its own durable storage, and no snapshot file is written. The log can
+    /// be compacted up to the durably applied index
+    /// ([`WriteBatch::set_durably_applied`](super::WriteBatch::set_durably_applied)), and a
+    /// snapshot is created only when a member needs one
+    /// ([`SnapshotProvider`](super::SnapshotProvider)).
     OnDemand,
 }
 
 impl SnapshotPolicy {
-    /// For a group whose state machine has everything up to this entry.
-    pub(crate) fn behind(self, at: Position) -> Snapshots {
+    /// The initial snapshot state of a group whose state machine contains everything up to `at`.
+    pub(crate) fn starting_after(self, at: Position) -> Snapshots {
         match self {
             SnapshotPolicy::Kept => Snapshots::Kept(None),
             SnapshotPolicy::OnDemand => Snapshots::OnDemand(Durable { applied: at, announced: None }),
@@ -141,8 +145,9 @@ impl SnapshotPolicy {
     }
 }
 
-/// A configuration that was forced on a group by a recovery. The replica on which it was done remembers the last one; the entries
-/// are in every replica's log until they are compacted.
+/// A configuration forced on a group by a recovery from a lost quorum. The recovered replica keeps
+/// this record of its latest recovery; the recovery's entries are in every replica's log until they
+/// are compacted.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ForcedConf {
@@ -163,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_of_a_later_term_takes_the_vote_away() {
+    fn a_snapshot_of_a_later_term_clears_the_vote() {
         let hard = Hard { term: 4, vote: 2, commit: 10 };
         assert_eq!(hard.raised_to(Position { index: 20, term: 5 }), Hard { term: 5, vote: 0, commit: 20 });
         assert_eq!(hard.raised_to(Position { index: 20, term: 3 }), Hard { term: 4, vote: 2, commit: 20 });

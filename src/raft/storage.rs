@@ -1,7 +1,8 @@
-//! One group, as raft reads it.
+//! `GroupStorage`: the implementation of `raft::Storage` for one group.
 //!
-//! These methods answer from memory, except `entries` and `snapshot`, which read what they return and can encounter damage.
-//! Raft 0.7 panics at such an error: [`SafeStorage`](super::SafeStorage) is for that.
+//! All methods answer from memory, except `entries` and `snapshot`, which read from disk and can
+//! find corruption. raft 0.7 panics on such an error; [`SafeStorage`](super::SafeStorage) prevents
+//! that.
 
 use std::ops::{ControlFlow, Range};
 
@@ -12,7 +13,7 @@ use parking_lot::RwLockReadGuard;
 use super::check::compacted;
 use super::codec::{entry, fields};
 use super::error::{Error, Missing, Result};
-use super::fetch::{Fetch, Wanted};
+use super::fetch::{Fetch, FetchRange};
 use super::inner::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;
@@ -28,7 +29,8 @@ const CAPACITY: usize = 256;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// The last entry known to be applied; for `raft::Config::applied`. Entries after it are applied again.
+    /// The last entry known to be applied; for `raft::Config::applied`. Entries after it are
+    /// applied again.
     pub applied: u64,
     /// Its term.
     pub applied_term: u64,
@@ -50,18 +52,21 @@ pub struct Recovered {
     pub conf_state_index: u64,
     /// Index and term of the newest snapshot kept beside the log.
     pub snapshot: Option<(u64, u64)>,
-    /// Index and term up to which the state machine was reported as durably applied; `None` if snapshots are kept.
+    /// Index and term up to which the state machine was reported as durably applied; `None` if
+    /// snapshots are kept.
     pub durably_applied: Option<(u64, u64)>,
-    /// Index and term of a snapshot that was announced to a durable state machine, and that the log does not have.
+    /// Index and term of a snapshot that was announced to a durable state machine, and that the log
+    /// does not have.
     pub announced: Option<(u64, u64)>,
     /// The last recovery from a lost quorum that was done on this replica.
     pub forced_conf: Option<ForcedConf>,
-    /// What this replica must have again before it votes, if it lost something it had acknowledged.
+    /// Set if this replica has lost acknowledged data: the position it must reach before it votes
+    /// again.
     pub forgotten: Option<Forgotten>,
 }
 
 impl Forgotten {
-    /// For a replica that is known to lack something, whatever it is. It may have lacked something else before.
+    /// The state for a replica that was declared restored, merged with any earlier data-loss state.
     pub(super) fn declared(recovered: &Recovered) -> Forgotten {
         let (index, term) = recovered.forgotten.map_or((0, 0), |before| (before.index, before.term));
         Forgotten { index: recovered.commit.max(index), term: recovered.term.max(term), is_final: false }
@@ -69,7 +74,7 @@ impl Forgotten {
 }
 
 impl Recovered {
-    /// For a group whose fields were checked.
+    /// The group's fields must have been validated.
     pub(crate) fn of(contents: &Contents) -> Recovered {
         let state = contents.state();
         let Fixed { hard, applied, conf_index, snapshots, forgotten } = fields::fixed_of(state);
@@ -101,14 +106,15 @@ impl Recovered {
 
 /// A group of a [`RaftLog`](super::RaftLog); raft's `Storage`.
 ///
-/// A clone is another handle on the same group. Once the group is removed, its handles return [`Error::NoSuchGroup`]
-/// (or empty values where nothing can fail), even if the id is used again. In a process that did not open the log
-/// they return [`OtherProcess`](crate::Error::OtherProcess).
+/// A clone is another handle on the same group. Once the group is removed, its handles return
+/// [`Error::NoSuchGroup`] (or empty values where nothing can fail), even if the id is used again.
+/// In a process that did not open the log they return [`OtherProcess`](crate::Error::OtherProcess).
 #[derive(Clone, Debug)]
 pub struct GroupStorage {
     shared: RaftShared,
     group: Group,
-    /// Whether entries may be read by the log's thread: the caller must call `RawNode::on_entries_fetched` then.
+    /// Whether entries may be fetched asynchronously. The caller must then call
+    /// `RawNode::on_entries_fetched`.
     fetches: bool,
 }
 
@@ -117,7 +123,7 @@ impl GroupStorage {
         GroupStorage { shared, group, fetches: false }
     }
 
-    /// For a node: entries that may not be in memory are read by the log's thread.
+    /// A handle for a `Node`, which fetches cold entries asynchronously.
     pub(crate) fn fetching(&self) -> GroupStorage {
         GroupStorage { fetches: true, ..self.clone() }
     }
@@ -132,10 +138,10 @@ impl GroupStorage {
         &self.shared
     }
 
-    /// What a node needs to start with this group.
+    /// The stored state that a node needs to start this group.
     #[must_use]
     pub fn recovered(&self) -> Recovered {
-        self.here().map_or_else(|| Recovered::of(&Contents::default()), |group| Recovered::of(&group))
+        self.try_read().map_or_else(|| Recovered::of(&Contents::default()), |group| Recovered::of(&group))
     }
 
     /// The earlier name of [`GroupStorage::recovered`].
@@ -149,50 +155,54 @@ impl GroupStorage {
     /// The HardState.
     #[must_use]
     pub fn hard_state(&self) -> HardState {
-        self.here().map_or_else(HardState::default, |group| fields::fixed_of(group.state()).hard.to_raft())
+        self.try_read()
+            .map_or_else(HardState::default, |group| fields::fixed_of(group.state()).hard.to_raft())
     }
 
     /// The members.
     #[must_use]
     pub fn conf_state(&self) -> ConfState {
-        self.here().map_or_else(ConfState::default, |group| fields::checked_conf_of(group.state()))
+        self.try_read().map_or_else(ConfState::default, |group| fields::checked_conf_of(group.state()))
     }
 
     /// Index and term of the last entry known to be applied.
     #[must_use]
     pub fn applied(&self) -> (u64, u64) {
-        let applied = self.here().map(|group| fields::fixed_of(group.state()).applied).unwrap_or_default();
+        let applied =
+            self.try_read().map(|group| fields::fixed_of(group.state()).applied).unwrap_or_default();
         (applied.index, applied.term)
     }
 
-    /// Index and term up to which the state machine was reported as durably applied; `None` if snapshots are kept.
+    /// Index and term up to which the state machine was reported as durably applied; `None` if
+    /// snapshots are kept.
     #[must_use]
     pub fn durably_applied(&self) -> Option<(u64, u64)> {
-        match fields::fixed_of(self.here()?.state()).snapshots {
+        match fields::fixed_of(self.try_read()?.state()).snapshots {
             Snapshots::OnDemand(durable) => Some((durable.applied.index, durable.applied.term)),
             Snapshots::Kept(_) => None,
         }
     }
 
-    /// Who makes the group's snapshots.
+    /// The group's snapshot policy.
     #[must_use]
     pub fn snapshot_policy(&self) -> SnapshotPolicy {
-        match self.here().map(|group| fields::fixed_of(group.state()).snapshots) {
+        match self.try_read().map(|group| fields::fixed_of(group.state()).snapshots) {
             Some(Snapshots::OnDemand(_)) => SnapshotPolicy::OnDemand,
             Some(Snapshots::Kept(_)) | None => SnapshotPolicy::Kept,
         }
     }
 
-    /// The last index whose entry is on the device together with all before it; at most the last index. It is 0 while
-    /// a snapshot that replaced the log is not durable itself.
+    /// The highest index up to which all entries are durable; at most the last index. It is 0 while
+    /// a snapshot that replaced the log is not yet durable.
     #[must_use]
     pub fn durable_index(&self) -> u64 {
         let durable = self.shared.wal().durable_lsn();
-        self.here().map_or(0, |group| group.durable_end(durable).saturating_sub(1))
+        self.try_read().map_or(0, |group| group.durable_end(durable).saturating_sub(1))
     }
 
-    /// Saves a snapshot of the application's state at an applied index; it is durable when this returns. Older
-    /// snapshots of the group are removed. Afterwards the log can be compacted up to `index`.
+    /// Saves a snapshot of the application's state at an applied index; it is durable when this
+    /// returns. Older snapshots of the group are removed. Afterwards the log can be compacted up to
+    /// `index`.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotBeyondApplied`],
@@ -203,8 +213,8 @@ impl GroupStorage {
         sink.finish()
     }
 
-    /// Starts a snapshot of the application's state at an applied index, written piece by piece; for one that does
-    /// not or should not fit into memory. [`SnapshotSink::finish`] makes it durable and the group's newest.
+    /// Starts a streamed snapshot of the application's state at an applied index, for data too
+    /// large to hold in memory. [`SnapshotSink::finish`] makes it durable and the group's newest.
     ///
     /// # Errors
     /// As [`GroupStorage::save_snapshot`]; nothing is changed.
@@ -213,28 +223,31 @@ impl GroupStorage {
         SnapshotSink::begin(&self.shared, &self.group, index, conf_state)
     }
 
-    /// Starts receiving a leader's snapshot whose data comes piece by piece, separately from the message with this
-    /// metadata. [`WriteBatch::ready_received`](super::WriteBatch::ready_received) installs the result.
+    /// Starts receiving a leader's snapshot whose data is streamed separately from the message with
+    /// this metadata. [`WriteBatch::ready_received`](super::WriteBatch::ready_received) installs
+    /// the result.
     ///
     /// # Errors
-    /// As [`WriteBatch::install_snapshot`](super::WriteBatch::install_snapshot); nothing is changed.
+    /// As [`WriteBatch::install_snapshot`](super::WriteBatch::install_snapshot); nothing is
+    /// changed.
     pub fn snapshot_receiver(&self, metadata: &SnapshotMetadata) -> Result<SnapshotReceiver> {
         self.shared.check_opener()?;
         SnapshotReceiver::begin(&self.shared, &self.group, metadata)
     }
 
-    /// Completes the installation of a snapshot that a crash interrupted: the state machine, which is durable by itself,
-    /// has it, and the log does not. Returns whether there was something to complete. To be called at start with the
-    /// position and the members that the state machine has; a [`Node`](super::Node) does so.
+    /// Completes a snapshot installation that a crash interrupted after a durable state machine had
+    /// installed the snapshot and before the log had. Returns whether there was anything to
+    /// complete. Call it at start with the state machine's position and configuration; a
+    /// [`Node`](super::Node) does so automatically.
     ///
-    /// The log then begins after the snapshot, exactly as if it had not been interrupted. Term and vote stay, unless the
-    /// snapshot's term is higher.
+    /// The log then begins after the snapshot, exactly as if it had not been interrupted. Term and
+    /// vote stay, unless the snapshot's term is higher.
     ///
     /// # Errors
-    /// [`Error::SnapshotNotAnnounced`] for a state machine that is ahead of the log without a snapshot having been
-    /// announced: then the log lost entries, and this node must not take part with it: see
-    /// [what to do](crate::guide::slow_disk#acknowledged-entries-are-gone).
-    /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::Log`].
+    /// [`Error::SnapshotNotAnnounced`] if the state machine is ahead of the log and no snapshot was
+    /// announced. The log has then lost entries, and this node must not rejoin with it: see [what
+    /// to do](crate::guide::slow_disk#acknowledged-entries-are-gone). [`Error::NoSuchGroup`],
+    /// [`Error::EmptyConfState`], [`Error::Log`].
     pub fn finish_snapshot(&self, metadata: &SnapshotMetadata) -> Result<bool> {
         let group = self.read()?;
         let Snapshots::OnDemand(durable) = fields::fixed_of(group.state()).snapshots else {
@@ -259,10 +272,11 @@ impl GroupStorage {
         Ok(true)
     }
 
-    /// The newest snapshot, to be read piece by piece; `None` if the group has none.
+    /// Opens the newest snapshot for streaming. `None` if the group has none.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened, or its header is damaged.
+    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened, or its header is
+    /// corrupt.
     pub fn snapshot_source(&self) -> Result<Option<SnapshotSource>> {
         loop {
             let Some(file) = self.snapshot_ref()? else { return Ok(None) };
@@ -275,10 +289,11 @@ impl GroupStorage {
         }
     }
 
-    /// The newest snapshot with its data, for restoring the state machine at start; `None` if the group has none.
+    /// The newest snapshot with its data, for restoring the state machine at start; `None` if the
+    /// group has none.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be read or is damaged.
+    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be read or is corrupt.
     pub fn snapshot_data(&self) -> Result<Option<Snapshot>> {
         let Some(mut source) = self.snapshot_source()? else { return Ok(None) };
         let mut snapshot = Snapshot::default();
@@ -293,7 +308,7 @@ impl GroupStorage {
     }
 
     /// The group, for methods that cannot fail: `None` in a process that did not open the log.
-    fn here(&self) -> Option<RwLockReadGuard<'_, Contents>> {
+    fn try_read(&self) -> Option<RwLockReadGuard<'_, Contents>> {
         self.group.read_last().ok()
     }
 
@@ -301,7 +316,7 @@ impl GroupStorage {
         Ok(self.group.read()?)
     }
 
-    /// The group; one that was removed as it was last.
+    /// Locks the group for reading. A removed group shows its last state.
     pub(super) fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
         Ok(self.group.read_last()?)
     }
@@ -316,8 +331,8 @@ impl GroupStorage {
         collect(&self.group, range, max_size)
     }
 
-    /// Entries for raft, which may ask for those in the log. For a [`Node`](super::Node) they are read by a thread of the
-    /// log if they may not be in memory and raft can wait: `None` until they are here.
+    /// Reads entries for raft. For a [`Node`](super::Node), cold entries are fetched asynchronously
+    /// if raft allows it, and the result is `None` until they have arrived.
     pub(super) fn entries_for(
         &self,
         range: Range<u64>,
@@ -335,29 +350,29 @@ impl GroupStorage {
         let is_cold = self.fetches && context.can_async() && !group.are_recent(&range);
         drop(group);
         if is_cold {
-            let wanted = Wanted { group: id, low: range.start, high: range.end, max_size };
+            let wanted = FetchRange { group: id, low: range.start, high: range.end, max_size };
             return self.fetch(wanted, context);
         }
         self.collect(range, max_size).map(Some)
     }
 
-    /// Entries that the log's thread has read; `None` while it has not.
-    fn fetch(&self, wanted: Wanted, context: GetEntriesContext) -> Result<Option<Vec<Entry>>> {
+    /// Returns entries from the fetch thread, or `None` while they are still being read.
+    fn fetch(&self, wanted: FetchRange, context: GetEntriesContext) -> Result<Option<Vec<Entry>>> {
         let group = self.group.clone();
-        let term = |index| self.here()?.term(index);
-        let read = move || collect_beside_writer(&group, wanted);
+        let term = |index| self.try_read()?.term(index);
+        let read = move || collect_concurrently(&group, wanted);
         let fetched = self.shared.fetcher().map(|fetcher| fetcher.fetch(wanted, context, term, read));
         match fetched {
-            Some(Fetch::Here(entries)) => Ok(Some(entries)),
-            Some(Fetch::Later) => Ok(None),
-            Some(Fetch::ReadItYourself) | None => {
+            Some(Fetch::Ready(entries)) => Ok(Some(entries)),
+            Some(Fetch::Pending) => Ok(None),
+            Some(Fetch::ReadSynchronously) | None => {
                 self.collect(wanted.low..wanted.high, wanted.max_size).map(Some)
             }
         }
     }
 }
 
-/// What raft starts with.
+/// The HardState and ConfState that raft starts with.
 pub(super) fn initial_state_of(group: &Contents) -> RaftState {
     let hard = fields::fixed_of(group.state()).hard;
     RaftState::new(hard.to_raft(), fields::checked_conf_of(group.state()))
@@ -375,10 +390,10 @@ pub(super) fn term_in(group: &Contents, index: u64) -> ::raft::Result<u64> {
     Ok(group.term(index).ok_or(missing)?)
 }
 
-/// Entries that were in the log when they were asked for, read while the group may be written to. None if they are no longer
-/// its: they were compacted, or another leader has replaced them.
-fn collect_beside_writer(group: &Group, wanted: Wanted) -> Result<Vec<Entry>> {
-    // Logs with the same last entry have the same before it.
+/// Reads entries while the group may be written concurrently. Returns an empty list if they were
+/// compacted or overwritten by another leader since the request.
+fn collect_concurrently(group: &Group, wanted: FetchRange) -> Result<Vec<Entry>> {
+    // By log matching, comparing the last entry of the range is enough.
     let last_of = |group: &Contents| {
         let end = wanted.high.min(group.end_index());
         let is_there = !group.is_gone() && (group.first_index()..end).contains(&wanted.low);
@@ -412,8 +427,8 @@ fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Ve
     })
 }
 
-/// Selects the entries that raft wants, counted as in `util.rs`, `limit_size`: always the first, then as long as the
-/// sum of their protobuf sizes stays within the limit.
+/// Selects the entries that raft wants, counted as in `util.rs`, `limit_size`: always the first,
+/// then as long as the sum of their protobuf sizes stays within the limit.
 #[derive(Debug)]
 struct SizeLimit {
     max: u64,
@@ -440,8 +455,8 @@ impl Storage for GroupStorage {
         Ok(initial_state_of(&*self.read()?))
     }
 
-    /// `Compacted` below the first index. A `high` beyond the last index plus one violates the caller's contract and
-    /// returns `Unavailable`. Entries are read immediately.
+    /// `Compacted` below the first index. A `high` beyond the last index plus one violates the
+    /// caller's contract and returns `Unavailable`. Entries are read immediately.
     fn entries(
         &self,
         low: u64,
@@ -469,9 +484,10 @@ impl Storage for GroupStorage {
         Ok(last(&*self.read()?).index)
     }
 
-    /// The newest kept snapshot, or one made on demand ([`SnapshotProvider`](super::SnapshotProvider)).
-    /// `SnapshotTemporarilyUnavailable` without a snapshot, or with one below `request_index`: the application must save one
-    /// first ([`GroupStorage::save_snapshot`]), or is making it; raft asks again.
+    /// The newest kept snapshot, or one made on demand
+    /// ([`SnapshotProvider`](super::SnapshotProvider)). `SnapshotTemporarilyUnavailable` without a
+    /// snapshot, or with one below `request_index`: the application must save one first
+    /// ([`GroupStorage::save_snapshot`]), or is making it; raft asks again.
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
         Ok(self.snapshot_for(request_index, to)?.ok_or(StorageError::SnapshotTemporarilyUnavailable)?)
     }
@@ -493,9 +509,10 @@ mod tests {
         e
     }
 
-    /// A thread reads for a node that has lost its leadership, or has compacted its log, since it asked.
+    /// A thread reads for a node that has lost its leadership, or has compacted its log, since it
+    /// asked.
     #[test]
-    fn entries_that_are_no_longer_the_logs_are_no_error() {
+    fn fetching_compacted_or_overwritten_entries_is_not_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let log = RaftOptions::new().wal(Options::new().mmap(false)).open(dir.path()).unwrap();
         let group = log.create_group(1, ConfState::default()).unwrap();
@@ -506,7 +523,7 @@ mod tests {
         };
         append(&(1..=50).map(|index| entry(index, 1)).collect::<Vec<_>>());
         let read = |low| {
-            collect_beside_writer(&group.group, Wanted { group: 1, low, high: 51, max_size: None })
+            collect_concurrently(&group.group, FetchRange { group: 1, low, high: 51, max_size: None })
                 .map(|entries| entries.len())
         };
         assert_eq!(read(41).unwrap(), 10);
@@ -518,7 +535,7 @@ mod tests {
         batch.purge(1, Position { index: 42, term: 1 }).unwrap();
         groups.commit(batch).unwrap();
         assert_eq!((read(41).unwrap(), read(43).unwrap()), (0, 3));
-        // What is damaged is an error.
+        // Corruption is still an error.
         let lsn = group.read().unwrap().lsn(44).unwrap();
         let first = log.wal().segments()[0].first_lsn;
         let mut file = std::fs::File::options().write(true).open(log.wal().file_at(lsn)).unwrap();

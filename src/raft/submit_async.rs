@@ -1,4 +1,4 @@
-//! A submit that is awaited.
+//! The future for submitting a Raft batch asynchronously.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use super::error::Result;
 use super::inner::RaftShared;
 use crate::{Flush, Ticket};
 
-/// A submit that is awaited; made by [`RaftLog::submit_async`](super::RaftLog::submit_async).
+/// The future returned by [`RaftLog::submit_async`](super::RaftLog::submit_async).
 #[derive(Debug)]
 #[must_use = "nothing is submitted unless this is awaited"]
 pub struct Submitting {
@@ -23,7 +23,7 @@ impl Submitting {
         Submitting { shared, to_log }
     }
 
-    /// Gives up: the batch, unless it was submitted.
+    /// Cancels the submission. Returns the batch, unless it was already submitted.
     #[must_use]
     pub fn into_batch(self) -> Option<WriteBatch> {
         self.to_log.into_batch()

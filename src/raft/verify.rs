@@ -1,14 +1,14 @@
-//! Verifies a Raft log without opening it: everything that [`seawall::verify`](crate::inspect::verify) checks, and what the
-//! groups need in addition.
+//! Verifies a Raft log without opening it: all checks of [`seawall::verify`](crate::verify), plus
+//! groups and snapshots.
 //!
-//! | finding | source |
+//! | finding | detected by |
 //! |---|---|
-//! | damage in the log | [`crate::inspect::verify`] |
-//! | an incomplete group, as after a cut | the groups, built as an open would build them |
-//! | a snapshot that a group refers to, missing or damaged | reading it to its end; an open reads only the beginning |
+//! | corruption in the log | [`crate::verify`] |
+//! | an incomplete group, as after a truncation | replaying the groups as an open would |
+//! | a missing or corrupt snapshot that a group references | reading the whole file |
 //!
-//! The verdicts correspond to [`RaftOptions::open`] as those of a plain log do to its open: what it calls whole can
-//! be opened and read to the end, and what an open would refuse, it calls damaged.
+//! The verdict predicts [`RaftOptions::open`], as it does for a plain log: a log reported as intact
+//! can be opened and read to the end, and a log that an open would reject is reported as damaged.
 
 use std::fmt;
 use std::path::Path;
@@ -28,11 +28,11 @@ use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct RaftVerifyReport {
-    /// The result for the log itself. Foreign files in `snapshots` are included in its list.
+    /// The result for the log itself. Its list of unrecognized files includes those in `snapshots`.
     pub log: VerifyReport,
     /// Number of groups, complete or not.
     pub groups: usize,
-    /// Number of snapshots that verify to their end.
+    /// Number of snapshots that passed all checksums.
     pub snapshots: usize,
     /// Problems of groups and of the snapshots that they refer to.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
@@ -57,8 +57,8 @@ impl fmt::Display for RaftVerifyReport {
     }
 }
 
-/// Reads and verifies everything in the Raft log in `dir`, also beside a running writer. Takes no lock and changes
-/// nothing.
+/// Reads and verifies everything in the Raft log in `dir`. Takes no lock and changes nothing, so it
+/// can run while a writer has the log open.
 ///
 /// # Errors
 /// As [`crate::verify`].
@@ -66,8 +66,8 @@ pub fn verify(dir: impl AsRef<Path>) -> Result<RaftVerifyReport> {
     verify_on(&open_log(dir.as_ref())?, &RaftOptions::new(), |_| {})
 }
 
-/// Like [`verify`], for a directory on the given disk, with reports of the progress in the log, which is most of the
-/// work. Uses the node id and the codecs of `options`.
+/// Like [`verify`], for a directory on the given disk, with reports of the progress in the log,
+/// which is most of the work. Uses the node id and the codecs of `options`.
 ///
 /// # Errors
 /// As [`verify`]; `OwnerMismatch` for another node's directory.
@@ -104,7 +104,7 @@ impl Problem for Error {
     }
 }
 
-/// Files among the snapshots with a name that no snapshot has.
+/// The files in the snapshot directory that are not snapshots.
 fn foreign(disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
     let path = disk.path().join(snapshot::DIRECTORY);
     let directory = match disk.open_dir(snapshot::DIRECTORY) {

@@ -1,5 +1,5 @@
-//! Reads the Raft groups of a log without opening it: no lock, no change, also beside a running writer. See
-//! [`GroupView`], which builds the groups.
+//! `RaftView`: read-only inspection of a log's Raft groups, without a lock and even while a writer
+//! is running. Built on [`GroupView`].
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::groups::protocol::{Contents, Kind};
 use crate::io::Disk;
 use crate::{Label, LogView, RecordHead};
 
-/// The groups of a log at one moment.
+/// A point-in-time view of the groups in a log.
 #[derive(Debug)]
 pub struct RaftView {
-    /// Their fields were checked.
+    /// Only groups whose fields were validated.
     groups: GroupView,
 }
 
@@ -27,15 +27,16 @@ impl RaftView {
     /// The groups of this log. Reads the headers of all its records.
     ///
     /// # Errors
-    /// As [`RaftOptions::open`](super::RaftOptions::open), except for the lock and the snapshot files, which are not
-    /// examined.
+    /// As [`RaftOptions::open`](super::RaftOptions::open), except for the lock and the snapshot
+    /// files, which are not examined.
     pub fn of(log: &LogView) -> Result<RaftView> {
         let (view, incomplete) = RaftView::with_incomplete(log)?;
         incomplete.into_iter().next().map_or(Ok(view), Err)
     }
 
-    /// Like [`RaftView::of`], for a log with possible gaps, such as one after a repair cut: the complete groups, and
-    /// for each of the others an error that says what it lacks. An open refuses a log with such a group.
+    /// Like [`RaftView::of`], for a log that may have gaps, such as one truncated by a repair.
+    /// Returns the complete groups, and an error for each incomplete one. An open rejects a log
+    /// with an incomplete group.
     ///
     /// # Errors
     /// As [`RaftView::of`], except for [`Error::Incomplete`].
@@ -50,9 +51,10 @@ impl RaftView {
         }
     }
 
-    /// Like [`RaftView::of`], for a damaged log ([`LogView::open_damaged`]), skipping what cannot be read: the groups
-    /// as far as they can be known, and all problems, damage first. A good footer describes what its segment held;
-    /// after damage in any other segment, a group may be older than it was.
+    /// Like [`RaftView::of`], for a corrupt log ([`LogView::open_damaged`]). Skips unreadable
+    /// records, and returns the groups as far as they can be reconstructed, with all problems,
+    /// corruption first. An intact footer describes its whole segment; after corruption in a
+    /// segment without one, a group's state may be stale.
     ///
     /// # Errors
     /// As [`RaftView::of`], except for problems of the log and its groups.
@@ -71,10 +73,10 @@ impl RaftView {
         Ok((view, wrong))
     }
 
-    /// Removes the groups whose fields cannot be interpreted and, if `whole` is set, those that raft could not be
-    /// started with; returns the problems too.
+    /// Removes the groups whose fields cannot be interpreted and, if `whole` is set, those that
+    /// raft could not be started with; returns the problems too.
     fn checked(mut groups: GroupView, whole: bool) -> (RaftView, Vec<Error>) {
-        let wrong = |(id, contents)| check::verify_whole(id, contents).err().map(|e| (id, e));
+        let wrong = |(id, contents)| check::verify_complete(id, contents).err().map(|e| (id, e));
         let wrong: Vec<(u64, Error)> = groups.contents().filter_map(wrong).collect();
         for (id, e) in &wrong {
             if whole || matches!(e, Error::Content { .. }) {
@@ -90,7 +92,7 @@ impl RaftView {
         self.groups.groups()
     }
 
-    /// What a node would start this group with.
+    /// The state that a node would start this group with.
     #[must_use]
     pub fn recovered(&self, group: u64) -> Option<Recovered> {
         self.groups.get(group).map(Recovered::of)
@@ -107,8 +109,8 @@ impl RaftView {
         self.groups.contents().filter_map(of).collect()
     }
 
-    /// The groups that refer to a snapshot whose file is missing in this directory, or does not begin as it must, each with the
-    /// error.
+    /// The groups whose snapshot file is missing from this directory or has an invalid header, each
+    /// with its error.
     ///
     /// # Errors
     /// `Io` when the directory of snapshots cannot be opened.
@@ -124,8 +126,9 @@ impl RaftView {
         self.groups.is_live(record)
     }
 
-    /// What a record with this label and payload says about its group, as a person reads it: "entry 2756, term 5" or "HardState: term 5, vote
-    /// 2, commit 2755"; and the command in it, if it is an entry of a program. `None` if the record is not one of groups.
+    /// Describes a record for humans, for example "entry 2756, term 5" or "HardState: term 5, vote
+    /// 2, commit 2755". Also returns the entry's data, if the record is an entry. `None` if the
+    /// record does not belong to a group.
     #[must_use]
     pub fn describe(label: Label, payload: &[u8]) -> Option<(String, &[u8])> {
         let Label { sequence: index, extra: term, .. } = label;
@@ -133,7 +136,7 @@ impl RaftView {
         let about = GroupView::describe(label)?;
         let said = match Kind::of(label)? {
             Kind::Entry(kind) | Kind::Relocated(kind) => {
-                let data = entry::data_in(kind, payload).unwrap_or(payload);
+                let data = entry::data_of_payload(kind, payload).unwrap_or(payload);
                 let what = if entry::is_change(kind) { ", a change of members" } else { "" };
                 return Some((format!("{about}{what}"), data));
             }

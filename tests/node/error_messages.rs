@@ -72,8 +72,7 @@ fn configurations_that_cannot_work() -> Vec<Met> {
         met(
             started(NodeConfig::new(1).max_inflight_messages(usize::MAX)),
             format!(
-                "group 7: invalid node configuration: max_inflight_messages {} is above 16777216: raft makes room for as \
-                 many, for each member",
+                "group 7: invalid node configuration: max_inflight_messages {} is above 16777216: raft preallocates that many slots for each member",
                 usize::MAX
             ),
         ),
@@ -114,8 +113,10 @@ fn a_group_that_is_driven_already() -> Vec<Met> {
     let second = Node::new(NodeConfig::new(1), group.clone());
     one.node().campaign().unwrap();
     assert!(one.node().is_leader() || one.node().status().term > 0);
-    let refused =
-        met(second.unwrap_err(), "group 7: a node drives it already. Drop that one first, or use it");
+    let refused = met(
+        second.unwrap_err(),
+        "group 7: another node is already driving it. Drop that node first, or use it",
+    );
     // Another group is not affected; and after the first node was dropped, this one can be driven.
     let other = one.log().create_group(GROUP + 1, ConfState::from((vec![1], vec![]))).unwrap();
     drop(Node::new(NodeConfig::new(1), other).unwrap());
@@ -268,7 +269,7 @@ fn messages_that_are_refused() -> Vec<Met> {
             ahead,
             "group 7: leader 1 has proof that this node stored entries up to 5, but its log ends at 0: \
              acknowledged entries are gone. It neither votes nor campaigns until it has them again. Find \
-             out what happened to its directory; best remove this node from the group and add it again \
+             out what happened to its directory; preferably remove this node from the group and add it again \
              under a new id",
         ),
     ]
@@ -324,19 +325,18 @@ fn a_node_that_has_forgotten() -> Vec<Met> {
             told,
             "group 7: node 1 has proof that this node took part in term 5, but its log knows only term 0: \
              acknowledged entries or votes are gone. It neither votes nor campaigns until it has caught up \
-             with a leader. Find out what happened to its directory; best remove this node from the group \
+             with a leader. Find out what happened to its directory; preferably remove this node from the group \
              and add it again under a new id",
         ),
         met(
             two.node().campaign().unwrap_err(),
-            "group 7: this node has lost what it acknowledged in term 6 or before: it neither votes nor \
+            "group 7: this node has lost data it acknowledged in term 6 or before: it neither votes nor \
              campaigns until its log, which ends at 0, has index 5 again. Let a leader bring it up to \
              date, or remove it from the group and add it again under a new id",
         ),
         met(
             Member::new(1, &[1], &[]).start(NodeConfig::new(1).restored_from_backup()).unwrap_err(),
-            "group 7: invalid node configuration: restored_from_backup needs another voter that has not \
-             forgotten, and this node is the only one; start it without",
+            "group 7: invalid node configuration: restored_from_backup needs another voter that has not lost data, but this node is the only voter; start it without",
         ),
     ]
 }
@@ -423,7 +423,7 @@ fn poisoned() -> (Member, Proposal, String) {
     let said = format!(
         "group 7: the node has failed and is inactive: the log is poisoned: fdatasync DIR/{name} failed \
          earlier ({}). What was acknowledged is safe; close the log, find the cause, and open it again. \
-         When that is mended, start it again",
+         Fix the cause, then restart it",
         words(5)
     );
     (one, open, said)
@@ -439,7 +439,7 @@ fn a_log_that_something_else_writes_to() -> Vec<Met> {
     one.log().commit(batch).unwrap();
     let NodeError::Failed { cause, .. } = one.node().tick().unwrap_err() else { panic!("not failed") };
     let expected = format!(
-        "group 7: its log ends at {}, and this node had left it at {last}: something else writes to it. Let only the node \
+        "group 7: its log ends at {}, and this node last wrote index {last}: something else writes to it. Let only the node \
          write entries and snapshots of its group",
         last + 1
     );

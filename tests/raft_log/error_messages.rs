@@ -85,7 +85,7 @@ fn entries_that_do_not_fit() -> Vec<Met> {
         ),
         met(
             refused(|b| b.append(7, &[entry(41, 2)])),
-            "group 7: entry 41 has term 2, but the one before it has 3. Terms must never fall: reject \
+            "group 7: entry 41 has term 2, but the one before it has 3. Terms must not decrease: reject \
              the message that contained it",
         ),
         met(
@@ -100,12 +100,12 @@ fn hard_states_that_fall_or_run_ahead() -> Vec<Met> {
     vec![
         met(
             refused(|b| b.set_hard_state(7, &hard(2, 2, 25))),
-            "group 7: HardState term 2 is below the stored 3. Terms must never fall: store the \
+            "group 7: HardState term 2 is below the stored 3. Terms must not decrease: store the \
              HardStates in raft's order",
         ),
         met(
             refused(|b| b.set_hard_state(7, &hard(3, 2, 24))),
-            "group 7: HardState commit 24 is below the stored 25. It must never fall: store the \
+            "group 7: HardState commit 24 is below the stored 25. It must not decrease: store the \
              HardStates in raft's order",
         ),
         met(
@@ -128,7 +128,7 @@ fn states_of_the_state_machine_out_of_order() -> Vec<Met> {
         ),
         met(
             refused(|b| b.set_applied(7, 19, 2)),
-            "group 7: applied 19 is below the stored 20. It must never fall: report what is applied in order",
+            "group 7: applied 19 is below the stored 20. It must not decrease: report what is applied in order",
         ),
         met(
             refused(|b| b.set_applied(7, 22, 2)),
@@ -168,13 +168,13 @@ fn the_other_kind_of_state_machine() -> Vec<Met> {
     vec![
         met(
             kept,
-            "group 7: its snapshots are kept beside the log: save one with `save_snapshot`, or turn to a state machine that is \
-             durable by itself with `snapshots_on_demand`",
+            "group 7: its snapshots are kept beside the log: save one with `save_snapshot`, or switch to a durable \
+         state machine with `snapshots_on_demand`",
         ),
         met(
             node.group(7).save_snapshot(20, conf(&[1]), b"").unwrap_err(),
             "group 7: its snapshots are made on demand, and none is kept beside the log: report what is durably applied, answer \
-             with a `SnapshotProvider`, or turn to files with `keep_snapshots`",
+             with a `SnapshotProvider`, or switch to files with `keep_snapshots`",
         ),
         met(
             batch.compact(7, 19).unwrap_err(),

@@ -1,4 +1,4 @@
-//! Configuration changes. Raft has them in the data of an entry, in protobuf's encoding:
+//! Protobuf encoding of configuration changes, as raft stores them in an entry's data.
 //!
 //! ```text
 //! ConfChangeV2      1 transition | 2 ConfChangeSingle, any number | 3 context
@@ -6,7 +6,8 @@
 //! ConfChange        1 id         | 2 type                         | 3 node id | 4 context
 //! ```
 //!
-//! The raft crate's messages can be encoded by another crate in each of its versions and codecs. These few fields are the same in all of them.
+//! The raft crate uses different protobuf libraries depending on its version and features. These
+//! few fields are encoded identically by all of them, so they are encoded here directly.
 
 use ::raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Entry, EntryType,
@@ -15,13 +16,13 @@ use ::raft::eraftpb::{
 use crate::groups::ContentProblem;
 use crate::groups::protocol::{Cursor, Put};
 
-/// By their numbers.
+/// Indexed by protobuf enum value.
 const TRANSITIONS: [ConfChangeTransition; 3] =
     [ConfChangeTransition::Auto, ConfChangeTransition::Implicit, ConfChangeTransition::Explicit];
 const TYPES: [ConfChangeType; 3] =
     [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode];
 
-/// What the value of a field is, in the lowest bits of its tag.
+/// Protobuf wire types, stored in the low bits of a tag.
 const NUMBER: u32 = 0;
 const EIGHT_BYTES: u32 = 1;
 const BYTES: u32 = 2;
@@ -43,7 +44,7 @@ pub(crate) fn encode_change(change: &ConfChangeV2) -> Vec<u8> {
     out
 }
 
-/// A field that is 0 takes no bytes.
+/// Writes a varint field, omitting it if it is 0.
 fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
     if value != 0 {
         out.put_varint(u64::from(field << 3 | NUMBER));
@@ -57,10 +58,11 @@ fn put_bytes(out: &mut Vec<u8>, field: u32, value: &[u8]) {
     out.put(value);
 }
 
-/// The change in an entry. One of the older kind becomes what raft makes of it.
+/// Decodes the change in an entry. A v1 `ConfChange` is converted to `ConfChangeV2` as raft
+/// converts it.
 // `Bytes` or `RepeatedField` under one codec of the raft crate, `Vec` under the other.
 #[allow(clippy::useless_conversion)]
-pub(crate) fn change_in(entry: &Entry) -> Result<ConfChangeV2, ContentProblem> {
+pub(crate) fn decode_change(entry: &Entry) -> Result<ConfChangeV2, ContentProblem> {
     let mut fields = Fields(Cursor::new(&entry.data));
     let (mut change, mut singles) = (ConfChangeV2::default(), Vec::new());
     if entry.get_entry_type() == EntryType::EntryConfChange {
@@ -79,7 +81,7 @@ pub(crate) fn change_in(entry: &Entry) -> Result<ConfChangeV2, ContentProblem> {
         while let Some(field) = fields.next()? {
             match field {
                 (1, value) => change.set_transition(value.one_of(&TRANSITIONS)?),
-                (2, value) => singles.push(single_in(value.bytes()?)?),
+                (2, value) => singles.push(decode_single(value.bytes()?)?),
                 (3, value) => change.context = value.bytes()?.to_vec().into(),
                 _ => {}
             }
@@ -89,7 +91,7 @@ pub(crate) fn change_in(entry: &Entry) -> Result<ConfChangeV2, ContentProblem> {
     Ok(change)
 }
 
-fn single_in(bytes: &[u8]) -> Result<ConfChangeSingle, ContentProblem> {
+fn decode_single(bytes: &[u8]) -> Result<ConfChangeSingle, ContentProblem> {
     let (mut fields, mut single) = (Fields(Cursor::new(bytes)), ConfChangeSingle::default());
     while let Some(field) = fields.next()? {
         match field {
@@ -101,7 +103,7 @@ fn single_in(bytes: &[u8]) -> Result<ConfChangeSingle, ContentProblem> {
     Ok(single)
 }
 
-/// The fields of a message, one after the other. Later versions may have more of them.
+/// Iterates over the fields of a protobuf message. Callers skip unknown fields.
 struct Fields<'a>(Cursor<'a>);
 
 enum Value<'a> {
@@ -160,14 +162,14 @@ mod tests {
     }
 
     fn new(bytes: &[u8]) -> Result<ConfChangeV2, ContentProblem> {
-        change_in(&entry(EntryType::EntryConfChangeV2, bytes))
+        decode_change(&entry(EntryType::EntryConfChangeV2, bytes))
     }
 
     fn old(bytes: &[u8]) -> Result<ConfChangeV2, ContentProblem> {
-        change_in(&entry(EntryType::EntryConfChange, bytes))
+        decode_change(&entry(EntryType::EntryConfChange, bytes))
     }
 
-    /// What raft makes of a change of the older kind.
+    /// Converts a v1 change as raft does.
     #[cfg(feature = "raft-protobuf")]
     fn newer(older: ::raft::eraftpb::ConfChange) -> ConfChangeV2 {
         let mut single = ConfChangeSingle::default();
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_later_versions_are_passed_over() {
+    fn unknown_fields_are_skipped() {
         let known = [0x08, 2, 0x12, 4, 0x08, 1, 0x10, 7, 0x1a, 1, b'x'];
         let others = [0x20, 0xff, 1, 0x2a, 2, 0, 0, 0x31, 0, 0, 0, 0, 0, 0, 0, 0, 0x3d, 0, 0, 0, 0];
         let change = new(&known).unwrap();
@@ -221,11 +223,11 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn a_change_comes_back(change in any_change()) {
+        fn a_change_round_trips(change in any_change()) {
             prop_assert_eq!(new(&encode_change(&change)).unwrap(), change);
         }
 
-        /// What raft and other members read must be the same.
+        /// Raft and the other members must see identical bytes.
         #[test]
         #[cfg(feature = "raft-protobuf")]
         fn changes_are_encoded_as_raft_does_it(change in any_change(), id in any::<u64>()) {
@@ -242,7 +244,7 @@ mod tests {
 
         #[test]
         #[cfg(feature = "raft-protobuf")]
-        fn whatever_is_read_raft_reads_too(bytes in proptest::collection::vec(0..32u8, 0..16)) {
+        fn everything_decoded_is_decoded_identically_by_raft(bytes in proptest::collection::vec(0..32u8, 0..16)) {
             use protobuf::Message as _;
             if let Ok(change) = new(&bytes) {
                 let mut read = ConfChangeV2::default();

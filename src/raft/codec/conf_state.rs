@@ -1,4 +1,4 @@
-//! A ConfState.
+//! Encoding of a ConfState.
 //!
 //! ```text
 //! version u8 = 1 | auto_leave u8 | then four lists, each a count varint and that many varints:
@@ -44,7 +44,7 @@ pub(crate) fn decode_conf(bytes: &[u8]) -> Result<ConfState, ContentProblem> {
 }
 
 fn take_list(cursor: &mut Cursor<'_>) -> Result<Vec<u64>, ContentProblem> {
-    // Each takes at least a byte, so the count is safe for an allocation.
+    // Each id takes at least one byte, which bounds the allocation.
     let count = usize::try_from(cursor.varint()?).ok().filter(|count| *count <= cursor.left());
     let mut list = Vec::with_capacity(count.ok_or(ContentProblem::Short)?);
     for _ in 0..list.capacity() {
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_extension_is_refused() {
+    fn truncated_or_extended_bytes_are_rejected() {
         let bytes = encode_conf(&sample());
         for cut in 0..bytes.len() {
             decode_conf(&bytes[..cut]).unwrap_err();
@@ -93,7 +93,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn arbitrary_bytes_never_panic_and_what_decodes_encodes_to_the_same(
+        fn arbitrary_bytes_never_panic_and_valid_ones_round_trip(
             bytes in proptest::collection::vec(any::<u8>(), 0..60),
         ) {
             if let Ok(conf) = decode_conf(&bytes) {

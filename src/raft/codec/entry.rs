@@ -1,14 +1,16 @@
-//! Entries.
+//! Encoding of Raft entries.
 //!
-//! The layer below stores the entry's index and term. The type and the presence of a context are its kind. So the
-//! payload of an entry without a context is its data, and reading it back is a slice of the mapping:
+//! The `groups` layer stores an entry's index and term. Its kind encodes the entry type and whether
+//! there is a context. The payload of an entry without a context is therefore exactly its data, and
+//! can be read without copying:
 //!
 //! ```text
 //! kind 0..2   | data ...                                   |
 //! kind 4..6   | context length u32 | context ... | data ...|
 //! ```
 //!
-//! `Entry::sync_log` is deprecated and has no meaning in raft 0.7; it is not stored and reads back as false.
+//! `Entry::sync_log` is deprecated and has no meaning in raft 0.7; it is not stored and reads back
+//! as false.
 
 use ::raft::eraftpb::{Entry, EntryType};
 use bytes::Bytes;
@@ -16,7 +18,7 @@ use bytes::Bytes;
 use crate::groups::protocol::Cursor;
 use crate::groups::{Appender, ContentProblem, EntryKind, Result as GroupsResult};
 
-/// The content of an entry's kind.
+/// The information encoded in an entry's kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) kind: EntryType,
@@ -64,7 +66,7 @@ pub(crate) fn push(appender: &mut Appender<'_>, entry: &Entry) -> GroupsResult<u
 }
 
 /// The data of an entry of this kind, without its context.
-pub(crate) fn data_in(kind: EntryKind, payload: &[u8]) -> Result<&[u8], ContentProblem> {
+pub(crate) fn data_of_payload(kind: EntryKind, payload: &[u8]) -> Result<&[u8], ContentProblem> {
     if !Shape::of_kind(kind)?.has_context {
         return Ok(payload);
     }
@@ -72,12 +74,13 @@ pub(crate) fn data_in(kind: EntryKind, payload: &[u8]) -> Result<&[u8], ContentP
     payload.get(data).ok_or(ContentProblem::Short)
 }
 
-/// Whether an entry of this kind changes the members.
+/// Whether an entry of this kind is a configuration change.
 pub(crate) fn is_change(kind: EntryKind) -> bool {
     Shape::of_kind(kind).is_ok_and(|shape| shape.kind != EntryType::EntryNormal)
 }
 
-/// Decodes the entry in a record's payload, sharing the payload's memory if the codec of the raft crate allows it.
+/// Decodes the entry in a record's payload, sharing the payload's memory if the codec of the raft
+/// crate allows it.
 // `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
 #[allow(clippy::useless_conversion)]
 #[inline]
@@ -106,10 +109,11 @@ fn split(payload: &[u8]) -> Result<(Span, Span), ContentProblem> {
     Ok((4..data, data..payload.len()))
 }
 
-/// The size of an entry in protobuf's encoding, by which raft limits requests (`util.rs`, `limit_size`).
+/// The size of an entry in protobuf's encoding, by which raft limits requests (`util.rs`,
+/// `limit_size`).
 ///
-/// A field with its default value takes no bytes; others take one byte for the tag, then a varint, or a varint for
-/// the length and the bytes. All tags of `Entry` are below 16, so each is one byte.
+/// A field with its default value takes no bytes; others take one byte for the tag, then a varint,
+/// or a varint for the length and the bytes. All tags of `Entry` are below 16, so each is one byte.
 pub(crate) fn wire_size(entry: &Entry) -> u64 {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal => 0,
@@ -190,7 +194,7 @@ mod tests {
         }
 
         #[test]
-        fn an_entry_reads_back_as_it_was_but_for_sync_log(e in any_entry()) {
+        fn an_entry_round_trips_except_for_sync_log(e in any_entry()) {
             let shape = Shape::of_kind(Shape::of(&e).to_kind()).unwrap();
             let mut want = e.clone();
             want.sync_log = false;

@@ -1,4 +1,5 @@
-//! HardState, applied index, ConfState and snapshot, as fields of a group's state. See the module above.
+//! Encoding of a group's Raft state (HardState, applied index, ConfState, snapshot) as `groups`
+//! fields. The parent module has the table.
 
 use ::raft::eraftpb::ConfState;
 
@@ -9,19 +10,20 @@ use crate::groups::{ContentProblem, Field, Position, State};
 use crate::raft::state::{Durable, Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 
 pub(crate) const HARD: Field = Field::ALL[0];
-/// Changes with the votes that it forbids.
+/// The data-loss state. It is in the same conflict set as the vote that it restricts.
 pub(crate) const FORGOTTEN: Field = Field::ALL[1];
 pub(crate) const APPLIED: Field = Field::ALL[4];
 pub(crate) const CONF: Field = Field::ALL[5];
 pub(crate) const SNAPSHOT: Field = Field::ALL[8];
 pub(crate) const FORCED: Field = Field::ALL[10];
 
-/// The snapshot that a durable state machine installs before the log does. At index 0: none.
+/// The snapshot announced to a durable state machine. Index 0 means none.
 pub(crate) const ANNOUNCED: Field = Field::ALL[3];
-/// What a durable state machine has durably applied; absent if the group's snapshots are kept.
+/// The durably applied position of a durable state machine. Not set under `SnapshotPolicy::Kept`.
 pub(crate) const DURABLE: Field = Field::ALL[7];
 
-/// The content of [`DURABLE`]: whether snapshots are made on demand. A field cannot be removed again.
+/// The bytes of [`DURABLE`] say whether snapshots are on demand, because a field cannot be removed
+/// once it is set.
 pub(crate) const ON_DEMAND: [u8; 1] = [1];
 pub(crate) const NOT_ON_DEMAND: [u8; 1] = [0];
 
@@ -39,7 +41,7 @@ pub(crate) fn snapshot(file: SnapshotRef) -> Value<8> {
     Value { at: file.at, bytes: file.serial.to_le_bytes() }
 }
 
-/// The bytes say whether the index is final. Without any, nothing is forgotten.
+/// One byte says whether the index is final. No bytes means that no data was lost.
 pub(crate) fn forgotten(forgotten: Option<Forgotten>) -> (Position, &'static [u8]) {
     match forgotten {
         None => (Position::default(), &[]),
@@ -104,7 +106,8 @@ pub(crate) fn decode(state: &State) -> Result<Fixed, ContentProblem> {
     Ok(fixed)
 }
 
-/// Decodes the fields of a group that were checked when the log was opened, and since written only by this layer.
+/// Decodes fields that are known to be valid: they were checked at open, and only this layer has
+/// written them since.
 pub(crate) fn fixed_of(state: &State) -> Fixed {
     match decode(state) {
         Ok(fixed) => fixed,
@@ -112,7 +115,7 @@ pub(crate) fn fixed_of(state: &State) -> Fixed {
     }
 }
 
-/// The commit index in such fields. Quicker than all of them, which an append does not need.
+/// Decodes only the commit index, which is all that an append needs.
 pub(crate) fn commit_of(state: &State) -> u64 {
     state.get(HARD).map_or(0, |(at, _)| at.index)
 }
@@ -130,12 +133,12 @@ pub(crate) fn conf_of(state: &State) -> Result<ConfState, ContentProblem> {
     state.get(CONF).map_or_else(|| Ok(ConfState::default()), |(_, bytes)| decode_conf(bytes))
 }
 
-/// The trace of a recovery in the fields.
+/// The record of a forced recovery, if there is one.
 fn forced_of(state: &State) -> Result<Option<ForcedConf>, ContentProblem> {
     state.get(FORCED).map(|(at, bytes)| decode_forced(at, bytes)).transpose()
 }
 
-/// Like [`fixed_of`], for the trace of a recovery.
+/// Like [`fixed_of`], for the record of a forced recovery.
 pub(crate) fn checked_forced_of(state: &State) -> Option<ForcedConf> {
     match forced_of(state) {
         Ok(forced) => forced,
@@ -192,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_reads_back_as_it_was() {
+    fn a_state_round_trips() {
         let (mut fixed, conf) = sample();
         let state = encode(&fixed, &conf);
         assert_eq!((check(&state), conf_of(&state)), (Ok(fixed), Ok(conf.clone())));
@@ -207,17 +210,17 @@ mod tests {
         fixed.forgotten = Some(Forgotten { index: 0, term: 0, is_final: false });
         assert_eq!(check(&encode(&fixed, &conf)), Ok(fixed));
         fixed.forgotten = None;
-        // As it is written when it ends.
+        // The value that is written when the data-loss state is cleared.
         let (at, bytes) = forgotten(None);
         assert_eq!(check(&encode(&fixed, &conf).with(FORGOTTEN, at, bytes)), Ok(fixed));
         assert_eq!(check(&State::new()), Ok(Fixed::default()));
     }
 
     #[test]
-    fn what_this_layer_never_writes_is_refused() {
+    fn invalid_fields_are_rejected() {
         let (fixed, conf) = sample();
         let at = Position::default();
-        let spoilt = [
+        let invalid = [
             (HARD, &[0; 7][..]),
             (FORGOTTEN, &[2]),
             (FORGOTTEN, &[1, 1]),
@@ -230,17 +233,17 @@ mod tests {
         ];
         let somewhere = Position { index: 1, term: 0 };
         check(&encode(&fixed, &conf).with(FORGOTTEN, somewhere, &[])).unwrap_err();
-        for (field, bytes) in spoilt {
+        for (field, bytes) in invalid {
             check(&encode(&fixed, &conf).with(field, at, bytes)).unwrap_err();
         }
-        // A file, or an announcement, in a group of the other kind.
+        // A snapshot file or an announcement under the wrong snapshot policy.
         let somewhere = Position { index: 1, term: 1 };
         check(&encode(&fixed, &conf).with(DURABLE, somewhere, &ON_DEMAND)).unwrap_err();
         check(&encode(&fixed, &conf).with(ANNOUNCED, somewhere, &[])).unwrap_err();
     }
 
     #[test]
-    fn a_group_changes_from_one_kind_to_the_other_and_back() {
+    fn a_group_switches_its_snapshot_policy_and_back() {
         let (fixed, conf) = sample();
         let kept = encode(&fixed, &conf);
         let durable = Position { index: 70, term: 5 };

@@ -1,7 +1,7 @@
-//! The trace of a recovery from a lost quorum.
+//! Encoding of `ForcedConf`, the record of a forced recovery from a lost quorum.
 //!
 //! ```text
-//! version u8 = 1 | seconds since 1970 u64 | twice: length varint, a ConfState (see `conf`): before, after
+//! version u8 = 1 | seconds since 1970 u64 | twice: length varint, a ConfState (see `conf_state`): before, after
 //! ```
 
 use crate::groups::protocol::{Cursor, Put};
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_extension_is_refused() {
+    fn truncated_or_extended_bytes_are_rejected() {
         let (bytes, at) = (encode_forced(&sample()), Position::default());
         for cut in 0..bytes.len() {
             decode_forced(at, &bytes[..cut]).unwrap_err();

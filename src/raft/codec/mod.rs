@@ -6,12 +6,13 @@
 //! field   set      index         term          bytes
 //! 0       log      commit        term          vote u64                  HardState
 //! 4       purging  applied       its term      none
-//! 5       purging  holds from    0             ConfState, see `conf`
+//! 5       purging  holds from    0             ConfState
 //! 8       itself   snapshot      its term      serial u64                the newest snapshot
-//! 10      itself   holds from    its term      ForcedConf, see `forced`  the last recovery from a lost quorum
+//! 10      itself   holds from    its term      ForcedConf                the last forced recovery
 //! ```
 //!
-//! The bytes are the same for both codecs of the raft crate. What an entry of kind 1 or 2 has as data is raft's, see `change`.
+//! The bytes are the same for both codecs of the raft crate. The data of an entry of kind 1 or 2 is
+//! in raft's own encoding; see `conf_change`.
 
 pub(crate) mod conf_change;
 pub(crate) mod conf_state;

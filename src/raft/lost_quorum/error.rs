@@ -1,17 +1,18 @@
-//! Why a group cannot be given these members.
+//! Errors of a forced recovery from a lost quorum.
 
 use std::fmt;
 
 use crate::raft::Error;
 
-/// The result of everything here that can fail.
+/// The result of a recovery operation.
 pub type RecoverResult<T> = std::result::Result<T, RecoverError>;
 
-/// Errors of a recovery. All except [`RecoverError::Storage`] are refusals: nothing was changed.
+/// Errors of a recovery. Every variant except [`RecoverError::Storage`] is a validation error:
+/// nothing was changed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// The log refused or failed.
+    /// The log rejected the operation or failed.
     #[error(transparent)]
     Storage(#[from] Error),
 
@@ -48,8 +49,8 @@ pub enum RecoverError {
         voters: Vec<u64>,
     },
 
-    /// New voters that are not members at the end of the log: they have none of the group's data, or are about to
-    /// leave.
+    /// Some new voters are not members at the end of the log, so they have none of the group's data
+    /// or are being removed.
     #[error(
         "group {group}: {ids:?} are not among its members {members:?} at the end of this log. Name survivors that are; others \
          are added afterwards with a configuration change"
@@ -63,7 +64,7 @@ pub enum RecoverError {
         members: Vec<u64>,
     },
 
-    /// Learners to be dropped that are not learners, or that are to vote.
+    /// Some learners to be dropped are not learners, or are also listed as new voters.
     #[error(
         "group {group}: {ids:?} cannot be dropped: only learners that are not to vote can; they are {learners:?}"
     )]
@@ -88,7 +89,7 @@ pub enum RecoverError {
         voters: Vec<u64>,
     },
 
-    /// The replica's term leaves no room for a higher one.
+    /// The replica's term is too high to derive a recovery term from it.
     #[error("group {group}: its term {term} is too high for another recovery: restore it from a backup")]
     TermExhausted {
         /// The group.
@@ -98,7 +99,7 @@ pub enum RecoverError {
     },
 }
 
-/// As [`crate::Error`]: the message, not the fields.
+/// Prints the message rather than the fields, like [`crate::Error`].
 impl fmt::Debug for RecoverError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

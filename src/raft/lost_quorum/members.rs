@@ -1,14 +1,16 @@
-//! The configuration at the end of a log, and the configuration changes that lead from there to other members.
+//! Computes the configuration at the end of a log, and the changes that lead from it to the new
+//! members.
 //!
-//! Raft itself computes the configurations, so that every replica that applies the same entries gets the same.
+//! Raft's own code applies the changes, so the result equals what every replica computes from the
+//! same entries.
 
 use ::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 use ::raft::storage::MemStorage;
 use ::raft::{Config, RawNode};
 
-use crate::raft::codec::conf_change::change_in;
+use crate::raft::codec::conf_change::decode_change;
 
-/// The members that a group is to have.
+/// The membership that a recovery should produce.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewMembers {
     pub(super) voters: Vec<u64>,
@@ -16,12 +18,12 @@ pub struct NewMembers {
 }
 
 impl NewMembers {
-    /// These survivors vote. All other voters leave the group, and learners stay.
+    /// Makes these survivors the voters. All other voters are removed; learners stay.
     pub fn voters(ids: impl IntoIterator<Item = u64>) -> Self {
         NewMembers { voters: sorted(ids.into_iter().collect()), dropped_learners: Vec::new() }
     }
 
-    /// These learners leave the group as well.
+    /// Also removes these learners.
     #[must_use]
     pub fn drop_learners(mut self, ids: impl IntoIterator<Item = u64>) -> Self {
         self.dropped_learners = sorted(ids.into_iter().collect());
@@ -35,7 +37,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// `state` is one that raft can start with, or empty.
+    /// `state` must be empty or valid for starting raft.
     pub(super) fn of(state: &ConfState) -> Result<Members, ::raft::Error> {
         let config = Config { id: 1, ..Config::default() };
         let storage = MemStorage::new_with_conf_state(state.clone());
@@ -47,22 +49,22 @@ impl Members {
         self.raw.raft.prs().conf().to_conf_state()
     }
 
-    /// A change that does not fit has no effect, on every replica.
+    /// Applies a configuration change. An invalid change is ignored, as it is on every replica.
     pub(super) fn apply(&mut self, entry: &Entry) {
         if entry.get_entry_type() != EntryType::EntryNormal
-            && let Ok(change) = change_in(entry)
+            && let Ok(change) = decode_change(entry)
         {
             drop(self.raw.apply_conf_change(&change));
         }
     }
 }
 
-/// All members of a configuration, each once, ascending.
+/// The ids of all members of a configuration, sorted and deduplicated.
 pub(super) fn all(state: &ConfState) -> Vec<u64> {
     sorted([state.get_voters(), state.get_voters_outgoing(), state.get_learners()].concat())
 }
 
-/// Each once, ascending.
+/// Sorts and deduplicates.
 pub(super) fn sorted(mut ids: Vec<u64>) -> Vec<u64> {
     ids.sort_unstable();
     ids.dedup();
@@ -76,9 +78,10 @@ pub(super) fn is_quorum(state: &ConfState, voters: &[u64]) -> bool {
     has_majority(state.get_voters()) && (outgoing.is_empty() || has_majority(outgoing))
 }
 
-/// The configuration changes that lead from one configuration to the new members: each adds or removes one voter or learner, so
-/// that none leads through a joint configuration, which would need a majority of the old voters. The group always has a voter.
-/// There is always a change: without an entry of the recovery's term, a less advanced survivor could be elected.
+/// The configuration changes that lead from `from` to the new members. Each adds or removes one
+/// node, so none enters a joint configuration, which would need a majority of the old voters. The
+/// group has a voter after every step. The list is never empty: without an entry in the recovery's
+/// term, a less advanced survivor could be elected.
 pub(super) fn steps(from: &ConfState, to: &NewMembers) -> Vec<ConfChangeV2> {
     let mut steps = Vec::new();
     if !from.get_voters_outgoing().is_empty() {
@@ -96,7 +99,7 @@ pub(super) fn steps(from: &ConfState, to: &NewMembers) -> Vec<ConfChangeV2> {
         steps.push(single(*id, ConfChangeType::RemoveNode));
     }
     if steps.is_empty() {
-        // They are voters already, so this changes nothing.
+        // A no-op change: the node is already a voter.
         steps.extend(to.voters.first().map(|id| single(*id, ConfChangeType::AddNode)));
     }
     steps

@@ -1,7 +1,8 @@
-//! Gives a group new members without the consent of the old ones, for the day when a majority of them is gone for good.
+//! Forced recovery: gives a group a new membership after a majority of its voters is permanently
+//! lost.
 //!
-//! **While a majority is alive, never do this**: change the members with a configuration change. Two majorities that do not know of
-//! each other acknowledge different entries under the same indexes.
+//! **Never use this while a majority is alive**; propose a configuration change instead. Otherwise
+//! two disjoint majorities can commit different entries at the same index (split brain).
 //!
 //! ```text
 //!   the most advanced survivor           commit          last
@@ -10,22 +11,25 @@
 //!     ... ───────────────────────────────────────────────┼ remove 2, remove 4, remove 5 ┤ commit, ConfState {1, 3}
 //! ```
 //!
-//! The act is a part of the group's history: one configuration change for each member that leaves or joins is appended to the log
-//! of **one** replica, the most advanced survivor, and committed there by decree, together with everything before it. Every other
-//! survivor, and every member that joins later, gets these entries from it like any others, and reaches the same ConfState. So
-//! nothing else is changed, on no other replica, and uncommitted configuration changes at the end of the log are not special: they
-//! take effect in their place, before the recovery.
+//! The recovery becomes part of the group's log. One configuration change per added or removed
+//! member is appended on **one** replica, the most advanced survivor, and is marked committed there
+//! without a quorum, together with all earlier entries. Other survivors and future members receive
+//! these entries through normal replication and reach the same ConfState. No other replica is
+//! modified, and uncommitted configuration changes at the end of the log need no special handling:
+//! they take effect in log order, before the recovery.
 //!
-//! A ConfState written on each survivor would not do: it must be at the same index everywhere, although they do not have the same
-//! entries, and a node that joins later from entries or an older snapshot would not know it. Nor would a cut of uncommitted changes,
-//! which could drop acknowledged entries.
+//! Two simpler designs do not work. Writing a ConfState on each survivor needs the same index on
+//! all of them, although their logs differ, and a node that later joins from entries or an older
+//! snapshot would not learn it. Truncating uncommitted changes could drop acknowledged entries.
 //!
-//! The entries have a term of their own, far above all earlier ones ([`Recovery::term`]). It differs between any two recoveries: if
-//! two replicas are recovered by mistake, their logs are known to differ, and the store refuses to mix them.
+//! The recovery's entries have their own term, far above all earlier ones ([`Recovery::term`]), and
+//! different for each recovery. If two replicas are recovered by mistake, their logs are therefore
+//! detectably different, and the store refuses to merge them.
 //!
-//! What is kept: every entry of that replica. Those after its commit index may have been acknowledged or not. What is lost: what
-//! only the replicas have that are gone. Raft's rule for who is the most advanced (last term, then last index) finds the replica
-//! that has everything that was acknowledged and that any survivor has.
+//! Every entry of the chosen replica is kept, including those after its commit index, which may or
+//! may not have been acknowledged. Entries that only the lost replicas had are lost. Raft's
+//! up-to-date rule (last term, then last index) selects the replica that has every acknowledged
+//! entry that any survivor has.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -70,7 +74,7 @@ pub use members::NewMembers;
 pub use recovery::Recovery;
 pub use replica::Replica;
 
-/// All replicas in one directory. Making it takes no lock and changes nothing.
+/// A read-only scan of all replicas in one directory. Creating it takes no lock.
 #[derive(Debug)]
 pub struct Survey {
     disk: Arc<dyn Disk>,
@@ -98,7 +102,7 @@ impl Survey {
         Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, node, replicas })
     }
 
-    /// The node that the directory belongs to; if it names none, the one in the options.
+    /// The node that the directory is pinned to, or else the node in the options.
     #[must_use]
     pub fn node(&self) -> Option<u64> {
         self.node
@@ -115,15 +119,18 @@ impl Survey {
         self.replicas.get(&group)
     }
 
-    /// Performs these recoveries, which were planned with this survey: copies files into `undo_dir`, which must be empty, or into a
-    /// new directory `repair-<n>` in the log's directory, then writes one batch for each group.
-    /// [`undo`](crate::repair::undo) restores the earlier state, as long as no node was started on it.
+    /// Performs recoveries that were planned from this survey. First saves undo copies into
+    /// `undo_dir`, which must be empty, or into a new directory `repair-<n>` in the log's
+    /// directory; then writes one batch per group. [`undo`](crate::repair::undo) restores the
+    /// previous state, provided that no node has been started since.
     ///
-    /// After an interruption, some groups are recovered and the others are as they were.
+    /// Each group is recovered atomically. After an interruption, the remaining groups are
+    /// unchanged.
     ///
     /// # Errors
-    /// [`LogError::Locked`] beside a writer; [`LogError::Repair`] when the log has changed since the survey, or `undo_dir` is in
-    /// use: nothing was changed. Otherwise as [`RaftOptions::open`] and [`RaftLog::commit`].
+    /// [`LogError::Locked`] while a writer has the log open; [`LogError::Repair`] when the log has
+    /// changed since the survey, or `undo_dir` is in use. In these cases nothing was changed.
+    /// Otherwise as [`RaftOptions::open`] and [`RaftLog::commit`].
     pub fn apply(
         &self,
         recoveries: &[Recovery],
@@ -153,7 +160,7 @@ impl Survey {
     }
 }
 
-/// The same checks apply as for any batch.
+/// Writes one recovery as an ordinary, fully validated batch.
 fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     let (group, forced) = (recovery.group(), recovery.forced());
     let mut hard = HardState::default();
@@ -163,7 +170,7 @@ fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     batch.set_hard_state(group, &hard)?;
     batch.set_conf_state(group, forced.index, &forced.after)?;
     batch.set_forced(group, forced)?;
-    // Those who know better are gone, so the replica would wait for them forever.
+    // Clear the data-loss state: the peers that it waits for are gone.
     batch.set_forgotten(group, None)?;
     log.commit(batch)?;
     Ok(())

@@ -1,4 +1,4 @@
-//! What a recovery writes.
+//! Plans a forced recovery: validates the new members and builds the entries to append.
 
 use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,7 +14,7 @@ use crate::raft::codec::conf_change::encode_change;
 use crate::raft::error::Error;
 use crate::raft::state::ForcedConf;
 
-/// A recovery of one group, planned for one replica. Making it changes nothing.
+/// The plan for recovering one group on one replica. Creating it changes nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovery {
     replica: Replica,
@@ -25,7 +25,8 @@ pub struct Recovery {
 }
 
 impl Replica {
-    /// Plans the recovery of the group with this replica, which must be the most advanced one of the survivors.
+    /// Plans the recovery of the group with this replica, which must be the most advanced one of
+    /// the survivors.
     ///
     /// # Errors
     /// All of [`RecoverError`].
@@ -56,18 +57,18 @@ impl Replica {
         Ok(Recovery { replica: self.clone(), node, term, entries, forced })
     }
 
-    /// Returns this replica's node.
+    /// Validates the new members. Returns this replica's node id.
     fn check(&self, members: &NewMembers) -> RecoverResult<u64> {
         let (group, voters) = (self.group, &members.voters);
-        let strangers: Vec<u64> = voters.iter().copied().filter(|id| !self.can_vote(*id)).collect();
+        let non_members: Vec<u64> = voters.iter().copied().filter(|id| !self.can_vote(*id)).collect();
         if voters.is_empty() {
             return Err(RecoverError::NoVoters { group });
         }
         if self.has_quorum(voters) {
             return Err(RecoverError::QuorumRemains { group, voters: self.committed.get_voters().to_vec() });
         }
-        if !strangers.is_empty() {
-            return Err(RecoverError::NotMembers { group, ids: strangers, members: all(&self.members) });
+        if !non_members.is_empty() {
+            return Err(RecoverError::NotMembers { group, ids: non_members, members: all(&self.members) });
         }
         let node = self.node.ok_or(RecoverError::NodeUnknown { group })?;
         if !voters.contains(&node) {
@@ -82,9 +83,10 @@ impl Replica {
         Ok(node)
     }
 
-    /// A term that no leader had: elections raise it by one, a recovery raises its upper half. The lower half comes
-    /// from all that two recoveries of a group can differ in, so that they do not have the same. The log is not enough:
-    /// nodes that were restored from one archive have the same.
+    /// Chooses a term that no leader has used. Elections increment the term by one; a recovery
+    /// increments its upper 32 bits. The lower 32 bits are a hash of everything that can
+    /// distinguish two recoveries of a group. The log's UUID alone is not enough, because nodes
+    /// restored from the same archive share it.
     fn next_term(&self, node: u64, members: &NewMembers) -> RecoverResult<u64> {
         let exhausted = RecoverError::TermExhausted { group: self.group, term: self.state.term };
         let upper = (self.state.term.max(self.state.last_term) >> 32).checked_add(1);
@@ -95,7 +97,7 @@ impl Replica {
         Ok((upper << 32) | u64::from(crc32(identity.as_bytes())))
     }
 
-    /// The change says what it is, for people who read the log.
+    /// Builds an entry whose context describes the recovery, for anyone who inspects the log.
     // `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
     #[allow(clippy::useless_conversion)]
     fn entry(&self, index: u64, term: u64, mut change: ConfChangeV2, members: &NewMembers) -> Entry {
@@ -157,7 +159,7 @@ impl Recovery {
         &self.forced.after
     }
 
-    /// The entries that are kept, and of which it is unknown whether they were acknowledged; empty if there are none.
+    /// The entries that are kept although they may never have been acknowledged. May be empty.
     #[must_use]
     pub fn uncertain(&self) -> RangeInclusive<u64> {
         self.replica.state.commit.saturating_add(1)..=self.replica.state.last_index

@@ -1,4 +1,4 @@
-//! What one replica of a group has.
+//! `Replica`: the on-disk state of one replica, as input to a recovery.
 
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
 
@@ -19,17 +19,19 @@ use crate::{LogView, Lsn, SegmentReader};
 pub struct Replica {
     /// The group.
     pub group: u64,
-    /// The node that the directory belongs to; if it names none, the one in the options.
+    /// The node that the directory is pinned to, or else the node in the options.
     pub node: Option<u64>,
     /// Its state.
     pub state: Recovered,
-    /// The configuration at the end of its log: the stored one, and the changes in the log after it, committed or not.
+    /// The configuration at the end of its log: the stored one, and the changes in the log after
+    /// it, committed or not.
     pub members: ConfState,
     /// The indexes of those changes.
     pub changes: Vec<u64>,
-    /// The configuration at the commit index. Raft elects a leader with it: later changes count once they are applied.
+    /// The configuration at the commit index. Elections use it, because later changes take effect
+    /// only once applied.
     pub(super) committed: ConfState,
-    /// Of the log; see [`Recovery::term`](super::Recovery::term).
+    /// The log's UUID; an input to [`Recovery::term`](super::Recovery::term).
     pub(super) uuid: LogUuid,
 }
 
@@ -46,7 +48,7 @@ impl Replica {
         {
             return Err(Error::UnusableConfState { group, index: state.conf_state_index, why }.into());
         }
-        // As at a start: what was applied is in the stored ConfState.
+        // As in `start_from`: changes up to the applied index are already in the stored ConfState.
         let first = state.conf_state_index.max(state.applied).saturating_add(1).max(state.first_index);
         let mut members = Members::of(&state.conf_state).map_err(|_| Error::UnusableConfState {
             group,
@@ -68,8 +70,9 @@ impl Replica {
         Ok(Replica { group, node, state, members, changes, committed, uuid: view.uuid() })
     }
 
-    /// Whether a recovery with this replica can have a node vote: if it is a member at the end of the log. One that
-    /// leaves there takes part no more once it gets that far; except this replica's own node, which goes on behind the
+    /// Whether a recovery on this replica can make `id` a voter. It must be a member at the end of
+    /// the log, because a node that is removed there stops once it applies its removal. The
+    /// exception is this replica's own node, which starts with the configuration after the
     /// recovery.
     #[must_use]
     #[doc(hidden)]
@@ -77,15 +80,15 @@ impl Replica {
         all(&self.members).contains(&id) || (self.node == Some(id) && all(&self.committed).contains(&id))
     }
 
-    /// Whether these nodes can go on as they are: they elect a leader with the members at the commit index, and it goes
-    /// on with those at the end of the log.
+    /// Whether these nodes can continue without a recovery. They need a quorum both at the commit
+    /// index, to elect a leader, and at the end of the log, to keep committing.
     #[must_use]
     #[doc(hidden)]
     pub fn has_quorum(&self, ids: &[u64]) -> bool {
         is_quorum(&self.committed, ids) && is_quorum(&self.members, ids)
     }
 
-    /// The other nodes that vote until the changes at the end of the log are committed, and not after that.
+    /// The other voters that the uncommitted changes at the end of the log remove.
     #[must_use]
     #[doc(hidden)]
     pub fn leaving_voters(&self) -> Vec<u64> {
@@ -94,23 +97,23 @@ impl Replica {
         ids
     }
 
-    /// Last term and last index. Of several replicas of a group, the greatest has everything that was acknowledged and that any of
-    /// them has.
+    /// The last term and last index. Among several replicas of a group, the one with the greatest
+    /// value has every acknowledged entry that any of them has.
     #[must_use]
     pub fn progress(&self) -> (u64, u64) {
         (self.state.last_term, self.state.last_index)
     }
 }
 
-/// Reads records by address.
+/// Reads records by LSN.
 struct Segments<'a> {
     of: &'a [SegmentReader],
-    /// Where the last one was: the next is mostly there, too.
+    /// The segment of the previous read, which usually holds the next record too.
     newest: Option<&'a SegmentReader>,
 }
 
 impl Segments<'_> {
-    /// The entry at this address, if it is a configuration change.
+    /// The entry at this LSN, if it is a configuration change.
     fn conf_change(&mut self, group: u64, index: u64, lsn: Lsn) -> Result<Option<Entry>, Error> {
         let missing = Error::Incomplete { group, index, what: Missing::Entries };
         let has = |s: &&SegmentReader| s.first_lsn() <= lsn && lsn < s.end_lsn();

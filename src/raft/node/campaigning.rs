@@ -75,7 +75,7 @@ impl Node {
     /// The error for an election that the state of the log prevents.
     pub(super) fn not_now(&self) -> NodeError {
         let why = if self.is_stuck() {
-            "the log is stuck: a write has not ended for an election timeout; try again when it has, or at another member"
+            "the log is stuck: a write has been pending for an election timeout; retry when it completes, or at another member"
         } else {
             "the log is being written; drive the node and try again"
         };

@@ -112,7 +112,7 @@ impl Node {
     /// Guards `RaftLog::maybe_append` and `Unstable::truncate_and_append`.
     fn check_append(&self, m: &Message) -> NodeResult<()> {
         if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
-            return self.refuse(m, "its previous index and term do not belong together");
+            return self.refuse(m, "its previous index and term are inconsistent");
         }
         let (mut index, mut term) = (m.index, m.log_term);
         for entry in m.entries.iter() {

@@ -322,7 +322,7 @@ impl NodeConfig {
         }
         if self.max_inflight_messages > MAX_INFLIGHT {
             return refuse(format!(
-                "max_inflight_messages {} is above {MAX_INFLIGHT}: raft makes room for as many, for each member",
+                "max_inflight_messages {} is above {MAX_INFLIGHT}: raft preallocates that many slots for each member",
                 self.max_inflight_messages
             ));
         }

@@ -78,8 +78,8 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
     driven
 }
 
-/// The number of leading `writes` that fit into one batch: they must share a log and stay within the
-/// target size.
+/// The number of leading `writes` that fit into one batch: they must share a log and stay within
+/// the target size.
 fn count_fitting_one_batch(writes: &[PendingWrite<'_>]) -> usize {
     let log = writes.first().map(|pending| pending.node.wal().uuid());
     let mut bytes = 0;

@@ -43,7 +43,7 @@ pub enum NodeError {
     },
 
     /// Another node in this process is already driving the group.
-    #[error("group {group}: a node drives it already. Drop that one first, or use it")]
+    #[error("group {group}: another node is already driving it. Drop that node first, or use it")]
     AlreadyDriven {
         /// The group.
         group: u64,
@@ -134,7 +134,7 @@ pub enum NodeError {
     #[error(
         "group {group}: leader {from} has proof that this node stored entries up to {commit}, but its log ends at {last}: \
          acknowledged entries are gone. It neither votes nor campaigns until it has them again. Find out what \
-         happened to its directory; best remove this node from the group and add it again under a new id"
+         happened to its directory; preferably remove this node from the group and add it again under a new id"
     )]
     LostEntries {
         /// The group.
@@ -152,7 +152,7 @@ pub enum NodeError {
     #[error(
         "group {group}: node {from} has proof that this node took part in term {told}, but its log knows only term {term}: \
          acknowledged entries or votes are gone. It neither votes nor campaigns until it has caught up with a leader. \
-         Find out what happened to its directory; best remove this node from the group and add it again under a new id"
+         Find out what happened to its directory; preferably remove this node from the group and add it again under a new id"
     )]
     LostTerm {
         /// The group.
@@ -167,7 +167,7 @@ pub enum NodeError {
 
     /// The node has lost acknowledged data, and neither votes nor campaigns until it has caught up.
     #[error(
-        "group {group}: this node has lost what it acknowledged in term {term} or before: it neither votes nor campaigns until \
+        "group {group}: this node has lost data it acknowledged in term {term} or before: it neither votes nor campaigns until \
          its log, which ends at {last}, has index {index} again. Let a leader bring it up to date, or remove it from \
          the group and add it again under a new id"
     )]
@@ -232,9 +232,7 @@ pub enum NodeError {
 
     /// The node failed earlier and is inactive: it does not send, vote or acknowledge. Nodes of
     /// other groups are affected only if the log itself failed.
-    #[error(
-        "group {group}: the node has failed and is inactive: {cause}. When that is mended, start it again"
-    )]
+    #[error("group {group}: the node has failed and is inactive: {cause}. Fix the cause, then restart it")]
     Failed {
         /// The group.
         group: u64,
@@ -245,7 +243,7 @@ pub enum NodeError {
     /// Something other than this node wrote entries or a snapshot to its group. The node has
     /// failed.
     #[error(
-        "group {group}: its log ends at {found}, and this node had left it at {last}: something else writes to it. Let only the \
+        "group {group}: its log ends at {found}, and this node last wrote index {last}: something else writes to it. Let only the \
          node write entries and snapshots of its group"
     )]
     WrittenByOthers {

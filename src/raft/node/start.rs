@@ -25,7 +25,7 @@ pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, gr
         return Ok(());
     }
     let what =
-        "restored_from_backup needs another voter that has not forgotten, and this node is the only one; \
+        "restored_from_backup needs another voter that has not lost data, but this node is the only voter; \
                 start it without"
             .to_owned();
     Err(NodeError::InvalidConfig { group, what })
@@ -39,10 +39,9 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
         return Ok(());
     }
     let Some((index, term)) = config.applied else {
-        let what =
-            "the group's state machine is durable by itself (snapshots on demand): say where it is, with \
+        let what = "the group has a durable state machine (snapshots on demand): pass its position with \
                     `NodeConfig::state_machine`"
-                .to_owned();
+            .to_owned();
         return Err(NodeError::InvalidConfig { group, what });
     };
     if storage.recovered().announced != Some((index, term)) {
@@ -52,8 +51,8 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
     }
     let Some(conf_state) = &config.conf_state else {
         let what = format!(
-            "the state machine has installed the snapshot at {index}, and the log has not: say the members that it came \
-             with, with `NodeConfig::state_machine`"
+            "the state machine has installed the snapshot at {index}, and the log has not: pass the snapshot's \
+             members with `NodeConfig::state_machine`"
         );
         return Err(NodeError::InvalidConfig { group, what });
     };

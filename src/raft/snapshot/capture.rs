@@ -1,4 +1,4 @@
-//! The snapshot files that belong to a moment of the log, for whoever copies them bit by bit.
+//! Pins the snapshot files of a captured point in the log while the archiver copies them.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::io::File;
 use crate::raft::state::SnapshotRef;
 use crate::{Error, FilesBeside, Lsn};
 
-/// No file is removed while this exists.
+/// The snapshot files of a capture. No file is removed while this value exists.
 pub(crate) struct Captured {
     directory: Arc<SnapshotDir>,
     names: Vec<String>,
@@ -28,7 +28,8 @@ impl fmt::Debug for Captured {
 }
 
 impl SnapshotDir {
-    /// The files to which groups refer when the log ends here. Whoever calls this keeps them meanwhile.
+    /// Pins the files that groups reference at LSN `end`. The caller must hold a `SweepPause`
+    /// during the call.
     pub(crate) fn capture(
         self: &Arc<Self>,
         referred: &[(u64, SnapshotRef)],
@@ -78,7 +79,7 @@ impl FilesBeside for Captured {
     }
 
     fn let_go_of_earlier(&self) {
-        self.directory.sweep_these(&self.earlier, self.end);
+        self.directory.sweep_named(&self.earlier, self.end);
     }
 
     fn kept_bytes(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! The snapshot files of one log, shared by writing, reading and removing.
+//! The snapshot directory: file identities, garbage collection and copying.
 
 use std::collections::HashSet;
 use std::io;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use ::raft::eraftpb::ConfState;
 use parking_lot::Mutex;
 
-use super::header::{Identity, serial_in};
+use super::header::{Identity, parse_serial};
 use super::source::SnapshotSource;
 use crate::error::{CorruptionReason, LogUuid};
 use crate::format::{TEMPORARY, UNDO};
@@ -21,7 +21,7 @@ use crate::{Error, FoundLog, Lsn};
 /// The directory's name.
 pub(crate) const DIRECTORY: &str = "snapshots";
 
-/// What identifies a snapshot to its writer.
+/// The metadata of a snapshot to be written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meta<'a> {
     pub(crate) group: u64,
@@ -34,22 +34,22 @@ pub(crate) struct Meta<'a> {
 pub(crate) struct SnapshotDir {
     pub(super) opener: Opener,
     pub(super) disk: Arc<dyn Disk>,
-    /// The directory of the log that this is open for.
+    /// The log's directory. `None` for offline inspection.
     log: Option<Arc<dyn Disk>>,
     pub(super) uuid: LogUuid,
-    /// Bytes of data under one checksum; not 0.
+    /// Bytes of data per checksum; not 0.
     pub(super) chunk: usize,
     pub(super) next_serial: AtomicU64,
-    /// Files to remove, each once the log is durable up to an address.
+    /// Files to remove, each once the log is durable up to the given LSN.
     pub(super) obsolete: Mutex<Vec<(String, Lsn)>>,
-    /// Number of users that need files which may be obsolete by now.
+    /// Number of users, such as backups, that currently prevent the removal of obsolete files.
     pub(super) holders: AtomicUsize,
 }
 
 /// Whether a file of this name may be a snapshot, complete or not.
 pub(crate) fn is_snapshot(name: &str) -> bool {
     let undone = name.strip_suffix(TEMPORARY).and_then(|name| name.strip_suffix(UNDO));
-    serial_in(undone.unwrap_or(name)).is_some()
+    parse_serial(undone.unwrap_or(name)).is_some()
 }
 
 impl SnapshotDir {
@@ -87,8 +87,9 @@ impl SnapshotDir {
         self.disk.path().join(name)
     }
 
-    /// Checks that the next open of the log will find this file: somebody may have renamed or replaced the directory.
-    pub(super) fn check_place(&self, name: &str, file: &dyn File) -> Result<(), Error> {
+    /// Checks that the next open of the log will find this file, in case the directory was renamed
+    /// or replaced.
+    pub(super) fn check_still_in_place(&self, name: &str, file: &dyn File) -> Result<(), Error> {
         let Some(log) = &self.log else { return Ok(()) };
         let is_there = match log.open_dir(DIRECTORY) {
             Ok(found) => leads_to(&*found, name, file),
@@ -98,7 +99,7 @@ impl SnapshotDir {
     }
 }
 
-/// No file is removed while this exists.
+/// A guard that prevents the removal of snapshot files.
 #[derive(Debug)]
 pub(crate) struct SweepPause<'a>(&'a AtomicUsize);
 
@@ -109,16 +110,17 @@ impl Drop for SweepPause<'_> {
 }
 
 impl SnapshotDir {
-    /// Keeps all present files, even if they become obsolete.
+    /// Keeps all existing files, even if they become obsolete, until the guard is dropped.
     pub(crate) fn keep(&self) -> SweepPause<'_> {
-        // Under the lock of `sweep`: a sweep under way has removed nothing that was still referred to before this.
+        // Take the lock of `sweep`, so that a concurrent sweep cannot remove a file that was still
+        // referenced before this call.
         let obsolete = self.obsolete.lock();
         self.holders.fetch_add(1, Ordering::Acquire);
         drop(obsolete);
         SweepPause(&self.holders)
     }
 
-    /// A snapshot is no longer needed once everything below `after` is durable.
+    /// Schedules a snapshot for removal once the log is durable up to `after`.
     pub(crate) fn discard(&self, group: u64, file: SnapshotRef, after: Lsn) {
         if !self.opener.is_here() {
             return;
@@ -137,7 +139,8 @@ impl SnapshotDir {
 
     /// Removes the files that are no longer needed; returns the number left for later.
     ///
-    /// A file that cannot be removed does no harm, so that is not an error: it is retried next time and at open.
+    /// A file that cannot be removed does no harm, so that is not an error: it is retried next time
+    /// and at open.
     pub(crate) fn sweep(&self, durable: Lsn) -> usize {
         if !self.opener.is_here() {
             return 0;
@@ -151,8 +154,8 @@ impl SnapshotDir {
         self.remove_all(gone)
     }
 
-    /// Removes these of the obsolete files, for the only one who keeps them.
-    pub(super) fn sweep_these(&self, names: &[String], durable: Lsn) {
+    /// Removes the named obsolete files, if the caller is the only holder.
+    pub(super) fn sweep_named(&self, names: &[String], durable: Lsn) {
         let mut obsolete = self.obsolete.lock();
         if self.opener.is_here() && self.holders.load(Ordering::Acquire) == 1 {
             let names: HashSet<&String> = names.iter().collect();
@@ -163,7 +166,8 @@ impl SnapshotDir {
         }
     }
 
-    /// Removes these, which are not among the obsolete ones any more: a disk that hangs keeps nobody else waiting. Returns how many are left for later.
+    /// Removes files that were already taken off the obsolete list. Runs outside the lock, so that
+    /// a stalled disk blocks no other thread. Returns the number of files still to be removed.
     fn remove_all(&self, mut files: Vec<(String, Lsn)>) -> usize {
         let is_there =
             |name: &str| self.disk.remove(name).is_err_and(|e| e.kind() != io::ErrorKind::NotFound);
@@ -180,7 +184,8 @@ impl SnapshotDir {
         obsolete.iter().map(|(name, _)| len(name)).sum()
     }
 
-    /// Removes what no group refers to, and makes sure that no serial is reused.
+    /// Removes unreferenced snapshot files, and advances the serial counter so that no serial is
+    /// reused.
     pub(crate) fn remove_orphans(&self, referred: &[(u64, SnapshotRef)]) -> Result<(), Error> {
         let kept: HashSet<String> =
             referred.iter().map(|(g, file)| self.identity(*g, *file).name()).collect();
@@ -188,8 +193,8 @@ impl SnapshotDir {
         self.next_serial.fetch_max(highest.saturating_add(1), Ordering::Relaxed);
         let mut removed = false;
         for name in self.disk.list().map_err(Error::at("list", self.path("")))? {
-            // Names of another form are foreign.
-            let Some(serial) = serial_in(&name) else { continue };
+            // Leave files that are not snapshots alone.
+            let Some(serial) = parse_serial(&name) else { continue };
             self.next_serial.fetch_max(serial.saturating_add(1), Ordering::Relaxed);
             if !kept.contains(&name) {
                 self.disk.remove(&name).map_err(Error::at("remove", self.path(&name)))?;
@@ -204,8 +209,8 @@ impl SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Copies these snapshots, verified, into another directory; returns the number of bytes. They are durable there
-    /// when this returns.
+    /// Copies these snapshots, verified, into another directory; returns the number of bytes. They
+    /// are durable there when this returns.
     pub(crate) fn copy_to(&self, directory: &dyn Disk, files: &[(u64, SnapshotRef)]) -> Result<u64, Error> {
         let mut bytes = 0;
         for (group, file) in files {
@@ -253,7 +258,7 @@ impl SnapshotFiles {
         self.here(group, file)?.verify(group, file)
     }
 
-    /// Checks that the file is there and begins as it must.
+    /// Checks that the file exists and has a valid header.
     pub(crate) fn check(&self, group: u64, file: SnapshotRef) -> Result<(), Error> {
         self.here(group, file)?.open(group, file).map(drop)
     }

@@ -1,4 +1,4 @@
-//! What identifies a snapshot file, and the bytes before and after its chunks. The parent module has the diagram.
+//! The name, header and trailer of a snapshot file. The parent module has the layout.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::{Error, StreamRange};
 
 pub(crate) const SUFFIX: &str = ".snap";
 
-/// The log, the group, and the snapshot within the group.
+/// Identifies a snapshot file: the log, the group, and the snapshot within the group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity {
     pub(super) uuid: LogUuid,
@@ -24,9 +24,9 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// The snapshot whose file has this name.
+    /// Parses a snapshot file's name.
     pub(super) fn named(uuid: LogUuid, name: &str) -> Option<Identity> {
-        let (group, index, term, serial) = numbers_in(name)?;
+        let (group, index, term, serial) = parse_name(name)?;
         Some(Identity { uuid, group, file: SnapshotRef { at: Position { index, term }, serial } })
     }
 
@@ -40,7 +40,7 @@ impl Identity {
         format!("{}{TEMPORARY}", self.name())
     }
 
-    /// Its form in a header: UUID, group, index, term, serial.
+    /// Encodes the identity for the header: UUID, group, index, term, serial.
     pub(super) fn encode(&self) -> Vec<u8> {
         let SnapshotRef { at, serial } = self.file;
         let mut out = Vec::with_capacity(48);
@@ -51,7 +51,7 @@ impl Identity {
         out
     }
 
-    /// A running checksum, already bound to piece number `number` of this file.
+    /// A hasher seeded with this file's identity and the chunk number.
     pub(super) fn hasher(&self, number: u64) -> Hasher {
         let mut hasher = Hasher::new();
         hasher.update(self.uuid.as_bytes());
@@ -71,7 +71,7 @@ impl Identity {
         directory.join(self.name())
     }
 
-    /// The error for bytes at `offset` of the file in `directory` that do not verify.
+    /// The error for corruption at `offset` of this file in `directory`.
     pub(super) fn corruption(&self, directory: &Path, offset: u64, reason: CorruptionReason) -> Error {
         let index = self.file.at.index;
         let hit = StreamRange { stream: self.group, first: index, last: index };
@@ -80,12 +80,12 @@ impl Identity {
 }
 
 /// The serial in a snapshot file's name, temporary or not; `None` for a name of another form.
-pub(super) fn serial_in(name: &str) -> Option<u64> {
-    numbers_in(name.strip_suffix(TEMPORARY).unwrap_or(name)).map(|(_, _, _, serial)| serial)
+pub(super) fn parse_serial(name: &str) -> Option<u64> {
+    parse_name(name.strip_suffix(TEMPORARY).unwrap_or(name)).map(|(_, _, _, serial)| serial)
 }
 
-/// Group, index, term and serial in such a name.
-fn numbers_in(name: &str) -> Option<(u64, u64, u64, u64)> {
+/// Parses the group, index, term and serial from a file name.
+fn parse_name(name: &str) -> Option<(u64, u64, u64, u64)> {
     let number = |n: &str| {
         let is_one = n.len() == 16 && n.bytes().all(|b| b.is_ascii_hexdigit());
         is_one.then(|| u64::from_str_radix(n, 16).ok()).flatten()
@@ -117,8 +117,8 @@ pub(super) struct Header {
     pub(super) data_at: u64,
 }
 
-/// What the first bytes of a file indicate before their checksum is verified.
-pub(super) enum Announced {
+/// The result of peeking at a file's first bytes, before their checksum is verified.
+pub(super) enum Peek {
     /// A header of this version, with a ConfState of this length.
     Ours(u32),
     /// A header of another version.
@@ -128,7 +128,8 @@ pub(super) enum Announced {
 }
 
 impl Header {
-    /// The header of a file with `data_len` bytes of data in chunks of this length; `conf` is the encoded ConfState.
+    /// The header of a file with `data_len` bytes of data in chunks of this length; `conf` is the
+    /// encoded ConfState.
     pub(super) fn encode(identity: &Identity, conf: &[u8], data_len: u64, chunk: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(FIXED + conf.len());
         out.put(MAGIC);
@@ -143,20 +144,20 @@ impl Header {
         out
     }
 
-    pub(super) fn announced(fixed: &[u8; FIXED]) -> Announced {
+    pub(super) fn peek(fixed: &[u8; FIXED]) -> Peek {
         let fields = || {
             let mut cursor = Cursor::new(fixed);
             let magic = cursor.bytes(8)?;
             Ok::<_, ContentProblem>((magic == MAGIC, cursor.u32()?, cursor.u32()?))
         };
         match fields() {
-            Ok((true, VERSION, conf_len)) => Announced::Ours(conf_len),
-            Ok((true, version, _)) => Announced::Version(version),
-            _ => Announced::Nothing,
+            Ok((true, VERSION, conf_len)) => Peek::Ours(conf_len),
+            Ok((true, version, _)) => Peek::Version(version),
+            _ => Peek::Nothing,
         }
     }
 
-    /// Decodes the header if it verifies and belongs to this snapshot.
+    /// Decodes the header, and checks its checksum and identity.
     pub(super) fn decode(
         identity: &Identity,
         fixed: &[u8; FIXED],
@@ -196,7 +197,7 @@ pub(super) fn data_at(conf: &[u8]) -> u64 {
     (FIXED + conf.len()) as u64
 }
 
-/// The trailer after this many chunks, whose checksums went through `sums`.
+/// Encodes the trailer. `sums` is the running checksum over the chunks' checksums.
 pub(super) fn trailer(identity: &Identity, chunks: u64, sums: &Hasher) -> Vec<u8> {
     // The number of chunks precedes their checksums in the sum, but is known only afterwards.
     let mut sum = identity.hasher(chunks);

@@ -1,17 +1,19 @@
-//! Snapshots for members that lack entries: the kept one, or one that the program makes then.
+//! Provides snapshots for lagging members, from a stored file or on demand from the application.
 //!
-//! A state machine that is durable by itself needs no snapshot beside the log: it is one. Only a member that lacks
-//! entries which were compacted needs its content, so the log asks for it then:
+//! A state machine with its own durable storage needs no snapshot file, because it already is a
+//! snapshot. Its content is needed only when a member lacks compacted entries, so the log requests
+//! it then:
 //!
 //! ```text
 //!   raft ── Storage::snapshot(request_index, to) ──> SnapshotProvider::provide(request)
-//!                                                        ├── BeingMade: raft asks again; nobody waits
+//!                                                        ├── BeingMade: raft asks again later
 //!                                                        └── Snapshot(index, data): metadata to raft,
 //!                                                            data streamed to the member
 //! ```
 //!
-//! Raft asks its storage for a snapshot while it makes a message. For a group that streams, the message gets the
-//! metadata, and the data wait here until the sender of the message takes them: at most one per receiver.
+//! Raft asks its storage for a snapshot while it builds a message. If the group streams its
+//! snapshots, the message gets only the metadata, and the data is parked here until the sender
+//! takes it. At most one snapshot is parked per receiver.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,19 +33,22 @@ use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};
 use crate::raft::storage::GroupStorage;
 use crate::util::trace;
 
-/// Hands over snapshots of a state machine that is durable by itself.
+/// Creates snapshots on demand for a state machine with its own durable storage.
 ///
-/// Set with [`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand) for all groups of a log, or
-/// with [`GroupStorage::set_snapshot_provider`](crate::raft::GroupStorage::set_snapshot_provider) for one.
+/// Set with [`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand) for
+/// all groups of a log, or with
+/// [`GroupStorage::set_snapshot_provider`](crate::raft::GroupStorage::set_snapshot_provider) for
+/// one.
 pub trait SnapshotProvider: Send + Sync {
     /// A snapshot for the member that needs one.
     ///
-    /// Called on the thread that drives the group, again and again while the member waits (about once per heartbeat),
-    /// so it must not block: what takes time is done on another thread, and [`Provided::BeingMade`] returned meanwhile.
+    /// Called repeatedly while the member waits (about once per heartbeat), on the thread that
+    /// drives the group, so it must not block. Do slow work on another thread, and return
+    /// [`Provided::BeingMade`] until it is done.
     fn provide(&self, request: &SnapshotRequest) -> Provided;
 }
 
-/// What snapshot is needed.
+/// The requirements for an on-demand snapshot.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct SnapshotRequest {
@@ -51,13 +56,14 @@ pub struct SnapshotRequest {
     pub group: u64,
     /// The member that needs it.
     pub to: u64,
-    /// The lowest index that is of use.
+    /// The lowest acceptable index.
     pub at_least: u64,
-    /// The index up to which the log knows that the state machine has durably applied everything
-    /// ([`WriteBatch::set_durably_applied`](crate::raft::WriteBatch::set_durably_applied)). A snapshot beyond it is not accepted;
-    /// while a member waits, a [`Node`](crate::raft::Node) tells the log more also if nothing else is written.
+    /// The highest acceptable index: the durably applied index recorded in the log
+    /// ([`WriteBatch::set_durably_applied`](crate::raft::WriteBatch::set_durably_applied)). While a
+    /// member waits, a [`Node`](crate::raft::Node) records new progress even if it has nothing else
+    /// to write.
     pub at_most: u64,
-    /// The members of the group at all these indexes.
+    /// The group's configuration, which is the same at every acceptable index.
     pub conf_state: ConfState,
 }
 
@@ -98,13 +104,13 @@ impl fmt::Debug for SnapshotData {
 }
 
 impl SnapshotData {
-    /// `len` bytes from this source. If the source ends earlier, reading fails with `UnexpectedEof`; what follows them
-    /// is not read.
+    /// `len` bytes from this source. If the source ends earlier, reading fails with
+    /// `UnexpectedEof`; what follows them is not read.
     pub fn new(len: u64, source: impl Read + Send + 'static) -> Self {
         SnapshotData { len, read: 0, source: Source::Program(Mutex::new(Box::new(source))) }
     }
 
-    /// These bytes.
+    /// Wraps in-memory data.
     #[must_use]
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         SnapshotData::new(bytes.len() as u64, io::Cursor::new(bytes))
@@ -148,7 +154,7 @@ impl Read for SnapshotData {
         let wanted = usize::try_from(self.remaining()).unwrap_or(usize::MAX).min(buf.len());
         let buf = buf.get_mut(..wanted).unwrap_or_default();
         let n = match &mut self.source {
-            // Also at the end, where it verifies that the file is complete.
+            // Read even with an empty buffer, so that the trailer is verified at the end.
             Source::File(source) => source.read(buf)?,
             Source::Program(_) if buf.is_empty() => 0,
             Source::Program(source) => match source.get_mut().read(buf)? {
@@ -161,18 +167,18 @@ impl Read for SnapshotData {
     }
 }
 
-/// The providers and the snapshots on their way out, for all groups of a log.
+/// The snapshot providers and the parked outgoing snapshots of all groups in a log.
 pub(crate) struct Providers {
-    /// The way of new groups.
+    /// The snapshot policy for new groups.
     policy: SnapshotPolicy,
     /// For groups without a provider of their own.
     provider: Option<Arc<dyn SnapshotProvider>>,
     providers: RwLock<HashMap<u64, Arc<dyn SnapshotProvider>>>,
-    /// The groups that stream; for each, the data by receiver.
+    /// For each group that streams its snapshots, the parked data by receiver.
     streaming: Mutex<HashMap<u64, HashMap<u64, Waiting>>>,
 }
 
-/// A snapshot whose message was made, and whose data were not taken yet.
+/// The data of a snapshot whose message was built but not yet sent.
 struct Waiting {
     at: Position,
     data: SnapshotData,
@@ -189,7 +195,7 @@ impl Providers {
         Providers { policy, provider, providers: RwLock::default(), streaming: Mutex::default() }
     }
 
-    /// The way of new groups.
+    /// The snapshot policy for new groups.
     pub(crate) fn policy(&self) -> SnapshotPolicy {
         self.policy
     }
@@ -202,12 +208,12 @@ impl Providers {
         self.providers.read().get(&group).or(self.provider.as_ref()).map(Arc::clone)
     }
 
-    /// From now on this group's messages have no data.
+    /// Enables streaming: this group's snapshot messages no longer carry data.
     pub(crate) fn stream(&self, group: u64) {
         self.streaming.lock().entry(group).or_default();
     }
 
-    /// Forgets that the group streams, and what was not taken.
+    /// Disables streaming for the group, and drops its parked data.
     pub(crate) fn stop(&self, group: u64) {
         self.streaming.lock().remove(&group);
     }
@@ -216,7 +222,8 @@ impl Providers {
         self.streaming.lock().contains_key(&group)
     }
 
-    /// Keeps the data for the sender of the message; returns them if the group does not stream.
+    /// Parks the data for the message's sender. Returns the data instead if the group does not
+    /// stream.
     pub(crate) fn put(&self, group: u64, to: u64, at: Position, data: SnapshotData) -> Option<SnapshotData> {
         match self.streaming.lock().get_mut(&group) {
             Some(waiting) => {
@@ -234,25 +241,25 @@ impl Providers {
 }
 
 impl GroupStorage {
-    /// Sets who makes this group's snapshots if they are made on demand; the log's own provider
-    /// ([`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand)) is no longer asked for it.
+    /// Sets the provider for this group's on-demand snapshots, overriding the log's
+    /// ([`RaftOptions::snapshots_on_demand`](crate::raft::RaftOptions::snapshots_on_demand)).
     pub fn set_snapshot_provider(&self, provider: Arc<dyn SnapshotProvider>) {
         if self.shared().is_here() {
             self.shared().providers().set_provider(self.id(), provider);
         }
     }
 
-    /// From now on, until the log is closed, raft's snapshot messages of this group have no data;
-    /// [`GroupStorage::take_snapshot`] returns the data to the sender of the message. A [`Node`](crate::raft::Node) does
-    /// this by itself.
+    /// Enables snapshot streaming for this group until the log is closed. Raft's snapshot messages
+    /// then carry no data; the sender gets it from [`GroupStorage::take_snapshot`]. A
+    /// [`Node`](crate::raft::Node) does this automatically.
     pub fn stream_snapshots(&self) {
         if self.shared().is_here() {
             self.shared().providers().stream(self.id());
         }
     }
 
-    /// The data of the snapshot in raft's latest message to this member; `None` if they were taken already, or the
-    /// message is not the latest.
+    /// Takes the data for raft's latest snapshot message to this member. `None` if it was already
+    /// taken, or if `metadata` is not from the latest message.
     #[must_use]
     pub fn take_snapshot(&self, to: u64, metadata: &SnapshotMetadata) -> Option<SnapshotData> {
         let at = Position { index: metadata.index, term: metadata.term };
@@ -260,7 +267,7 @@ impl GroupStorage {
         here.then(|| self.shared().providers().take(self.id(), to, at)).flatten()
     }
 
-    /// A snapshot for raft; `None` if there is none yet, or none that has this index: raft asks again.
+    /// A snapshot at or above `request_index`. `None` if there is none yet; raft asks again.
     pub(in crate::raft) fn snapshot_for(&self, request_index: u64, to: u64) -> Result<Option<Snapshot>> {
         let group = self.read()?;
         let snapshots = fields::fixed_of(group.state()).snapshots;
@@ -268,7 +275,8 @@ impl GroupStorage {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
                 match self.kept(to) {
-                    // Many members may be behind at once. Raft asks again.
+                    // Out of file descriptors, which can happen when many members lag at once. Raft
+                    // asks again.
                     Err(Error::Log(e)) if e.lacks_files() => {
                         trace::event!(
                             warn,
@@ -308,20 +316,20 @@ impl GroupStorage {
         SnapshotRequest {
             group: self.id(),
             to,
-            // The ConfState is that of all indexes from its own to the applied one.
+            // The stored ConfState is valid from its own index up to the applied index.
             at_least: request_index.max(conf_index).max(compacted(group).index).max(1),
             at_most: durable.applied.index,
             conf_state: fields::checked_conf_of(group.state()),
         }
     }
 
-    /// The program's snapshot; `None` if it is not ready yet.
+    /// Requests a snapshot from the application. `None` if it is not ready yet.
     fn provided(&self, request: &SnapshotRequest) -> Result<Option<Snapshot>> {
         let Some(provider) = self.shared().providers().provider(self.id()) else { return Ok(None) };
         if request.at_least > request.at_most {
             return Ok(None);
         }
-        // Called without a lock: a provider may look at the group.
+        // Called without a lock, because the provider may read the group.
         let Provided::Snapshot { index, data } = provider.provide(request) else { return Ok(None) };
         let term = self.read()?.term(index);
         match term.filter(|_| (request.at_least..=request.at_most).contains(&index)) {
@@ -329,13 +337,13 @@ impl GroupStorage {
                 let at = Position { index, term };
                 Ok(self.hand_over(request.to, at, request.conf_state.clone(), data))
             }
-            // One from before a change of members or a compaction: the next one will do.
+            // The snapshot predates a configuration change or a compaction. Raft asks again.
             None => Ok(None),
         }
     }
 
-    /// Raft's view of a snapshot whose data wait to be sent; with the data, if nobody takes them. `None` if they cannot
-    /// be read: raft asks again.
+    /// Builds raft's `Snapshot`. The data is parked if the group streams, and inlined otherwise.
+    /// `None` if the data cannot be read; raft asks again.
     fn hand_over(
         &self,
         to: u64,

@@ -1,8 +1,8 @@
-//! Receives a leader's snapshot separately from raft's message, piece by piece.
+//! Receives a leader's snapshot as a stream, separately from raft's message.
 //!
-//! Raft reads only a snapshot's metadata. So a program that drives raft itself can send the message without data,
-//! stream the data separately, and install the result together with the Ready that restores it. The
-//! result on disk is the same as if the message had carried everything.
+//! Raft reads only a snapshot's metadata. An application that drives raft itself can therefore send
+//! the message without data, stream the data separately, and install the result with the Ready that
+//! restores it. The result on disk is the same as if the message had carried the data.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 use crate::raft::state::{SnapshotRef, Snapshots};
 
-/// Receives the data of a leader's snapshot, of any size, with memory for one chunk.
+/// Receives a leader's snapshot of any size, buffering at most one chunk.
 ///
 /// Like [`SnapshotSink`](crate::raft::SnapshotSink), but a batch installs the result:
 /// [`WriteBatch::ready_received`](crate::raft::WriteBatch::ready_received).
@@ -59,7 +59,7 @@ impl SnapshotReceiver {
         self.writer.written()
     }
 
-    /// Ends the data. It is durable when this returns, and the group is unchanged.
+    /// Completes the file. It is durable when this returns; the group is not changed yet.
     ///
     /// # Errors
     /// The error of an earlier failed write; [`Error::Log`] when the file cannot be written.
@@ -76,14 +76,15 @@ impl Write for SnapshotReceiver {
         self.writer.take(buf).map_err(|e| Error::from(e).into())
     }
 
-    /// Does nothing: a chunk is written when it is full, and nothing is durable before [`SnapshotReceiver::finish`].
+    /// Does nothing: a chunk is written when it is full, and nothing is durable before
+    /// [`SnapshotReceiver::finish`].
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// A complete and durable snapshot from a leader, waiting to be installed. Its file is removed with the last clone, unless
-/// a batch that installs it was submitted.
+/// A complete and durable snapshot from a leader, waiting to be installed. Its file is removed with
+/// the last clone, unless a batch that installs it was submitted.
 #[derive(Clone)]
 #[must_use = "a received snapshot must be installed"]
 pub struct ReceivedSnapshot {
@@ -92,7 +93,7 @@ pub struct ReceivedSnapshot {
 
 struct ReceivedFile {
     file: SnapshotRef,
-    /// The file now belongs to its group.
+    /// Set once the group owns the file.
     installing: AtomicBool,
     group: Group,
     conf: ConfState,
@@ -111,16 +112,16 @@ impl fmt::Debug for ReceivedSnapshot {
 }
 
 impl ReceivedSnapshot {
-    /// Its data, to be read as those of the group's newest snapshot.
+    /// Opens the received data for reading.
     ///
     /// # Errors
-    /// [`Error::Log`] when the file cannot be opened, or its header is damaged.
+    /// [`Error::Log`] when the file cannot be opened, or its header is corrupt.
     pub fn source(&self) -> Result<SnapshotSource> {
         let ReceivedFile { file, group, shared, .. } = &*self.file;
         Ok(shared.snapshots().open(group.id(), *file)?)
     }
 
-    /// Whether this is the snapshot that the group is to install.
+    /// Checks that this snapshot matches the one that the group is about to install.
     pub(crate) fn check(&self, group: Option<&Group>, at: Position, conf: &ConfState) -> Result<()> {
         let mine = &self.file;
         if group.is_some_and(|group| group.is_same(&mine.group)) && at == mine.file.at && *conf == mine.conf {
@@ -133,7 +134,7 @@ impl ReceivedSnapshot {
         self.file.file
     }
 
-    /// A batch that installs it has its place in the log.
+    /// Transfers the file to its group, once a batch that installs it is assigned its LSN.
     pub(crate) fn set_installing(&self) {
         self.file.installing.store(true, Ordering::Relaxed);
     }

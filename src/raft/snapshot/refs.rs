@@ -1,14 +1,14 @@
-//! Which snapshot each group refers to: changed by batches, and held unchanged by a backup, which copies the log and the
-//! files that it refers to.
+//! The lock that keeps snapshot references stable while a backup captures the log.
 //!
-//! A change holds the lock until it has its place in the log. So it waits for a backup, for the duration of one sync; a
-//! task does so without blocking its thread.
+//! A batch that changes a group's snapshot holds the lock in shared mode until it is assigned its
+//! LSN. A backup holds it exclusively for the duration of one fsync. Async tasks wait for it
+//! without blocking their thread.
 
 use std::task::{Context, Waker};
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// See the module's documentation.
+/// A reader-writer lock that async tasks can also wait for.
 #[derive(Debug, Default)]
 pub(in crate::raft) struct References {
     lock: RwLock<()>,
@@ -16,9 +16,9 @@ pub(in crate::raft) struct References {
     tasks: Mutex<Vec<Waker>>,
 }
 
-/// No group changes its snapshot while this exists.
+/// The exclusive guard: no group changes its snapshot while it exists.
 #[derive(Debug)]
-pub(crate) struct Unchanged<'a> {
+pub(crate) struct FrozenReferences<'a> {
     references: &'a References,
     guard: Option<RwLockWriteGuard<'a, ()>>,
 }
@@ -32,24 +32,24 @@ impl References {
         self.lock.try_read()
     }
 
-    /// For a task, which is woken if there is nothing.
+    /// Like `try_change`; on `None`, the task is woken when the lock is released.
     pub(in crate::raft) fn poll_change(&self, cx: &mut Context<'_>) -> Option<RwLockReadGuard<'_, ()>> {
         self.lock.try_read().or_else(|| {
             self.tasks.lock().push(cx.waker().clone());
-            // If it was released before the push, this task was missed.
+            // Try again, in case the lock was released before the waker was registered.
             self.lock.try_read()
         })
     }
 
-    pub(in crate::raft) fn hold(&self) -> Unchanged<'_> {
-        Unchanged { references: self, guard: Some(self.lock.write()) }
+    pub(in crate::raft) fn hold(&self) -> FrozenReferences<'_> {
+        FrozenReferences { references: self, guard: Some(self.lock.write()) }
     }
 }
 
-impl Drop for Unchanged<'_> {
+impl Drop for FrozenReferences<'_> {
     fn drop(&mut self) {
         drop(self.guard.take());
-        // A waker is foreign code: it is called without a lock.
+        // Wakers run user code, so call them outside the lock.
         let tasks = std::mem::take(&mut *self.references.tasks.lock());
         tasks.into_iter().for_each(Waker::wake);
     }
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_found_it_held_is_woken_when_it_is_not() {
+    fn a_waiting_task_is_woken_when_the_lock_is_released() {
         let references = References::default();
         let count = Arc::new(Count::default());
         let waker = Waker::from(Arc::clone(&count));

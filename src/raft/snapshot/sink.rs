@@ -1,4 +1,4 @@
-//! Writes a snapshot piece by piece.
+//! `SnapshotSink`: saves a group's snapshot as a stream.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,21 +11,22 @@ use crate::raft::check;
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 
-/// Writes a snapshot of the application's state, of any size, with memory for one chunk
+/// Writes a snapshot of the application's state, of any size, buffering at most one chunk
 /// (`RaftOptions::snapshot_chunk`).
 ///
-/// Nothing is durable or referred to before [`SnapshotSink::finish`] returns. A sink dropped without it leaves
-/// nothing; remnants of a killed process are removed at the next open.
+/// Nothing is durable or referred to before [`SnapshotSink::finish`] returns. A sink dropped
+/// without it leaves nothing; remnants of a killed process are removed at the next open.
 ///
-/// A sink keeps the log open. Nothing else waits for it: groups are written, compacted and purged meanwhile. Errors
-/// from [`Write::write`] have the [`Error`] inside (`io::Error::get_ref`) and the operating system's kind:
-/// `StorageFull` when the disk is full, which does not endanger the log because it keeps a reserve. After an error a
-/// sink accepts no more data.
+/// A sink keeps the log open, but does not block writes, compaction or purging. Errors from
+/// [`Write::write`] wrap an [`Error`] (`io::Error::get_ref`) and have the OS error's kind.
+/// `StorageFull` does not endanger the log, which keeps a disk reserve. After an error, the sink
+/// accepts no more data.
 ///
 /// An example is at [`SnapshotSource`](crate::raft::SnapshotSource).
 #[must_use = "a snapshot is only saved by calling `finish`"]
 pub struct SnapshotSink {
-    /// Dropped before `shared`: while the log is open, no other process cleans its directory up.
+    /// Declared before `shared`, so that an unfinished file is removed while the log is still
+    /// locked.
     writer: FileWriter,
     group: Group,
     index: u64,
@@ -66,18 +67,18 @@ impl SnapshotSink {
         Ok(self.writer.take_all(bytes)?)
     }
 
-    /// Ends the snapshot. When this returns it is durable and the group's newest; older ones are removed. Afterwards
-    /// the log can be compacted up to its index.
+    /// Completes the snapshot. When this returns it is durable and is the group's newest; older
+    /// ones are removed. The log can then be compacted up to its index.
     ///
     /// # Errors
-    /// The error of an earlier failed write. [`Error::SnapshotNotNewer`] when a newer one was saved or installed
-    /// meanwhile, [`Error::BelowFirst`] when the group has continued from another snapshot, [`Error::NoSuchGroup`]
-    /// when it was removed; [`Error::Log`] when the file cannot be written. The group is then unchanged, and the file
-    /// is removed.
+    /// The error of an earlier failed write. [`Error::SnapshotNotNewer`] when a newer one was saved
+    /// or installed meanwhile, [`Error::BelowFirst`] when the group has continued from another
+    /// snapshot, [`Error::NoSuchGroup`] when it was removed; [`Error::Log`] when the file cannot be
+    /// written. The group is then unchanged, and the file is removed.
     pub fn finish(self) -> Result<()> {
         let SnapshotSink { writer, group, index: _, conf, shared } = self;
         let file = writer.finish()?;
-        shared.refer_durably(&group, &conf, file)
+        shared.commit_snapshot(&group, &conf, file)
     }
 }
 
@@ -86,7 +87,8 @@ impl Write for SnapshotSink {
         self.writer.take(buf).map_err(|e| Error::from(e).into())
     }
 
-    /// Does nothing: a chunk is written when it is full, and nothing is durable before [`SnapshotSink::finish`].
+    /// Does nothing: a chunk is written when it is full, and nothing is durable before
+    /// [`SnapshotSink::finish`].
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Reads a snapshot chunk by chunk.
+//! `SnapshotSource`: reads and verifies a snapshot file chunk by chunk.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -9,7 +9,7 @@ use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
 use super::files::SnapshotDir;
-use super::header::{self, Announced, FIXED, Header, Identity, SUM, TRAILER, VERSION};
+use super::header::{self, FIXED, Header, Identity, Peek, SUM, TRAILER, VERSION};
 use crate::Error;
 use crate::error::CorruptionReason;
 use crate::io::{Access, Disk, File, Opener, read_exact_at};
@@ -37,14 +37,15 @@ impl SnapshotDir {
     }
 }
 
-/// Reads a group's snapshot, of any size, with memory for one chunk.
+/// Reads a group's snapshot, of any size, buffering at most one chunk.
 ///
-/// No byte is returned before the checksum of its chunk was verified, and none of the last chunk before the file is
-/// known to be complete. Errors from [`Read::read`] have the [`Error`](crate::raft::Error) inside
-/// (`io::Error::get_ref`): for damage, `Corruption` with the file, the offset, group and index.
+/// No byte is returned before its chunk's checksum is verified, and no byte of the last chunk
+/// before the trailer is. Errors from [`Read::read`] wrap an [`Error`](crate::raft::Error)
+/// (`io::Error::get_ref`); for corruption, that is `Corruption` with the file, offset, group and
+/// index.
 ///
-/// The file is kept open: it can be read to its end even if a newer snapshot replaces it, the group is removed, or
-/// the log is closed. Its disk space is freed when the source is dropped.
+/// The file is kept open: it can be read to its end even if a newer snapshot replaces it, the group
+/// is removed, or the log is closed. Its disk space is freed when the source is dropped.
 ///
 /// ```
 /// # use std::io::{Read as _, Write as _};
@@ -86,7 +87,7 @@ pub struct SnapshotSource {
     next: usize,
     progress: Progress,
     position: u64,
-    /// The trailer verified: the file is complete.
+    /// Whether the trailer was verified.
     whole: bool,
 }
 
@@ -180,7 +181,7 @@ impl SnapshotSource {
         })
     }
 
-    /// The next bytes, at most as many as fit; none at the end.
+    /// Copies the next verified bytes into `buf`. Returns 0 at the end.
     fn read_some(&mut self, buf: &mut [u8]) -> Result<usize, Error> {
         if self.next == self.chunk.len() && !self.whole {
             self.next_chunk()?;
@@ -198,10 +199,10 @@ impl SnapshotSource {
     /// All data not read yet.
     pub(in crate::raft) fn read_rest(&mut self) -> Result<Vec<u8>, Error> {
         let mut data = Vec::new();
-        self.make_room(&mut data, self.remaining())?;
+        self.resize_buffer(&mut data, self.remaining())?;
         let mut rest = data.as_mut_slice();
         loop {
-            // One read more than there is data for, if necessary: empty data has a trailer too.
+            // Read at least once: even an empty snapshot has a trailer to verify.
             let n = self.read_some(rest)?;
             rest = rest.get_mut(n..).unwrap_or_default();
             if rest.is_empty() {
@@ -210,7 +211,7 @@ impl SnapshotSource {
         }
     }
 
-    /// Verifies what was not read yet; nothing is left to read then.
+    /// Verifies and skips the rest of the data.
     pub(super) fn verify_rest(&mut self) -> Result<(), Error> {
         loop {
             self.position += (self.chunk.len() - self.next) as u64;
@@ -231,15 +232,15 @@ impl SnapshotSource {
         self.header.file_len().unwrap_or(0)
     }
 
-    /// Reads the next chunk and, if it is the last one or there are no chunks, the trailer. If one of them does not
-    /// verify, nothing is returned and the position does not change.
+    /// Reads the next chunk and, after the last one or if there are none, the trailer. If a
+    /// checksum fails, no data is returned and the position does not change.
     fn next_chunk(&mut self) -> Result<(), Error> {
         self.opener.check()?;
         let mut progress = self.progress.clone();
         let len = self.remaining().min(u64::from(self.header.chunk));
         let mut chunk = std::mem::take(&mut self.chunk);
         self.next = 0;
-        self.make_room(&mut chunk, len)?;
+        self.resize_buffer(&mut chunk, len)?;
         if len > 0 {
             self.read_chunk(&mut progress, &mut chunk)?;
         }
@@ -278,11 +279,12 @@ impl SnapshotSource {
         read_exact_at(&*self.file, buf, at).map_err(|e| self.failed(e))
     }
 
-    /// The file is as long as its header says, so this never requests too much memory.
-    fn make_room(&self, bytes: &mut Vec<u8>, len: u64) -> Result<(), Error> {
-        let no_room = || self.failed(io::ErrorKind::OutOfMemory.into());
-        let len = usize::try_from(len).map_err(|_| no_room())?;
-        bytes.try_reserve_exact(len.saturating_sub(bytes.len())).map_err(|_| no_room())?;
+    /// Resizes a buffer without aborting on allocation failure. `len` was checked against the
+    /// file's length.
+    fn resize_buffer(&self, bytes: &mut Vec<u8>, len: u64) -> Result<(), Error> {
+        let out_of_memory = || self.failed(io::ErrorKind::OutOfMemory.into());
+        let len = usize::try_from(len).map_err(|_| out_of_memory())?;
+        bytes.try_reserve_exact(len.saturating_sub(bytes.len())).map_err(|_| out_of_memory())?;
         bytes.resize(len, 0);
         Ok(())
     }
@@ -328,9 +330,9 @@ fn read_header(disk: &dyn Disk, identity: &Identity, file: &dyn File) -> Result<
     };
     let mut fixed = [0; FIXED];
     read_exact_at(file, &mut fixed, 0).map_err(failed)?;
-    let conf_len = match Header::announced(&fixed) {
-        Announced::Ours(conf_len) if u64::from(conf_len) <= most => conf_len as usize,
-        Announced::Version(found) => {
+    let conf_len = match Header::peek(&fixed) {
+        Peek::Ours(conf_len) if u64::from(conf_len) <= most => conf_len as usize,
+        Peek::Version(found) => {
             let path = identity.path(disk.path());
             return Err(Error::UnsupportedVersion { path, found, supported: VERSION });
         }

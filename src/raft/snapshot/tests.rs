@@ -1,4 +1,4 @@
-//! Low-level tests of snapshot files: bytes, damage, and removal.
+//! Low-level tests of snapshot files: encoding, corruption, and removal.
 
 #![allow(clippy::cast_possible_truncation, clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -55,8 +55,8 @@ fn a_snapshot_of_any_size_reads_back() {
     }
 }
 
-/// A snapshot of group 7 at index 5, term 2, with members 1 to 3 and the data "state", as version 1 has always
-/// written it.
+/// A snapshot of group 7 at index 5, term 2, with members 1 to 3 and the data "state", as version 1
+/// has always written it.
 #[rustfmt::skip]
 const GOLDEN: &[u8] = &[
     b'S', b'E', b'A', b'W', b'S', b'N', b'A', b'P',
@@ -87,7 +87,7 @@ fn the_bytes_of_a_snapshot_never_change() {
 }
 
 #[test]
-fn every_changed_byte_and_every_cut_is_noticed() {
+fn every_flipped_byte_and_every_truncation_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(&dir, 1);
     let file = write(&store, 5, &sample()[..1500]);
@@ -112,7 +112,7 @@ fn every_changed_byte_and_every_cut_is_noticed() {
 }
 
 #[test]
-fn a_snapshot_of_another_log_or_another_name_does_not_verify() {
+fn a_snapshot_from_another_log_or_under_another_name_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let first = store(&dir, 1);
     let file = write(&first, 5, b"state");
@@ -124,7 +124,7 @@ fn a_snapshot_of_another_log_or_another_name_does_not_verify() {
 }
 
 #[test]
-fn orphans_go_what_is_referred_to_and_what_is_foreign_stays() {
+fn orphans_are_removed_but_referenced_and_unrelated_files_stay() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(&dir, 1);
     let kept = write(&store, 5, b"kept");
@@ -187,7 +187,7 @@ fn read_in(source: &mut SnapshotSource, lengths: &[usize]) -> std::io::Result<Ve
 
 proptest! {
     #[test]
-    fn any_pieces_are_the_file_that_one_piece_is(
+    fn the_file_does_not_depend_on_the_sizes_of_the_writes(
         writes in vec(0usize..350, 0..8),
         reads in vec(1usize..350, 1..8),
     ) {
@@ -212,9 +212,9 @@ proptest! {
     }
 }
 
-/// No byte of a damaged chunk is returned, nor any of the last chunk when the trailer is damaged.
+/// No byte of a corrupt chunk is returned, nor any of the last chunk when the trailer is corrupt.
 #[test]
-fn what_is_damaged_is_noticed_before_it_is_handed_out() {
+fn corruption_is_detected_before_any_corrupt_byte_is_returned() {
     for len in [0, 99, 100, 350] {
         let data = pieces(&[len]).concat();
         let (disk, store) = simulated();
@@ -267,16 +267,16 @@ fn a_read_that_fails_can_be_tried_again() {
 }
 
 #[test]
-fn a_small_snapshot_does_not_need_room_for_a_chunk_and_a_large_one_for_no_more_than_that() {
+fn the_buffer_grows_with_the_data_up_to_one_chunk() {
     let (_disk, store) = simulated();
     let conf = conf();
     let mut writer =
         FileWriter::create(&store, &Meta { group: 7, at: Position { index: 5, term: 2 }, conf: &conf })
             .unwrap();
     writer.take_all(&[1; 10]).unwrap();
-    assert!(writer.room() < 20, "{}", writer.room());
+    assert!(writer.buffer_capacity() < 20, "{}", writer.buffer_capacity());
     for _ in 0..500 {
         writer.take_all(&[1; 7]).unwrap();
-        assert!(writer.room() <= 100, "{}", writer.room());
+        assert!(writer.buffer_capacity() <= 100, "{}", writer.buffer_capacity());
     }
 }

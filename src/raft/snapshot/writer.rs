@@ -1,8 +1,8 @@
 //! Writes a snapshot file.
 //!
-//! The header contains the length of the data, so it is written last. Its own length is known from the start, because
-//! only the ConfState has a variable length. Until then there is a hole in its place and the file has a temporary
-//! name, so it is not mistaken for a snapshot.
+//! The header contains the length of the data, so it is written last. Its own length is known from
+//! the start, because only the ConfState has a variable length. Until then there is a hole in its
+//! place and the file has a temporary name, so it is not mistaken for a snapshot.
 
 use std::sync::Arc;
 
@@ -49,8 +49,8 @@ enum State {
     Open,
     /// A write failed: the content of the file is unknown.
     Failed(Error),
-    /// It has its final name, durably.
-    Whole,
+    /// The file has its final name, and the directory is synced.
+    Complete,
 }
 
 impl FileWriter {
@@ -78,8 +78,8 @@ impl FileWriter {
         self.written
     }
 
-    /// Takes as many of these bytes as fit into the current chunk, at least one if there are any; returns the number.
-    /// After an error it takes no more.
+    /// Buffers as many bytes as fit into the current chunk (at least one, unless `bytes` is empty),
+    /// and returns their number. Fails permanently after an error.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<usize, Error> {
         self.store.opener.check()?;
         if let State::Failed(e) = &self.state {
@@ -91,11 +91,12 @@ impl FileWriter {
             self.state = State::Failed(e.clone());
             return Err(e);
         }
-        let room = self.store.chunk - self.chunk.len();
-        let (taken, _) = bytes.split_at(room.min(bytes.len()));
+        let space = self.store.chunk - self.chunk.len();
+        let (taken, _) = bytes.split_at(space.min(bytes.len()));
         if self.chunk.capacity() - self.chunk.len() < taken.len() {
-            // Grows by doubling, because a small snapshot needs less than a chunk, but never beyond one.
-            self.chunk.reserve_exact(taken.len().max(self.chunk.len()).min(room));
+            // Grows by doubling, because a small snapshot needs less than a chunk, but never beyond
+            // one.
+            self.chunk.reserve_exact(taken.len().max(self.chunk.len()).min(space));
         }
         self.chunk.extend_from_slice(taken);
         self.written += taken.len() as u64;
@@ -110,7 +111,8 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Completes the file. When this returns it is durable under its final name, but nothing refers to it yet.
+    /// Completes the file. When this returns it is durable under its final name, but nothing refers
+    /// to it yet.
     pub(crate) fn finish(mut self) -> Result<SnapshotRef, Error> {
         self.store.opener.check()?;
         if let State::Failed(e) = &self.state {
@@ -126,14 +128,14 @@ impl FileWriter {
         self.file.sync_all().map_err(Error::at("fsync", &path))?;
         self.store.disk.rename(&temporary, &name).map_err(Error::at("rename", path))?;
         sync_names(&*self.store.disk)?;
-        self.store.check_place(&name, &*self.file)?;
-        self.state = State::Whole;
+        self.store.check_still_in_place(&name, &*self.file)?;
+        self.state = State::Complete;
         Ok(self.identity.file)
     }
 
     /// Memory allocated for data, in bytes.
     #[cfg(test)]
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn buffer_capacity(&self) -> usize {
         self.chunk.capacity()
     }
 
@@ -156,8 +158,8 @@ impl FileWriter {
 
 impl Drop for FileWriter {
     fn drop(&mut self) {
-        if !matches!(self.state, State::Whole) {
-            // Whether a failed rename took effect is unknown.
+        if !matches!(self.state, State::Complete) {
+            // Remove both names, because a failed rename may or may not have taken effect.
             self.store.abandon([self.identity.temporary_name(), self.identity.name()]);
         }
     }

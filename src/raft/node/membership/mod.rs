@@ -12,7 +12,7 @@ use super::error::{NodeError, NodeResult};
 use super::proposal::Proposal;
 use super::status::Membership;
 use super::{Node, trace};
-use crate::raft::codec::conf_change::{change_in, encode_change};
+use crate::raft::codec::conf_change::{decode_change, encode_change};
 
 impl Node {
     /// Proposes a change of the group's members. It takes effect on each node when that node
@@ -58,9 +58,7 @@ impl Node {
         let joint = !self.conf_state().get_voters_outgoing().is_empty();
         match (joint, change.get_changes().is_empty()) {
             (true, false) => {
-                return refuse(
-                    "the group is between two configurations; leave that state with an empty change first",
-                );
+                return refuse("the group is in a joint configuration; leave it with an empty change first");
             }
             (false, true) => {
                 return refuse(
@@ -91,7 +89,7 @@ impl Node {
             return Ok(());
         }
         let was_member = self.membership() != Membership::None;
-        let done = match change_in(entry) {
+        let done = match decode_change(entry) {
             Ok(change) => self.with_raft(|raft| raft.apply_conf_change(&change))?.map_err(|e| e.to_string()),
             Err(unreadable) => Err(unreadable.to_string()),
         };

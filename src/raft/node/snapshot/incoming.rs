@@ -81,7 +81,7 @@ impl IncomingSnapshot {
             Content::File(source) => Ok(SnapshotData::from_file(SnapshotSource::clone(source))),
             Content::Application => Err(io::Error::new(
                 io::ErrorKind::NotFound,
-                "the data of this snapshot were received by the program's own writer: take them from there",
+                "the data of this snapshot went to the application's own writer: read it from there",
             )),
         }
     }
@@ -297,7 +297,7 @@ impl Node {
                 group: self.group,
                 from: message.from,
                 kind: message.get_msg_type(),
-                why: "only a snapshot's message has data that come separately",
+                why: "only a snapshot message can have its data streamed separately",
             });
         }
         self.check_message(message)
