@@ -1,4 +1,4 @@
-//! Space accounting: what each segment holds and for whom, from one pass over the headers of all records.
+//! Space usage per segment and per stream, computed in one pass over all record headers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,18 +10,18 @@ use seawall::{Batch, Error, LogView, RecordHead, SegmentReader};
 
 use crate::failure::Failure;
 
-/// Who writes the records of a log.
+/// The layer that wrote a log's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Raft groups.
     Raft,
     /// Groups of another protocol, or of none.
     Groups,
-    /// A program, directly.
+    /// Plain records, appended directly by the application.
     Records,
 }
 
-/// The groups of the log: Raft's, or those of another protocol, which is not known here.
+/// The groups of a log: Raft groups, or groups of another protocol that the CLI cannot interpret.
 pub(crate) enum Groups {
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
     Raft(seawall::raft::RaftView),
@@ -47,13 +47,13 @@ impl Groups {
     }
 }
 
-/// What one stream has in one segment.
+/// One stream's usage in one segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Part {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) live: u64,
-    /// Live bytes that were rewritten.
+    /// Live bytes that were relocated from an older segment.
     pub(crate) relocated: u64,
 }
 
@@ -66,7 +66,7 @@ impl Part {
     }
 }
 
-/// The contents of one segment.
+/// The space usage of one segment.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) file: String,
@@ -77,7 +77,7 @@ pub(crate) struct Segment {
     pub(crate) records: u64,
     /// Bytes of the file, up to the end of the last block.
     pub(crate) bytes: u64,
-    /// By stream; records without a label have none.
+    /// Usage by stream. Records without a label are not included.
     pub(crate) streams: BTreeMap<u64, Part>,
 }
 
@@ -96,8 +96,8 @@ impl Segment {
     }
 }
 
-/// Determines who writes the records of the log in this directory. A Raft log has a directory for snapshots since it
-/// was first opened; if that was lost, the records show it.
+/// Detects which layer wrote the log in this directory. A Raft log has a snapshot directory from
+/// its first open; if that was lost, the records are examined instead.
 pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
     if files_of_raft(dir).is_some() {
         return Kind::Raft;
@@ -113,7 +113,7 @@ pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
     }
 }
 
-/// What a Raft log in this directory keeps beside its segments, if it has a place for that.
+/// Describes the snapshot files of a Raft log, if this directory has a snapshot directory.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) fn files_of_raft(dir: &Path) -> Option<Layer> {
     Some(seawall::raft::repair::files_beside_the_log()).filter(|files| dir.join(&files.directory).is_dir())
@@ -137,7 +137,8 @@ fn has_groups_of_raft(_: &LogView) -> bool {
     false
 }
 
-/// What the groups of `seawall-openraft` have in their last field, before the name of their codec.
+/// The prefix that `seawall-openraft` stores in field 9 of each group, before the name of its
+/// codec.
 const OPENRAFT: &str = "openraft/";
 
 /// The codec of the group's entries, if it is openraft's.
@@ -146,19 +147,20 @@ pub(crate) fn openraft_codec(view: &GroupView, group: u64) -> Option<&str> {
     std::str::from_utf8(bytes).ok()?.strip_prefix(OPENRAFT)
 }
 
-/// Whether the groups are replicas that vote, so that they must not forget.
+/// Whether the groups are voting replicas, for which losing acknowledged data is unsafe.
 pub(crate) fn are_replicas(kind: Kind, log: &LogView) -> bool {
     let are_openraft = |view: &GroupView| view.groups().iter().any(|id| openraft_codec(view, *id).is_some());
     kind == Kind::Raft || GroupView::salvage(log).is_ok_and(|(view, _)| are_openraft(&view))
 }
 
-/// The groups, if the log has any, skipping damage; and their problems.
+/// Reconstructs the log's groups, if it has any, skipping corrupt records. Also returns their
+/// problems.
 pub(crate) fn groups(kind: Kind, log: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure> {
     match kind {
         Kind::Raft => groups_of_raft(log),
         Kind::Groups => {
             let (groups, wrong) = GroupView::salvage(log)?;
-            // Damage is reported when the segments are read.
+            // Corruption is reported later, when the segments are read.
             let told = |e: &&GroupError| !matches!(e, GroupError::Log(Error::Corruption(_)));
             let wrong = wrong.iter().filter(told).map(ToString::to_string).collect();
             Ok((Some(Groups::Plain(groups)), wrong))
@@ -180,7 +182,7 @@ fn groups_of_raft(_: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure>
     Ok((None, Vec::new()))
 }
 
-/// How a record counts.
+/// Whether a record is still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Live,
@@ -202,8 +204,8 @@ pub(crate) fn size(head: &RecordHead) -> u64 {
     Batch::record_size(u64::from(head.payload_len), head.label.is_some())
 }
 
-/// All segments of the log, and the damage: why an open refuses the log, and headers that do not verify. Payloads are
-/// not read.
+/// The usage of all segments, and the corruption found: the reason why an open would fail, and
+/// corrupt record headers. Payloads are not read.
 pub(crate) fn segments(
     log: &LogView,
     groups: Option<&Groups>,

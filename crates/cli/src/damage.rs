@@ -1,4 +1,4 @@
-//! What is wrong with a log, for the commands that show something else of it: they judge it as `verify` does.
+//! Collects a log's corruption for the inspection commands, so that they agree with `verify`.
 
 use std::path::Path;
 
@@ -10,12 +10,12 @@ use crate::output::say;
 use crate::style;
 use crate::verify::{self, Problem};
 
-/// What is wrong with a log.
+/// The problems found in a log.
 #[derive(Default)]
 pub(crate) struct Damage {
-    /// What does not verify.
+    /// The corrupt ranges.
     pub(crate) places: Vec<Corruption>,
-    /// Why an open refuses the groups.
+    /// The reasons why an open would reject the groups.
     pub(crate) refused: Vec<String>,
 }
 
@@ -24,8 +24,8 @@ impl Damage {
         self.places.is_empty() && self.refused.is_empty()
     }
 
-    /// All that a verification finds: a command may show a log well without reading what is damaged. If it finds nothing, what
-    /// the command itself met.
+    /// Runs a full verification, because a command can display a log without reading its corrupt
+    /// parts. If that finds nothing, returns `met`, the problems that the command itself ran into.
     pub(crate) fn of(dir: &Path, met: Damage, as_json: bool) -> Result<Damage, Failure> {
         let found = verify::watched(dir, as_json)?;
         let mut damage = Damage { places: found.log.problems, refused: Vec::new() };

@@ -1,4 +1,4 @@
-//! `seawall dump`.
+//! `seawall dump`: prints the records of a log.
 
 use std::path::PathBuf;
 
@@ -44,7 +44,8 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
-                    // Only the newest segment can lose records to another file. Without an answer it was released.
+                    // Only the newest segment's records can move to another file. If that cannot be
+                    // determined, assume that it was released.
                     let is_newest = log.segments().last().is_some_and(|last| last.id() == segment.id());
                     let is_kept =
                         || view::open_damaged(&args.dir).is_ok_and(|now| now.oldest() <= segment.id());
@@ -52,7 +53,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
                         let why = "the log's last records were moved to another file while they were read: try again";
                         return Err(Failure::Undone(why.to_owned()));
                     }
-                    // A writer freed the segment meanwhile: its file may be in use again.
+                    // A writer released the segment meanwhile, and its file may have been recycled.
                     break;
                 }
                 Err(Error::Corruption(c)) => {
@@ -68,14 +69,14 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         }
     }
     bar.finish_and_clear();
-    // Damage not in a record of the newest segment, but in the proof of its end.
+    // Corruption that is not in any record, but in the evidence of where the log ends.
     if let Some(c) = log.damage().filter(|_| health == Health::Good) {
         return Err(Failure::Damaged(c.to_string()));
     }
     Ok(health)
 }
 
-/// The lines of a segment, and the damage between them.
+/// One output line per selected record of a segment, interleaved with the corruption found.
 fn lines<'a>(
     args: &'a Args,
     kind: Kind,

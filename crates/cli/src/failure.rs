@@ -1,7 +1,7 @@
-//! Why a command ended early, and its exit status.
+//! `Failure`: the error that ends a command early, and its exit status.
 //!
-//! The library's errors say what a program can do, and some name a function or an option of it. Those are worded anew
-//! here, for people who type commands.
+//! Some of the library's error messages name a Rust function or option. They are reworded here for
+//! users of the command line.
 
 use std::fmt;
 
@@ -11,9 +11,9 @@ use seawall::error::DecodeError;
 /// Why a command ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The log is damaged: status 1.
+    /// The log is corrupt: exit status 1.
     Damaged(String),
-    /// The command could not be carried out: status 2.
+    /// The command could not be carried out: exit status 2.
     Undone(String),
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The error's text without names of functions.
+/// The error's message, reworded so that it names no Rust function.
 fn in_words(e: &Error) -> String {
     match e {
         Error::UnknownCodec { file, lsn, id } => {
@@ -75,7 +75,7 @@ impl From<seawall::groups::Error> for Failure {
         use seawall::groups::Error;
         match e {
             Error::Log(e) => e.into(),
-            // The records do not form complete groups: an open would refuse them.
+            // The records do not form complete groups, so an open would fail.
             e @ (Error::Incomplete { .. } | Error::Content { .. }) => Failure::Damaged(e.to_string()),
             other => Failure::Undone(other.to_string()),
         }
@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// `Options::codec` and the like.
+    /// Whether the text contains a Rust path such as `Options::codec`.
     fn names_a_function(text: &str) -> bool {
         text.split('`').skip(1).step_by(2).any(|quoted| quoted.contains("::"))
     }

@@ -1,4 +1,4 @@
-//! `seawall groups`.
+//! `seawall groups`: lists each group's state and the segments that it pins.
 
 use std::path::Path;
 
@@ -15,15 +15,16 @@ use crate::health::Health;
 use crate::output::say;
 use crate::{style, view};
 
-/// What is known about a group.
+/// The state of a group.
 pub(crate) enum State {
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
     Raft(Box<Recovered>),
-    /// Of another protocol or none: beginning and end of its log, and its fields. openraft's say what they are.
+    /// A group that is not a tikv/raft group: the bounds of its log, and its fields. `openraft` is
+    /// the codec name, if it is an openraft group.
     Plain { first: u64, end: u64, last_term: u64, fields: Vec<Field>, openraft: Option<String> },
 }
 
-/// A field of a group's state, which only its program can interpret.
+/// A field of a group's state. Only the application can interpret its bytes.
 pub(crate) struct Field {
     number: u8,
     index: u64,
@@ -94,7 +95,7 @@ impl Row {
 }
 
 impl Field {
-    /// With the names that `seawall-openraft` has for its fields.
+    /// Formats the field with the meaning that `seawall-openraft` gives it.
     fn of_openraft(&self) -> Option<String> {
         match self.number {
             0 => Some(format!("vote in term {}", self.term)),
@@ -167,7 +168,7 @@ fn print(rows: &[Row], damage: &Damage) {
     }
 }
 
-/// The recovery from a lost quorum that was done on this replica, if there was one.
+/// Describes the forced recovery on this replica, if there was one.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) fn recovered(row: &Row) -> Option<String> {
     let State::Raft(state) = &row.state else { return None };
@@ -188,7 +189,7 @@ pub(crate) fn recovered(_: &Row) -> Option<String> {
     None
 }
 
-/// Note on groups in a damaged log.
+/// The caveat printed for the groups of a corrupt log.
 const BEHIND: &str = "the groups are shown as far as they can be read; after damage in a segment without a footer, a group may have more or less";
 
 /// The heading for rows like this one.

@@ -1,10 +1,11 @@
-//! The result of a command that ran to its end; one that ended early returns a `Failure` instead.
+//! The outcome of a command that ran to completion, which determines its exit status. A command
+//! that ends early returns a `Failure` instead.
 
-/// What a command found; determines the exit status.
+/// The condition of the log, as a command found it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
     Good,
     Damaged,
-    /// An open accepts the log and cuts something off; only commands that verify report this.
+    /// The log opens, but the open truncates a torn tail. Only `verify` and `report` return this.
     Cuts,
 }

@@ -1,4 +1,4 @@
-//! `seawall inspect`.
+//! `seawall inspect`: shows a log's identity, segments and space usage.
 
 use std::path::{Path, PathBuf};
 
@@ -18,15 +18,15 @@ use crate::{style, view};
 pub(crate) struct Args {
     /// The log's directory
     pub(crate) dir: PathBuf,
-    /// Only this segment, and what each stream has in it
+    /// Show only this segment, with the usage of each stream in it
     #[arg(long)]
     segment: Option<u64>,
-    /// Only this stream (a Raft group), and what it has in each segment
+    /// Show only this stream (a Raft group), with its usage in each segment
     #[arg(long, conflicts_with = "segment")]
     group: Option<u64>,
 }
 
-/// What can be read, and the problems.
+/// The readable contents of the log, and its problems.
 struct Contents {
     log: LogFacts,
     groups: Option<Groups>,
@@ -38,7 +38,7 @@ struct Contents {
 struct LogFacts {
     uuid: String,
     owner: Option<u64>,
-    /// Its standby, and the segments that lie there.
+    /// The standby directory, and the segments in it.
     standby: Option<(PathBuf, Vec<u64>)>,
     closed: bool,
     end: u64,
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 }
 
 fn document(s: &Segment, raft: bool) -> Value {
-    // What is dead follows from the groups. In a log without groups only its owner knows.
+    // Liveness is derived from the groups. In a log without groups, only the application knows it.
     let known = |bytes: u64| raft.then_some(bytes);
     json!({
         "file": s.file, "id": s.id, "first_lsn": s.first, "end_lsn": s.end,

@@ -1,10 +1,13 @@
-//! `seawall`: examines a log. All commands except `repair` and `recover` take no lock and never change the log, so they work beside
-//! a running writer; `bench`, `upgrade` and `import-raft-engine` write to logs of their own, and the last two lock the one that they read.
+//! The `seawall` command: argument parsing and dispatch.
 //!
-//! Exit status: 0 when all is well, 1 when the log is damaged, 2 when the command could not be carried out, 3 when
-//! the log opens and an open cuts off an unproven tail; 141 when the reader of the output has gone.
+//! All commands except `repair` and `recover` leave the log unchanged, and the inspection commands
+//! take no lock, so they work while a writer is running. `bench`, `upgrade` and
+//! `import-raft-engine` write new logs; the last two lock their source.
 //!
-//! The lints are the library's: also here nothing but `output` prints.
+//! Exit status: 0 on success, 1 if the log is corrupt, 2 if the command could not be carried out, 3
+//! if the log opens but the open truncates a torn tail, and 141 if the output pipe was closed.
+//!
+//! The library's lints apply here too. Only the `output` module prints.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
@@ -63,67 +66,73 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Verify every checksum, chain and footer: show the damage, what it affects, and whether `open` would cut or
-    /// refuse
+    /// Verify every checksum, chain and footer: show any corruption, what it affects, and whether
+    /// `open` would truncate or fail
     ///
-    /// All damage is reported, not only the first; for a Raft log also incomplete groups, and the snapshots that
-    /// groups refer to.
+    /// Reports all corruption, not only the first. For a Raft log it also reports incomplete
+    /// groups, and checks the snapshots that groups reference.
     ///
-    /// Exit status: 0 the log is whole; 1 it is damaged: an open refuses it, or accepts it and a read of the damaged
-    /// part returns the error; 2 it could not be examined; 3 it opens, and an open cuts off a tail that nothing
-    /// proves durable.
+    /// Exit status: 0 the log is intact; 1 it is corrupt, so that either an open or a read of the
+    /// corrupt part fails; 2 it could not be examined; 3 it opens, and the open truncates a torn
+    /// tail that is not known to have been durable.
     Verify {
         /// The log's directory
         dir: PathBuf,
     },
-    /// Show identity, segments and sizes, and what the next open would cut
+    /// Show identity, segments and sizes, and what the next open would truncate
     Inspect(inspect::Args),
-    /// Show the groups, Raft's or others': their state, and what they pin
+    /// Show each group's state and the segments that it pins
     Groups {
         /// The log's directory
         dir: PathBuf,
     },
-    /// Print the records, oldest first, skipping damage; with --json, one JSON document on each line
+    /// Print the records, oldest first, skipping corrupt ones; with --json, one JSON document on
+    /// each line
     Dump(dump::Args),
-    /// Draw the log, on the terminal or as an image: what is live, dead, relocated, torn and damaged
+    /// Draw the live, dead, relocated, torn and corrupt ranges of the log, on the terminal or as an
+    /// image
     Map(map::Args),
     /// Write one HTML file with the map, the sizes, and what the next open would find
     Report(report::Args),
     /// Follow the records of a running log; with --json, one JSON document on each line
     Tail(tail::Args),
-    /// Give up what is damaged, as a last resort; first shows what would be lost, and can be undone
+    /// Discard corrupt data as a last resort; shows what would be lost first, and can be undone
     Repair(repair::Args),
-    /// Give Raft groups new members when a majority of the old ones is gone for good; first shows what it would do, and can be
-    /// undone
+    /// Force new members on Raft groups that have permanently lost their quorum; shows the plan
+    /// first, and can be undone
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
     Recover(recover::Args),
-    /// Look at an archive of a log, check it, and make a log of it again, as it was at any second
+    /// Inspect or verify an archive, or restore a log from it to a point in time
     ///
-    /// An archive is what a program saved with the package `seawall-archive`, in a directory.
+    /// An archive is a directory that an application wrote with the package `seawall-archive`.
     #[command(subcommand)]
     Archive(archive::Command),
-    /// The same as `archive restore`; without DIR, list the moments that were saved
+    /// The same as `archive restore`; without DIR, list the restore points
     Restore(archive::restore::EarlierArgs),
-    /// Convert a log that was written before the first release; a log of any release needs nothing
+    /// Convert a log from the legacy format that precedes format version 1; later versions need no
+    /// conversion
     ///
-    /// Stop the program that owns the log first; its files are not changed. All of it is read and checked first, then written
-    /// beside NEW, synced, read back and verified. Only then is the result renamed to NEW.
+    /// Stop the application that owns the log first; its files are not changed. The whole log is
+    /// read and checked, then written beside NEW, synced, read back and verified. Only then is the
+    /// result renamed to NEW.
     ///
-    /// Exit status: 0 the log is converted; 1 the old log is damaged; 2 the command could not be carried out.
+    /// Exit status: 0 the log is converted; 1 the old log is corrupt; 2 the command could not be
+    /// carried out.
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
     Upgrade(upgrade::Args),
     /// Convert a raft-engine log to a new Seawall log
     ///
-    /// Its entries must be those of the raft crate (eraftpb.Entry of protobuf 2). Stop the program that owns the log
-    /// first; its files are not changed. All groups are read and checked first, then written beside INTO, synced,
-    /// read back and compared. Only then is the result renamed to INTO.
+    /// Its entries must be those of the raft crate (eraftpb.Entry of protobuf 2). Stop the
+    /// application that owns the log first; its files are not changed. All groups are read and
+    /// checked, then written beside INTO, synced, read back and compared. Only then is the result
+    /// renamed to INTO.
     ///
     /// --dry-run alone lists the groups and their keys. A KEY is text, or 0x followed by bytes in hexadecimal.
     #[cfg(feature = "import-raft-engine")]
     ImportRaftEngine(import::Args),
-    /// Measure the device and a log on it, and check whether syncs are plausible
+    /// Benchmark the device and a log on it, and check that its fsync latency is plausible
     Bench(bench::Args),
-    /// Print the script that makes this shell complete the tool's commands and options
+    /// Print a shell completion script
     Completions { shell: clap_complete::Shell },
     /// Print the manual page
     Man(manual::Man),
@@ -137,7 +146,7 @@ fn main() -> ExitCode {
             0
         }
         Err(usage) => {
-            // If standard error takes nothing, nobody can be told.
+            // If writing to standard error fails, there is nowhere to report it.
             drop(usage.print());
             2
         }

@@ -1,4 +1,4 @@
-//! `seawall completions` and `seawall man`: made from the definition of the arguments.
+//! `seawall completions` and `seawall man`, generated from the argument definitions.
 
 use std::path::PathBuf;
 

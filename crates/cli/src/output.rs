@@ -1,10 +1,10 @@
-//! Everything that the tool writes: to standard output, standard error, and files. What could not be written is never taken for
-//! written.
+//! All output of the CLI: standard output, standard error and files. A failed write always affects
+//! the exit status.
 //!
 //! ```text
-//!  say! ──> kept, written in pieces ──> standard output ──> finish: the exit status
+//!  say! ──> buffer, flushed in chunks ─> standard output ──> finish: the exit status
 //!                                            │
-//!  dump, tail  <── is_taken, flush ──────────┘  so that they end when nobody reads on
+//!  dump, tail  <── is_taken, flush ──────────┘  so that they stop on a closed pipe
 //! ```
 
 use std::fmt;
@@ -15,13 +15,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::failure::Failure;
 
-/// What a shell reports for a program whose reader has gone: 128 and the number of SIGPIPE.
+/// The exit status that a shell reports for a broken pipe: 128 + SIGPIPE.
 const READER_GONE: u8 = 141;
 
-/// What is kept before it is written.
+/// Size of the output buffer.
 const PIECE: usize = 64 << 10;
 
-/// Prints a line to standard output, as `println!` does. Whether it could be written decides the exit status.
+/// Prints a line to standard output, like `println!`. A write error is reflected in the exit
+/// status.
 macro_rules! say {
     ($($text:tt)*) => { $crate::output::line(format_args!($($text)*)) };
 }
@@ -29,7 +30,7 @@ pub(crate) use say;
 
 struct Output {
     kept: Vec<u8>,
-    /// Why a part could not be written; nothing is written after that.
+    /// The first write error. Nothing more is written after it.
     lost: Option<io::Error>,
 }
 
@@ -55,7 +56,7 @@ pub(crate) fn line(text: fmt::Arguments<'_>) {
     print(format!("{text}\n").as_bytes());
 }
 
-/// Prints text that ends its lines itself.
+/// Prints bytes without adding a newline.
 pub(crate) fn print(text: &[u8]) {
     let mut output = output();
     output.kept.extend_from_slice(text);
@@ -64,12 +65,12 @@ pub(crate) fn print(text: &[u8]) {
     }
 }
 
-/// Whether everything so far could be written; if not, a command that prints much may end.
+/// Whether all writes so far have succeeded. If not, a command with long output can stop.
 pub(crate) fn is_taken() -> bool {
     output().lost.is_none()
 }
 
-/// Writes what was printed so far, for a command that goes on for long. Returns whether somebody still reads.
+/// Flushes the buffer, for long-running commands. Returns whether the output is still open.
 pub(crate) fn flush() -> bool {
     let mut output = output();
     output.write();
@@ -79,7 +80,7 @@ pub(crate) fn flush() -> bool {
     output.lost.is_none()
 }
 
-/// Known before anything is written to it.
+/// Detects a closed pipe without writing to it.
 #[cfg(unix)]
 fn reader_has_gone() -> bool {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -94,7 +95,7 @@ fn reader_has_gone() -> bool {
     false
 }
 
-/// Writes the rest. Returns the exit status: that of the command, unless what it printed was lost.
+/// Flushes the buffer. Returns the command's exit status, or a failure status if output was lost.
 pub(crate) fn finish(status: u8) -> u8 {
     let mut output = output();
     output.write();
@@ -108,17 +109,18 @@ pub(crate) fn finish(status: u8) -> u8 {
     }
 }
 
-/// Tells of a problem on standard error. If that cannot be written either, nobody can be told.
+/// Prints a problem to standard error. A write error is ignored, because there is nowhere to report
+/// it.
 pub(crate) fn warn(problem: &dyn fmt::Display) {
     drop(io::stderr().write_all(format!("seawall: {problem}\n").as_bytes()));
 }
 
-/// Writes a file as a whole, or leaves none.
+/// Writes a file, and removes it again if the write fails.
 pub(crate) fn file(path: &Path, contents: &str) -> Result<(), Failure> {
     let failed = |e: io::Error| Failure::Undone(format!("cannot write {}: {e}", path.display()));
     let mut file = File::create(path).map_err(failed)?;
     file.write_all(contents.as_bytes()).map_err(|e| {
-        // It may be a device or a pipe.
+        // Do not remove a device or a pipe.
         if file.metadata().is_ok_and(|data| data.is_file()) {
             drop(std::fs::remove_file(path));
         }

@@ -20,7 +20,7 @@ pub(crate) struct Choice {
     /// Show whole payloads in hexadecimal, not only their beginnings as text
     #[arg(long)]
     hex: bool,
-    /// Show payloads that are MessagePack as JSON: the entries of openraft groups are
+    /// Decode MessagePack payloads, such as the entries of openraft groups, and show them as JSON
     #[arg(long)]
     messagepack: bool,
 }
@@ -87,7 +87,7 @@ impl Shown {
         size_of::<Shown>() + self.payload.len()
     }
 
-    /// What the record is about, and the part of its payload that is the program's own.
+    /// A description of the record, and the application's part of its payload.
     fn describe(&self, kind: Kind) -> (String, &[u8]) {
         let payload = self.payload.as_slice();
         let Some(label) = self.label else { return (String::new(), payload) };
@@ -122,7 +122,7 @@ impl Shown {
     }
 }
 
-/// The beginning of a payload as text. What would change the terminal, or is no text, is escaped.
+/// The start of a payload as text, with control characters and invalid UTF-8 escaped.
 fn legible(bytes: &[u8]) -> String {
     const MOST: usize = 100;
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! Colours and progress bars, only where a person sees them: on a terminal, unless `NO_COLOR` or `TERM` says otherwise.
+//! Colours and progress bars. They are used only on a terminal, and respect `NO_COLOR` and `TERM`.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn styled(text: &str, style: Style) -> String {
     if has_colours() { format!("{style}{text}{style:#}") } else { text.to_owned() }
 }
 
-/// The help that was asked for.
+/// Renders clap's help text.
 pub(crate) fn of_help(help: &clap::Error) -> String {
     let text = help.render();
     if has_colours() { text.ansi().to_string() } else { text.to_string() }
@@ -44,7 +44,7 @@ pub(crate) fn bar(steps: u64, what: &'static str) -> ProgressBar {
 /// Work that finishes within this time shows no bar.
 const SOON: Duration = Duration::from_secs(1);
 
-/// A progress bar in bytes on standard error, for work that may take a moment or an hour.
+/// A progress bar in bytes on standard error that appears only if the work takes a while.
 pub(crate) fn late_bytes(what: &'static str) -> ProgressBar {
     late_bytes_on(what, SOON, ProgressDrawTarget::stderr)
 }

@@ -1,4 +1,4 @@
-//! `seawall tail`.
+//! `seawall tail`: follows the records that a running writer appends.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,16 +30,16 @@ pub(crate) struct Args {
     choice: Choice,
 }
 
-/// Bytes of memory for records that were read and not shown.
+/// Maximum bytes of records buffered before they are printed.
 const AT_ONCE: usize = 32 << 20;
 
-/// What was shown so far.
+/// The position up to which records were printed.
 struct Progress {
     /// Records that begin below were shown or skipped.
     next: Lsn,
-    /// Who writes the records, as far as those tell.
+    /// The layer that wrote the records so far.
     kind: Kind,
-    /// There were more records.
+    /// Whether more records are already available.
     is_behind: bool,
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let mut is_doubtful = false;
     while left > 0 {
         let (records, seen) = match view::read(&args.dir, |log| news(args, log, &at, left), |_| false) {
-            // What a writer is just changing may look wrong once.
+            // Retry once: a read that races with the writer may fail spuriously.
             Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
                 std::thread::sleep(Duration::from_millis(args.every));
                 continue;
@@ -73,24 +73,26 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-/// A log that an open refuses has no end to wait at.
+/// Fails for a log that would not open, because it has no well-defined end to follow.
 fn whole(log: &LogView) -> Result<&LogView, Failure> {
     log.damage().map_or(Ok(log), |c| Err(Failure::Damaged(c.to_string())))
 }
 
-/// The place after the last record. That is not the end of the log: what `Wal::write` adds may join the last block.
+/// The LSN just after the start of the last record. The log's end LSN would be too high, because
+/// `Wal::write` may add records to the last block.
 fn end(log: &LogView) -> Lsn {
     let newest = log.segments().last();
     let last = newest.and_then(|segment| heads(segment, segment.end_lsn()).map_while(Result::ok).last());
     last.map_or(log.end_lsn(), |head| head.lsn.plus(1))
 }
 
-/// The records from the block on that lies before `lsn`.
+/// The record headers, starting with the block before `lsn`.
 fn heads(segment: &SegmentReader, lsn: Lsn) -> impl Iterator<Item = Result<RecordHead, Error>> {
     segment.heads_from(Lsn::new(lsn.get().saturating_sub(1)))
 }
 
-/// The records from a place on, up to this many and about [`AT_ONCE`] bytes, and the place after them.
+/// Reads up to `most` new records and about [`AT_ONCE`] bytes. Also returns the position after
+/// them.
 fn news(args: &Args, log: &LogView, at: &Progress, most: u64) -> Result<(Vec<Shown>, Progress), Failure> {
     let (mut records, mut next, mut bytes, mut is_behind) = (Vec::new(), at.next, 0, false);
     'all: for segment in whole(log)?.segments().iter().filter(|s| s.end_lsn() > at.next) {

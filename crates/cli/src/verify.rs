@@ -1,4 +1,4 @@
-//! `seawall verify`.
+//! `seawall verify`: checks a log, its groups and their snapshots.
 
 use std::fmt;
 use std::path::Path;
@@ -33,9 +33,9 @@ pub(crate) struct OfGroups {
 
 /// A problem of the layer above the log.
 pub(crate) enum Problem {
-    /// Damage to a file beside the log: a snapshot.
+    /// Corruption in a snapshot file.
     File(Box<Corruption>),
-    /// What a group lacks; and the whole message, which says what to do.
+    /// An incomplete group: the missing part, and the full error message with its advice.
     Incomplete {
         group: u64,
         what: String,
@@ -116,7 +116,7 @@ pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
     Ok(found.health())
 }
 
-/// Verifies, and shows progress if it takes a while. JSON output is for programs.
+/// Verifies the log. Shows a progress bar if it takes a while, except with JSON output.
 pub(crate) fn watched(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
     if as_json {
         return verify(dir, |_| {});
@@ -169,7 +169,7 @@ fn verify_raft(_: &Path, _: impl FnMut(VerifyProgress)) -> Result<Verified, Fail
 /// The document of `--json`.
 #[derive(Serialize)]
 struct Document<'a> {
-    /// Whether nothing is damaged.
+    /// Whether nothing is corrupt.
     ok: bool,
     verdict: Verdict,
     #[serde(flatten)]

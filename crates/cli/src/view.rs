@@ -1,4 +1,5 @@
-//! Reads a log with the codecs of this build.
+//! Opens a read-only view of a log with this build's codecs, and retries reads that race with a
+//! writer.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -8,18 +9,19 @@ use seawall::{LogView, Options};
 use crate::failure::Failure;
 use crate::output;
 
-/// A log that changes while it is read is read again: so often at least, and for so long.
+/// A log that changes during a read is read at least this many times, and for at least the duration
+/// below.
 const READS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Said of what is shown of a log that changed each time.
+/// The warning for a log that changed during every attempt.
 pub(crate) const CHANGED: &str = "a writer released segments while the log was read, so what is shown is uncertain: \
                                   there may be more records, and what looks damaged may be whole";
 
-/// What was read of a log.
+/// The result of reading a log that may have a concurrent writer.
 pub(crate) struct Seen<T> {
     pub(crate) found: T,
-    /// Whether problems in it are real, and nothing is missing.
+    /// False if a concurrent writer may have caused spurious problems or omissions.
     pub(crate) is_certain: bool,
 }
 
@@ -33,9 +35,9 @@ fn too_fast() -> Failure {
     Failure::Undone("a writer releases segments faster than they can be read: try again".to_owned())
 }
 
-/// Applies `read` to the log, skipping damage. Problems count only if everything read stayed part of the log to the
-/// end: what a writer released meanwhile may read as anything, or be missing. So a log with problems is read again if
-/// it has changed; where it does so all the time, that is the error.
+/// Applies `read` to the log, skipping corrupt records. A segment that a writer releases meanwhile
+/// may appear corrupt or missing, so problems count only if the log did not change. A log that
+/// shows problems and has changed is read again; if that keeps happening, the result is an error.
 pub(crate) fn read<T>(
     dir: &Path,
     read: impl FnMut(&LogView) -> Result<T, Failure>,
@@ -44,8 +46,8 @@ pub(crate) fn read<T>(
     read_for(PATIENCE, dir, read, wrong)?.certain()
 }
 
-/// The same for commands that draw a log, which is of use also where a part of it is uncertain. They must say so; here
-/// only people are told.
+/// Like [`read`], but returns an uncertain result instead of an error, for commands whose output is
+/// useful anyway. Prints a warning; the caller must also mark its own output as uncertain.
 pub(crate) fn read_roughly<T>(
     dir: &Path,
     read: impl FnMut(&LogView) -> Result<T, Failure>,
@@ -137,7 +139,7 @@ mod tests {
             let seen = seen.unwrap();
             (seen.found, seen.certain())
         };
-        // Its numbers must not be taken for those of the log.
+        // An uncertain result must not be returned as fact.
         assert_eq!(look(true), (READS, Err(too_fast())));
         assert_eq!(look(false), (1, Ok(1)));
     }

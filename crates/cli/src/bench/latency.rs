@@ -1,4 +1,4 @@
-//! Latency histograms with 32 buckets per factor of two, so a percentile is accurate to a thirty-second.
+//! Latency histograms with 32 buckets per power of two, so percentiles are accurate to about 3 %.
 
 // Writing to a string cannot fail.
 use std::fmt::Write as _;
@@ -47,7 +47,7 @@ impl Latencies {
         self.longest = self.longest.max(other.longest);
     }
 
-    /// The latency in nanoseconds not exceeded by this share of all.
+    /// The latency in nanoseconds at this quantile.
     pub(super) fn quantile(&self, share: f64) -> u64 {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a share of a count
         let rank = (share * self.count as f64).ceil() as u64;
@@ -89,7 +89,7 @@ impl Latencies {
         let most = powers.iter().map(|(_, n)| *n).max().unwrap_or(1).max(1);
         let mut plot = String::new();
         for (from, n) in powers {
-            // Anything present is visible, however small.
+            // Round up, so that every non-empty bucket is visible.
             let cells = usize::try_from((n * WIDTH).div_ceil(most)).unwrap_or(0);
             let share = 100.0 * n as f64 / self.count.max(1) as f64;
             writeln!(
@@ -114,7 +114,7 @@ impl Latencies {
     }
 }
 
-/// A time with three significant digits.
+/// Formats a duration with three significant digits.
 pub(super) fn shown(nanos: u64) -> String {
     let digits = |value: f64, unit: &str| match value {
         v if v < 10.0 => format!("{v:.2} {unit}"),

@@ -1,4 +1,4 @@
-//! The measured loads: the device alone, and logs under three loads.
+//! The benchmark workloads: the raw device, and a log with three kinds of writers.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -11,7 +11,7 @@ use seawall::{Batch, Options, Ticket, Wal};
 use super::latency::Latencies;
 use crate::failure::Failure;
 
-/// Bytes of a record; one of them fills the minimum page of a commit.
+/// Size of a record in bytes. One record fits into the minimum write of a commit.
 pub(super) const RECORD: usize = 1024;
 
 /// Minimum bytes written by a commit.
@@ -30,7 +30,8 @@ pub(super) trait Load {
     fn run(&mut self, turn: Duration, latencies: &mut Latencies) -> Result<Duration, Failure>;
 }
 
-/// A file that was already written once, like a segment, so that a sync has no metadata to write.
+/// A file that is preallocated and zero-filled like a segment, so that fdatasync writes no
+/// metadata.
 pub(super) struct Device {
     file: Arc<dyn File>,
     at: u64,
@@ -47,7 +48,8 @@ impl Device {
         Ok(Device { file, at: 0 })
     }
 
-    /// Writes one page after the other and syncs each; `syncs` has the times of the syncs alone.
+    /// Writes and syncs pages sequentially. `all` gets the total latencies, `syncs` those of the
+    /// syncs alone.
     pub(super) fn run(
         &mut self,
         turn: Duration,
@@ -99,7 +101,7 @@ impl Log {
         Ok(Log { wal: Options::new().segment_size(16 << 20).open(dir.join(name))?, writers })
     }
 
-    /// What was written is not needed: the log never takes more space than a few segments.
+    /// Periodically releases what was written, so that the log stays within a few segments.
     fn release(&self, done: u64) -> Result<(), Failure> {
         if done.is_multiple_of(4096) {
             self.wal.release(self.wal.durable_lsn())?;

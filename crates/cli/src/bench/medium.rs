@@ -1,18 +1,18 @@
-//! The storage medium of the files, and whether its syncs are plausible.
+//! Detects the file system, and judges whether the measured fsync latency is plausible.
 
 use std::fmt;
 use std::path::Path;
 
 use super::latency::{Latencies, shown};
 
-/// Below this median a sync is faster than flash can be programmed, and much faster than a disk turns: only memory
-/// answers that fast, with or without protection against power loss.
+/// A median fsync latency below this many nanoseconds is too fast for flash or a spinning disk.
+/// Only a memory cache responds that quickly, and it may or may not have power-loss protection.
 const IMPLAUSIBLE: u64 = 30_000;
 
 /// The file system that a directory is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Medium {
-    /// Memory, as it reports itself.
+    /// An in-memory file system.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // other systems are not asked
     Memory(&'static str),
     /// Another file system, with its name if known.
@@ -52,7 +52,7 @@ impl Medium {
         }
     }
 
-    /// What holds for a log on this file system when it is full.
+    /// Describes how a log behaves when this file system is full.
     pub(super) fn when_full(self) -> &'static str {
         match self {
             Medium::Memory(_) | Medium::Other(Some("ext4 (or ext2, ext3)")) => {
@@ -87,7 +87,7 @@ impl Medium {
     }
 }
 
-/// Whether the sync times are plausible. A number proves nothing either way.
+/// Whether the fsync latency is plausible. Latency alone cannot prove or disprove durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Memory,

@@ -1,7 +1,9 @@
-//! `seawall bench`: measures the device and Seawall on it, and checks whether the device is plausible.
+//! `seawall bench`: benchmarks the device and a log on it, and checks that its fsync latency is
+//! plausible.
 //!
-//! The loads take turns in short rounds, so that other activity on the machine affects all of them alike. All files
-//! are in a separate directory, which is removed at the end; a log in DIR is not touched.
+//! The workloads are interleaved in short rounds, so that other activity on the machine affects
+//! them equally. All files are in a temporary subdirectory that is removed at the end; a log in DIR
+//! is not touched.
 
 mod latency;
 mod load;
@@ -36,7 +38,7 @@ fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Each load has a turn in each round.
+/// Every workload runs once per round.
 const ROUNDS: u32 = 5;
 
 /// A directory that is removed when this value is dropped.

@@ -1,4 +1,4 @@
-//! Turns panics of raft-engine, with which it answers some contradictions, into errors without printing anything.
+//! Converts panics of raft-engine, which it raises on some inconsistencies, into silent errors.
 
 use std::any::Any;
 use std::panic::{self, AssertUnwindSafe};
@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Runs `work`; if it panics on any thread, `Err` has the message. The objects it worked on must not be used again
-/// then.
+/// Runs `work`, and returns the panic message if it panics. After a panic, the objects that it used
+/// must not be used again.
 pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let said = Arc::new(Mutex::new(None));
     let note = Arc::clone(&said);

@@ -1,4 +1,4 @@
-//! What the user must specify about a log whose keys and formats only its program knows.
+//! The arguments of `import-raft-engine`: the keys and formats that only the application knows.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -10,8 +10,8 @@ pub(crate) struct Args {
     /// The directory of the new log: missing or empty
     #[arg(required_unless_present = "dry_run")]
     pub(super) into: Option<PathBuf>,
-    /// raft-engine's second directory for when DIR is full, if the program sets its `spill_dir`. Omitting it is not
-    /// detected: the newest entries may be there
+    /// raft-engine's `spill_dir`, if the application sets one. Omitting it is not detected, and the
+    /// newest entries may be there
     #[arg(long, value_name = "DIR")]
     pub(super) spill_dir: Option<PathBuf>,
     /// The key of each group's HardState
@@ -20,7 +20,8 @@ pub(crate) struct Args {
     /// The format of the value under that key
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = HardStateFormat::Eraftpb)]
     pub(super) hard_state_format: HardStateFormat,
-    /// The key of the record about the entry before the first one, in groups whose earlier log was compacted
+    /// The key of each compacted group's truncated state: the index and term of the entry before
+    /// its first
     #[arg(long, value_name = "KEY")]
     pub(super) truncated_state_key: Option<Key>,
     /// The format of the value under that key
@@ -45,7 +46,8 @@ pub(crate) struct Args {
     /// Import without the groups that cannot be imported
     #[arg(long)]
     pub(super) skip_unimportable: bool,
-    /// Import what the program's next open would see, if raft-engine would drop a damaged end or files
+    /// Import even if raft-engine's recovery would drop a corrupt tail or whole files, as the
+    /// application's next open would
     #[arg(long)]
     pub(super) accept_recovery: bool,
     /// Only list the groups, and what would happen to them

@@ -1,5 +1,5 @@
-//! Decodes the values under a group's keys, strictly: a value of another format can easily decode to nonsense, and a
-//! wrong vote or term makes a node break its promises.
+//! Strictly decodes the values under a group's keys. A value in another format can easily decode to
+//! nonsense, and a wrong vote or term breaks Raft's safety.
 
 use protobuf::wire_format::WireType;
 use protobuf::{CodedInputStream, Message};
@@ -33,7 +33,7 @@ pub(super) fn hard_state(format: HardStateFormat, bytes: &[u8]) -> Result<Stored
     }
 }
 
-/// The beginning of the log, and the members stored with it, if any.
+/// Decodes the position before the first entry, and the members stored with it, if any.
 pub(super) fn truncated_state(
     format: TruncatedStateFormat,
     bytes: &[u8],
@@ -72,7 +72,8 @@ pub(super) fn conf_state(bytes: &[u8]) -> Result<ConfState, String> {
     message(bytes)
 }
 
-/// Its three numbers have only one encoding, so a value that does not encode to the same bytes was something else.
+/// A HardState has only one canonical encoding, so a value that does not round-trip was something
+/// else.
 fn eraftpb_hard_state(bytes: &[u8]) -> Result<HardState, String> {
     let hard: HardState = message(bytes)?;
     let again = hard.write_to_bytes().map_err(|e| e.to_string())?;
@@ -85,7 +86,7 @@ fn message<M: Message>(bytes: &[u8]) -> Result<M, String> {
     Ok(message)
 }
 
-/// Unknown fields would be lost, and indicate another format.
+/// Rejects unknown fields, which would be lost and which indicate another format.
 pub(super) fn known(message: &impl Message) -> Result<(), String> {
     let unknown = message.get_unknown_fields().fields.as_ref();
     match unknown.and_then(|fields| fields.keys().min()) {
@@ -172,7 +173,7 @@ mod tests {
         hard_state(HardStateFormat::Eraftpb, &members).unwrap_err();
         hard_state(HardStateFormat::RaftLocalState, &hs).unwrap_err();
         hard_state(HardStateFormat::RaftLocalState, &members).unwrap_err();
-        // A field of a later definition.
+        // An unknown field.
         hard_state(HardStateFormat::Eraftpb, &[&hs[..], &[0x20, 7]].concat()).unwrap_err();
         hard_state(HardStateFormat::Eraftpb, &hs[..hs.len() - 1]).unwrap_err();
         truncated_state(TruncatedStateFormat::RaftTruncatedState, &hs).unwrap_err();

@@ -6,9 +6,10 @@
 //!   which do not change   imported, or why it cannot be  read back, compared; then renamed
 //! ```
 //!
-//! raft-engine stores a group's entries and, under keys chosen by the program, whatever the program wants. So the
-//! user says where HardState, members and the term of the last compacted entry are (`choice`), they are decoded
-//! strictly (`decode`), and inconsistencies are refused (`plan`).
+//! raft-engine stores a group's entries, and arbitrary values under keys that the application
+//! chooses. The user therefore specifies where the HardState, the members and the term of the last
+//! compacted entry are (`args`). These are decoded strictly (`decode`), and inconsistencies are
+//! rejected (`plan`).
 
 mod catch_panic;
 mod choice;
@@ -82,7 +83,8 @@ fn import(args: &Args, into: &Path, as_json: bool) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-/// A node that lacks a group has forgotten what it promised in it: its owner must decide about that.
+/// Fails if groups would be skipped without the user's consent, because a node that lacks a group
+/// has lost its votes and acknowledgements there.
 fn check_complete(args: &Args, plan: &Plan) -> Result<(), Failure> {
     if !plan.left.is_empty() && !args.skip_unimportable {
         let list: Vec<String> = plan.left.iter().map(|(id, why)| format!("\n  group {id}: {why}")).collect();

@@ -1,16 +1,17 @@
-//! Decides about each group before anything is written.
+//! Validates each group and plans its import, before anything is written.
 //!
 //! ```text
 //!            boundary                     commit          last
 //!   - - - - - - -|---------------------------|--------------|
 //!     compacted    first entry to import        HardState: term, vote, commit
-//!                ConfState holds here, or at an entry up to the commit index
+//!                the ConfState is from here, or at an entry up to the commit index
 //! ```
 //!
-//! Nothing is guessed. The term at the boundary is the program's own record of it, or the group is not imported: raft
-//! compares it with the leader's, and a wrong one makes two different logs look the same. The index of the members is
-//! known if no entry after the boundary changes them, committed or not; otherwise it must be given, because raft
-//! applies the changes after it.
+//! Nothing is guessed. The term at the boundary must come from the application's own record, or the
+//! group is not imported: raft compares it with the leader's, and a wrong one makes two different
+//! logs look the same. The index of the ConfState is known if there is no configuration change
+//! after the boundary, committed or not. Otherwise the user must give it, because raft applies the
+//! changes after it.
 
 use raft::eraftpb::{ConfState, HardState};
 
@@ -32,7 +33,7 @@ pub(super) struct Plan {
     pub(super) largest: usize,
 }
 
-/// What the source has for a group.
+/// A group's data in the source log.
 #[derive(Clone, Debug, Default)]
 struct InSource {
     log: Log,
@@ -64,7 +65,7 @@ impl Plan {
     }
 }
 
-/// A named group that does not exist is a mistake that would otherwise go unnoticed.
+/// Rejects arguments that name a nonexistent group, a mistake that would otherwise go unnoticed.
 fn check_named(args: &Args, ids: &[u64]) -> Result<(), Failure> {
     fn groups<T>(all: &[Given<T>]) -> impl Iterator<Item = u64> {
         all.iter().filter_map(|g| g.group)
@@ -107,7 +108,7 @@ fn judge(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason> {
     let begins = begins(boundary, &found.log)?;
     let last = end(begins, &found.log)?;
     check_hard(&stored, begins, last)?;
-    // raft-engine knows neither what is applied nor a snapshot.
+    // raft-engine records neither an applied index nor a snapshot.
     let group = NewGroup {
         id,
         begins,
@@ -182,7 +183,7 @@ fn check_hard(stored: &Stored, begins: Boundary, last: Boundary) -> Result<(), R
     }
 }
 
-/// The members, and the index from which they hold, if known.
+/// The members, and the index from which they are in effect, if known.
 fn members(
     id: u64,
     args: &Args,

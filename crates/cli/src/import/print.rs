@@ -1,4 +1,4 @@
-//! Prints what was found, what happens to it, and what to do next.
+//! The output of `import-raft-engine`.
 
 use std::path::Path;
 
@@ -47,7 +47,8 @@ pub(super) fn listing(rows: &[Row], plan: Option<&Plan>) {
     }
 }
 
-/// The program must be told, because a smaller limit shows only when it appends the next large entry.
+/// Prints the options that the application needs for its largest entry. It would otherwise find out
+/// only when it appends the next one.
 fn needed_options(plan: &Plan) {
     if plan.largest > LARGEST {
         let (record, segment) = sizes(plan.largest);
@@ -90,7 +91,7 @@ pub(super) fn done(plan: &Plan, into: &Path) {
     );
 }
 
-/// Everything as one document.
+/// The JSON output.
 pub(super) fn document(rows: &[Row], plan: Option<&Plan>, source: &Source, into: Option<&Path>) -> Value {
     let groups: Vec<Value> = rows.iter().map(|row| group(row, plan)).collect();
     json!({

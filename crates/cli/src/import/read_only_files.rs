@@ -14,17 +14,18 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 
-/// What an open by the program that owns the log would have truncated.
+/// A range that the application's own open would have truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
     pub(crate) file: PathBuf,
     pub(crate) offset: u64,
     pub(crate) bytes: u64,
-    /// Whether it is unwritten space, which a killed program leaves after the last record.
+    /// Whether the range is only zeros: preallocated space that a killed process left after the
+    /// last record.
     pub(crate) blank: bool,
 }
 
-/// A directory whose files do not change.
+/// A read-only implementation of raft-engine's `FileSystem`.
 #[derive(Default)]
 pub(crate) struct ReadOnlyFiles {
     cuts: Arc<Mutex<Vec<Cut>>>,
@@ -40,7 +41,7 @@ impl ReadOnlyFiles {
 /// One file, up to where it was truncated.
 pub(crate) struct ReadOnlyFile {
     path: PathBuf,
-    /// `None` for a virtual file. Locked because it is read from where it was set to.
+    /// `None` for a virtual file. The mutex makes a seek and the following read atomic.
     file: Option<Mutex<File>>,
     end: Mutex<u64>,
     cuts: Arc<Mutex<Vec<Cut>>>,

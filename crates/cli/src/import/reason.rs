@@ -1,4 +1,4 @@
-//! Why a group cannot be imported as it is, and what would help.
+//! The reasons why a group cannot be imported, each with its remedy.
 
 use thiserror::Error;
 

@@ -1,8 +1,9 @@
-//! A raft-engine log: its contents, and the parts that cannot be trusted.
+//! Reads a raft-engine log, and detects the data that its recovery would drop.
 //!
-//! raft-engine considers a damaged end torn by a crash, cuts it and continues; and it leaves out files that a gap in
-//! the numbers separates from newer ones. Either may contain entries that this node acknowledged, so both are errors
-//! here unless accepted. Unwritten space after the last record is neither.
+//! raft-engine treats a corrupt tail as a torn write and truncates it, and it ignores files that
+//! precede a gap in the file numbers. Either may contain entries that this node acknowledged, so
+//! both are errors here unless the user accepts them. Unwritten space after the last record is not
+//! an error.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,7 +20,7 @@ use super::read_only_files::{Cut, ReadOnlyFiles};
 use crate::failure::Failure;
 use crate::new_log::groups::{GroupSource, PIECE};
 
-/// Number of entries read at a time, unless they have more bytes than a piece.
+/// Maximum number of entries per read. Reads are also limited in bytes.
 const ENTRIES: u64 = 4096;
 
 /// Entries as the raft crate defines them.
@@ -33,7 +34,7 @@ impl MessageExt for Entries {
     }
 }
 
-/// What raft-engine leaves out when it opens the log.
+/// Data that raft-engine drops when it opens the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lost {
     Tail(Cut),
@@ -82,7 +83,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Opens the log in this directory, and in its second directory for when that was full.
+    /// Opens the log in `dir` and its optional spill directory.
     pub(crate) fn open(dir: &Path, spill: Option<&Path>, accept_recovery: bool) -> Result<Source, Failure> {
         let mut lost = holes(dir, spill)?;
         let files = ReadOnlyFiles::default();
@@ -110,7 +111,7 @@ impl Source {
         Ok(Source { dir: dir.to_owned(), engine, lost })
     }
 
-    /// What was left out and accepted.
+    /// The dropped data that the user accepted.
     pub(crate) fn lost(&self) -> &[Lost] {
         &self.lost
     }
@@ -185,7 +186,7 @@ impl Source {
                 Err(Unread::NotEntry { index: first, why: e.to_string() })
             }
             Ok(Err(e)) => Err(Unread::Damaged(e.to_string())),
-            // It compares the index in the bytes with the one it knows.
+            // raft-engine panics if the decoded index differs from the expected one.
             Err(said) => Err(Unread::NotEntry { index: first, why: format!("raft-engine panics: {said}") }),
         }
     }
@@ -263,7 +264,8 @@ enum Queue {
     Rewrite,
 }
 
-/// As raft-engine parses them: anything may stand between number and ending.
+/// Parses a file name as raft-engine does: anything may appear between the number and the
+/// extension.
 fn numbered(name: &str) -> Option<(Queue, u64)> {
     let number = name.get(..16)?.parse().ok()?;
     let kinds = [(".raftlog", Queue::Append), (".rewrite", Queue::Rewrite)];

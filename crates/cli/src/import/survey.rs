@@ -1,4 +1,4 @@
-//! Reads one group's log once and collects what must be known before anything is written.
+//! Scans one group's entries for the terms, configuration changes and sizes that the plan needs.
 
 use raft::eraftpb::{Entry, EntryType};
 
@@ -31,7 +31,7 @@ impl From<Unread> for Stop {
     }
 }
 
-/// Consecutive entries whose terms never fall.
+/// A summary of contiguous entries with non-decreasing terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Log {
     first: u64,

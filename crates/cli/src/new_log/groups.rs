@@ -1,4 +1,5 @@
-//! Raft groups of another log are written into a new one, read back from its files, and compared with their source entry by entry.
+//! Writes Raft groups from a source into a new log, then reads them back and compares them entry by
+//! entry.
 
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
@@ -19,13 +20,13 @@ pub(crate) struct Boundary {
     pub(crate) term: u64,
 }
 
-/// A group as it is to be.
+/// The planned state of a group in the new log.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NewGroup {
     pub(crate) id: u64,
     /// The entry before its first one.
     pub(crate) begins: Boundary,
-    /// The boundary's index if there are no entries.
+    /// The last index; equal to the boundary's if there are no entries.
     pub(crate) last: u64,
     pub(crate) hard: HardState,
     pub(crate) members: ConfState,
@@ -45,23 +46,23 @@ impl NewGroup {
     }
 }
 
-/// Entries are handed over in pieces of this many bytes, or one by one.
+/// Entries are copied in chunks of about this many bytes; a larger entry is a chunk of its own.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// More than headers and padding take.
+/// A generous allowance for headers and padding.
 const ROOM: usize = 1 << 20;
 
-/// The largest record that a log takes by default.
+/// The default maximum record size of a log.
 pub(crate) const LARGEST: usize = 16 << 20;
 
-/// The sizes of records and segments that a log needs for entries of up to so many bytes.
+/// The record size and segment size that a log needs for entries of up to `largest` bytes.
 pub(crate) fn sizes(largest: usize) -> (usize, usize) {
-    // An entry may take a little more than in its source, and a batch has a piece and one more entry.
+    // An entry may grow slightly when re-encoded, and a batch can exceed a chunk by one entry.
     let record = largest.max(LARGEST) + ROOM;
     (record, (record + PIECE + ROOM).next_multiple_of(4096).max(64 << 20))
 }
 
-/// Options for a log of this node that takes entries of up to `largest` bytes.
+/// Options for this node's log that allow entries of up to `largest` bytes.
 pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
     let (record, segment) = sizes(largest);
     let wal = Options::new()
@@ -71,9 +72,10 @@ pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
     node.map_or(options.clone(), |node| options.node_id(node))
 }
 
-/// What groups are made from. All of it was read before, so that an error now means a failing device.
+/// The source of the groups. It was read completely during planning, so an error now means a
+/// failing device.
 pub(crate) trait GroupSource {
-    /// These entries, in pieces of [`PIECE`].
+    /// Reads these entries in chunks.
     fn entries_of(
         &self,
         group: u64,
@@ -84,7 +86,7 @@ pub(crate) trait GroupSource {
     fn snapshot_of(&self, group: u64) -> Result<(ConfState, Box<dyn Read + '_>), Failure>;
 }
 
-/// Writes all groups into the log that these options open there; they are durable when this returns.
+/// Writes all groups into a new log at `at`. They are durable when this returns.
 pub(crate) fn write(
     at: &Path,
     options: &RaftOptions,
@@ -232,10 +234,10 @@ fn same_snapshot(storage: &GroupStorage, source: &impl GroupSource, group: &NewG
     if same { Ok(()) } else { Err(differs(group.id, "the snapshot's data")) }
 }
 
-/// What is compared at once.
+/// Bytes of snapshot data compared at a time.
 const COMPARED: usize = 1 << 16;
 
-/// Fills the buffer unless the data ends; returns how much of it.
+/// Fills the buffer unless the data ends first. Returns the number of bytes read.
 fn read_full(from: &mut dyn Read, into: &mut [u8]) -> io::Result<usize> {
     let mut len = 0;
     while let Some(rest) = into.get_mut(len..).filter(|rest| !rest.is_empty()) {

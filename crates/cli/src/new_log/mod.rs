@@ -1,12 +1,14 @@
-//! A new log made from another one. It is written in a directory of its own, and moved into place when it is complete. So either all of
-//! it exists or nothing.
+//! Creates a new log atomically: it is written in a staging directory and moved into place once
+//! complete.
 //!
-//! If the destination is missing, that directory is renamed to it. If it exists and is empty, it may be a separate file system,
-//! which allows no rename over or into it: the log is made in a subdirectory, and its files are moved up, the superblock last. Without
-//! a superblock they are not a log. The destination is locked meanwhile, so that no program opens a new log there.
+//! If the destination does not exist, the staging directory is renamed to it. An existing empty
+//! destination may be a mount point, which cannot be renamed over. The staging directory is then
+//! created inside it, and its files are moved up, the superblock last, because without a superblock
+//! they are not a log. The destination stays locked meanwhile, so that no application creates a log
+//! there.
 //!
-//! What an interrupted command left is removed by the next one, which begins anew: the source may have changed since. Whoever makes
-//! a log holds the lock of its source, so no two commands make the same one.
+//! The next run removes the leftovers of an interrupted one and starts over, because the source may
+//! have changed. Each run holds the source's lock, so two runs never write the same log.
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod groups;
@@ -26,7 +28,7 @@ use seawall::repair::OfflineLog;
 use crate::failure::Failure;
 use crate::output;
 
-/// The directory for the log being written. It is removed on drop unless the log was moved into place.
+/// The staging directory. It is removed on drop unless the log was moved into place.
 pub(crate) struct NewLog {
     place: Destination,
     at: PathBuf,
@@ -45,12 +47,12 @@ enum Destination {
 /// The log's lock file.
 const LOCK: &str = "lock";
 
-/// What `mkfs` leaves in a new file system.
+/// The directory that `mkfs` creates in a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
 impl NewLog {
-    /// Creates the directory, beside `into` or inside it; `into` must be empty or missing. The directory is named after the command
-    /// that makes the log: `unfinished` is the end of its name, and nothing else has such a name.
+    /// Creates the staging directory beside or inside `into`, which must be empty or missing.
+    /// `unfinished` is the suffix of its name, and is specific to the calling command.
     pub(crate) fn beside(into: &Path, source: &Path, unfinished: &str) -> Result<NewLog, Failure> {
         let refuse = |why: &dyn std::fmt::Display| Failure::Undone(format!("{}: {why}", into.display()));
         let missing = !into.try_exists().map_err(|e| refuse(&e))?;
@@ -67,15 +69,15 @@ impl NewLog {
             if missing { Destination::Missing(path) } else { Destination::locked(path, &at, &refuse)? };
         remove_interrupted(&at)?;
         create_private(&at).map_err(|e| Failure::Undone(format!("cannot create {}: {e}", at.display())))?;
-        // Without the right to do so, it stays root's.
+        // Best effort: without permission, the directory stays owned by root.
         drop(give_to_owner_of(source, &at));
         let made = NewLog { place, at, source: source.to_owned(), placed: false };
-        // Leaves the file by which the next command knows what this one made.
+        // Create the lock file, by which the next run recognizes a leftover staging directory.
         drop(OfflineLog::lock(&open_directory(&made.at)?)?);
         Ok(made)
     }
 
-    /// Where it is written.
+    /// The path of the staging directory.
     pub(crate) fn at(&self) -> &Path {
         &self.at
     }
@@ -90,7 +92,8 @@ impl NewLog {
                 (into, into.parent().unwrap_or(Path::new("/")))
             }
             Destination::Empty(into, _lock) => {
-                // From here on the remains of an interrupted command are not removed: they may be the log.
+                // From here on, do not remove the staging directory on failure: it may hold part of
+                // the finished log.
                 self.placed = true;
                 move_up(&self.at, into).map_err(|e| refuse(into, &e))?;
                 (into, into.as_path())
@@ -120,7 +123,7 @@ impl Drop for NewLog {
 }
 
 impl Destination {
-    /// Takes the lock of an empty directory, in which `at` is to be made.
+    /// Locks an empty destination, inside which the staging directory `at` will be created.
     fn locked(
         path: PathBuf,
         at: &Path,
@@ -133,14 +136,15 @@ impl Destination {
         };
         check()?;
         let lock = OfflineLog::lock(&open_directory(&path)?)?;
-        // A log may have been made there in the meantime.
+        // Check again: a log may have been created there before the lock was taken.
         check()?;
         remove_moved_up(&path, at).map_err(|e| refuse(&e))?;
         Ok(Destination::Empty(path, lock))
     }
 }
 
-/// Whether a directory contains more than what a new file system has, the file of a lock, and what an interrupted command left.
+/// Whether a directory contains anything other than `lost+found`, a lock file, and the leftovers of
+/// an interrupted run.
 fn holds_something(directory: &Path, unfinished: &Path) -> io::Result<bool> {
     let moved_up = was_moving(directory, unfinished);
     for entry in fs::read_dir(directory)? {
@@ -155,7 +159,8 @@ fn holds_something(directory: &Path, unfinished: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Whether a command was interrupted while it moved its complete log up: the superblock is still where the log was made.
+/// Whether a run was interrupted while moving its log up, so that the superblock is still in the
+/// staging directory.
 fn was_moving(directory: &Path, unfinished: &Path) -> bool {
     unfinished.join(superblock::FILE_NAME).is_file() && !directory.join(superblock::FILE_NAME).exists()
 }
@@ -167,7 +172,7 @@ fn is_moved_first(entry: &DirEntry) -> bool {
     is_segment || [OsStr::new("reserve"), OsStr::new("snapshots")].contains(&name.as_os_str())
 }
 
-/// Removes what an interrupted command had moved up.
+/// Removes the files that an interrupted run had already moved up.
 fn remove_moved_up(directory: &Path, unfinished: &Path) -> io::Result<()> {
     if !was_moving(directory, unfinished) {
         return Ok(());
@@ -185,8 +190,8 @@ fn remove(entry: &DirEntry) -> io::Result<()> {
     if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path()) } else { fs::remove_file(entry.path()) }
 }
 
-/// Removes a directory in which a log was being made. This may be interrupted, too: the next command knows what is left
-/// by the lock's file, so that goes last.
+/// Removes a staging directory. The lock file goes last, so that the next run still recognizes the
+/// directory if this is interrupted.
 fn remove_unfinished(at: &Path) -> io::Result<()> {
     for entry in fs::read_dir(at)? {
         let entry = entry?;
@@ -197,7 +202,7 @@ fn remove_unfinished(at: &Path) -> io::Result<()> {
     fs::remove_dir_all(at)
 }
 
-/// Removes the log that an interrupted command left unfinished, unless somebody has it open.
+/// Removes the staging directory of an interrupted run, unless a process has it locked.
 fn remove_interrupted(at: &Path) -> Result<(), Failure> {
     let refuse = |why: &dyn std::fmt::Display| {
         Failure::Undone(format!("{}: the log is to be made there, but {why}", at.display()))
@@ -217,15 +222,15 @@ fn remove_interrupted(at: &Path) -> Result<(), Failure> {
         .map_err(|e| refuse(&format!("what an interrupted command left cannot be removed: {e}")))
 }
 
-/// A name beside the directory, on the same file system.
+/// The path of a sibling directory with this suffix.
 fn beside_of(path: &Path, unfinished: &str) -> Option<PathBuf> {
     let mut name = OsString::from(path.file_name()?);
     name.push(unfinished);
     Some(fs::canonicalize(path.parent()?).ok()?.join(name))
 }
 
-/// Moves everything in a directory into its parent, and the superblock after everything else is durable there. The parent
-/// has a lock file, which is locked.
+/// Moves a directory's contents into its parent, which is locked. The superblock is moved only
+/// after the other entries are synced there.
 fn move_up(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
@@ -238,7 +243,8 @@ fn move_up(from: &Path, to: &Path) -> io::Result<()> {
     fs::remove_dir_all(from)
 }
 
-/// Creates a directory that nobody else can read: who may read the old log is known only when the new one is complete.
+/// Creates a directory that only its owner can read. The old log's permissions are applied once the
+/// new one is complete.
 fn create_private(at: &Path) -> io::Result<()> {
     #[cfg(unix)]
     return std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(at);
@@ -246,8 +252,8 @@ fn create_private(at: &Path) -> io::Result<()> {
     fs::create_dir(at)
 }
 
-/// If root makes the new log, it belongs to the user of the old one, who goes on with it. So do the files made in its
-/// directory.
+/// When run as root, gives the new directory to the owner of the old log, who will use it. Files
+/// created in it get the same owner.
 fn give_to_owner_of(source: &Path, made: &Path) -> io::Result<()> {
     #[cfg(unix)]
     {
@@ -261,7 +267,7 @@ fn give_to_owner_of(source: &Path, made: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The new log may be read and written by those who may do so with all files of the old one.
+/// Gives the new log the permissions that all files of the old log have in common.
 fn permit_as(source: &Path, made: &Path) -> io::Result<()> {
     #[cfg(unix)]
     {
@@ -277,7 +283,7 @@ fn permit_as(source: &Path, made: &Path) -> io::Result<()> {
                     fs::set_permissions(entry.path(), files.clone())?;
                 }
             }
-            // Last: until then nobody else gets in.
+            // The directory last, so that other users cannot enter it earlier.
             fs::set_permissions(directory, directories.clone())
         }
 

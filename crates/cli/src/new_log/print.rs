@@ -1,4 +1,4 @@
-//! A group of a new log, in words and as a document.
+//! Formats a group of a new log as text and as JSON.
 
 use raft::eraftpb::ConfState;
 use serde_json::{Value, json};

@@ -1,8 +1,9 @@
-//! The content of the drawing: for each segment, what its bytes are.
+//! The data model of the map: for each segment, a strip of cells that classify its bytes.
 
 use std::collections::BTreeMap;
 
-/// The kind of a byte, in order of precedence within a cell: damage is never hidden.
+/// The classification of a byte, in order of precedence within a cell, so that corruption is never
+/// hidden.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Damaged,
@@ -28,7 +29,7 @@ impl Kind {
 
 pub(super) const CELLS: usize = 200;
 
-/// Said where it is not known which bytes are dead.
+/// The note shown when liveness is unknown.
 pub(super) const UNKNOWN: [&str; 2] =
     ["Which records are dead is unknown here:", "everything intact is drawn as live."];
 
@@ -46,16 +47,16 @@ pub(super) struct Strip {
     pub(super) cells: Vec<Cell>,
     /// By kind, over all cells.
     pub(super) total: BTreeMap<Kind, u64>,
-    /// Places that do not verify.
+    /// Number of corrupt ranges.
     pub(super) damage: usize,
 }
 
-/// The data of the drawing.
+/// The map of a whole log.
 pub(crate) struct Picture {
     pub(super) strips: Vec<Strip>,
-    /// Whether it is known what is dead.
+    /// Whether the liveness of records is known.
     pub(super) knows_dead: bool,
-    /// Whether an open refuses the log.
+    /// Whether an open would fail.
     pub(super) refused: bool,
     pub(super) title: String,
 }
@@ -121,7 +122,7 @@ impl Strip {
         self.total.get(&kind).copied().unwrap_or_default()
     }
 
-    /// What matters most about the segment, in a few words.
+    /// A short summary of the segment's condition.
     pub(super) fn summary(&self, knows_dead: bool) -> String {
         match (self.damage, self.bytes(Kind::Torn)) {
             (0, 0) if knows_dead => {
@@ -137,7 +138,7 @@ impl Strip {
 }
 
 impl Picture {
-    /// Whether anything is damaged that is proven to have been durable.
+    /// Whether any data that is known to have been durable is corrupt.
     pub(crate) fn is_damaged(&self) -> bool {
         self.refused || self.strips.iter().any(|strip| strip.damage > 0)
     }

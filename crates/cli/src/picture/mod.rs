@@ -1,4 +1,5 @@
-//! What a log holds, as a drawing: one strip per segment, divided into cells that show what they mostly hold.
+//! `seawall map`: draws a log as one strip per segment, divided into cells that show their dominant
+//! content.
 //!
 //! ```text
 //!   LogView --> Picture: strips of cells ---> svg::draw    a file, or a part of the report
@@ -22,7 +23,7 @@ use crate::failure::Failure;
 use crate::view::{self, Seen};
 
 impl Picture {
-    /// Reads the whole log in `dir`, skipping damage, also beside a writer.
+    /// Reads the whole log in `dir`, skipping corrupt records. Works while a writer is running.
     pub(crate) fn look(dir: &Path) -> Result<Seen<Picture>, Failure> {
         let look = |log: &LogView| {
             let (groups, wrong) = account::groups(account::kind(dir, log), log)?;
@@ -35,7 +36,8 @@ impl Picture {
         Ok(seen)
     }
 
-    /// Reads the whole log. `groups` tells what is dead; in a damaged log that is not known.
+    /// Reads the whole log. `groups` determines liveness; pass `None` for a corrupt log, where it
+    /// is unknown.
     pub(crate) fn of(log: &LogView, groups: Option<&Groups>) -> Result<Picture, Failure> {
         let bar = crate::style::bar(log.segments().len() as u64, "segments");
         let mut picture = Picture {
@@ -80,7 +82,7 @@ impl Picture {
 fn strip(log: &LogView, segment: &SegmentReader, groups: Option<&Groups>) -> Result<Strip, Failure> {
     let id = segment.id().get();
     let first = segment.first_lsn().get();
-    // What would be cut lies after its end.
+    // A torn tail lies after the segment's end.
     let torn: Vec<_> = log
         .would_cut()
         .iter()

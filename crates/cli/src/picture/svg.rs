@@ -1,4 +1,4 @@
-//! The drawing as an SVG image.
+//! Renders the map as an SVG image.
 //!
 //! ```text
 //!  segment 4                                62 % live
@@ -6,8 +6,9 @@
 //!  |group 7   |           |group 8       |           |    the group that has most in each cell
 //! ```
 //!
-//! Places and widths are in percent and heights in pixels, so text stays legible on a narrow screen. Colours follow the
-//! reader's light or dark scheme. Damage is hatched and higher than the rest, so that it is found without colours.
+//! Horizontal positions and widths are in percent and heights in pixels, so text stays legible on a
+//! narrow screen. Colours follow the viewer's light or dark scheme. Corruption is hatched and
+//! taller than the rest, so that it is visible without colour.
 
 // Writing to a string cannot fail.
 use std::fmt::Write as _;
@@ -142,8 +143,8 @@ fn row(svg: &mut String, strip: &Strip, y: usize, largest: &[u64], knows_dead: b
     svg.push_str("</svg>\n");
 }
 
-/// Draws adjacent cells with the same value as one rectangle, which says what it is when the mouse is over it. `of`
-/// gives its place from above, its height, its class and its text.
+/// Draws adjacent cells with the same value as one rectangle with a tooltip. `of` returns its y
+/// offset, height, class and tooltip text.
 fn runs<T: Copy + PartialEq>(
     svg: &mut String,
     strip: &Strip,

@@ -1,4 +1,5 @@
-//! The drawing for a terminal. Each kind has a character of its own, so that it can be read without colours.
+//! Renders the map for a terminal. Each kind has its own character, so that the map is readable
+//! without colour.
 //!
 //! ```text
 //!        4  ███████▓▓▓▓▓▓▓······████····XX····  damaged

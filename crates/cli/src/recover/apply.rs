@@ -1,4 +1,4 @@
-//! Writes the recoveries that were decided on, each to the directory of its replica.
+//! Applies the planned recoveries, each in the directory of its replica.
 
 use std::path::PathBuf;
 
@@ -14,16 +14,17 @@ use crate::repair::undo;
 pub(super) const NEVER_AGAIN: &str = "THE NODES THAT LEAVE MUST NEVER BE STARTED AGAIN ON THEIR OLD DIRECTORIES: a majority of them would go on as the old group. \
                            Destroy those directories, or make sure that nothing starts them";
 
-/// What was done in a directory.
+/// The result for one directory.
 pub(super) struct Done {
     pub(super) dir: PathBuf,
     pub(super) repaired: Repaired,
 }
 
-/// An error after which some directories are written already, perhaps the one `here` for some of its groups.
+/// Extends an error with the directories that were already modified, including `here` if it may be
+/// partly recovered.
 fn halfway(e: Failure, args: &Args, done: &[Done], here: Option<(&PathBuf, PathBuf)>) -> Failure {
     let again = match args.undo_dir {
-        // That one has copies now.
+        // The given undo directory is no longer empty.
         Some(_) => "the same directory and another `--undo-dir`",
         None => "the same directories",
     };

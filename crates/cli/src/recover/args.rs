@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
-/// Give Raft groups new members when a majority of the old ones is gone for good. Without --yes it only shows what it would do.
+/// Force new members on Raft groups that have permanently lost their quorum. Without --yes it only
+/// shows the plan.
 ///
-/// NEVER while a majority is alive or may come back: two halves of a group that do not know of each other acknowledge different
-/// entries. Stop all survivors first, and give the directories of as many of them as can be reached, also of a member that was being
-/// removed: only the most advanced replica of a group is written, and the others get the recovery from it as ordinary entries.
+/// NEVER use this while a majority is alive or may come back: the group would split into two that
+/// commit different entries. Stop all survivors first, and pass the directories of as many as you
+/// can reach, including a member that was being removed. Only the most advanced replica of each
+/// group is modified; the others receive the recovery through normal replication.
 ///
 /// Without --voters it only compares the directories. The guide has a chapter about it: "lost quorum".
 #[derive(clap::Args)]
@@ -27,7 +29,7 @@ pub(crate) struct Args {
     /// Learners that leave the group, too. All others stay
     #[arg(long, value_delimiter = ',', requires = "voters")]
     pub(super) drop_learners: Vec<u64>,
-    /// With a single DIR: the node that it belongs to, if the directory does not name it
+    /// With a single DIR: its node id, if the directory does not record one
     #[arg(long)]
     pub(super) node_id: Option<u64>,
     /// Only show what would be done (the default)
@@ -36,7 +38,7 @@ pub(crate) struct Args {
     /// Apply the recovery
     #[arg(long, visible_alias = "apply", requires = "voters")]
     pub(super) yes: bool,
-    /// Where the copies go, with a single DIR; by default DIR/repair-<n>
+    /// With a single DIR: the directory for the undo copies; by default DIR/repair-<n>
     #[arg(long)]
     pub(super) undo_dir: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! What to do about one group: which replica is the most advanced, and what its recovery would be.
+//! Chooses the most advanced replica of a group, and plans its recovery.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use seawall::raft::lost_quorum::{NewMembers, RecoverError, Recovery, Replica, Su
 use super::args::Args;
 use crate::failure::Failure;
 
-/// A group, in all directories that have it.
+/// The decision for one group, across all directories that have it.
 pub(super) struct Decision<'a> {
     pub(super) group: u64,
     /// Its replicas, each with the number of its directory.
@@ -19,7 +19,7 @@ pub(super) struct Decision<'a> {
     pub(super) outcome: Outcome,
 }
 
-/// What to do.
+/// The action to take for a group.
 pub(super) enum Outcome {
     /// No voters were named.
     Compared,
@@ -48,7 +48,7 @@ impl<'a> Decision<'a> {
     }
 }
 
-/// Raft's rule: last term, then last index. Among equals, the one that knows more to be committed.
+/// Raft's up-to-date rule: last term, then last index. Ties go to the higher commit index.
 fn most_advanced(replicas: &[(usize, &Replica)], counts: impl Fn(&Replica) -> bool) -> Option<usize> {
     let candidates = replicas.iter().enumerate().filter(|(_, (_, replica))| counts(replica));
     candidates.max_by_key(|(_, (_, replica))| (replica.progress(), replica.state.commit)).map(|(at, _)| at)
@@ -72,7 +72,7 @@ fn outcome(args: &Args, replicas: &[(usize, &Replica)], best: usize) -> Result<O
             let warnings = warnings(args, replicas, replica, &recovery);
             Ok(Outcome::Recover { in_dir, recovery: Box::new(recovery), warnings })
         }
-        // They are no reason to leave the other groups as they are.
+        // With --all-groups, these errors skip one group and do not stop the others.
         Err(
             e @ (RecoverError::QuorumRemains { .. }
             | RecoverError::NoVoters { .. }
@@ -85,16 +85,17 @@ fn outcome(args: &Args, replicas: &[(usize, &Replica)], best: usize) -> Result<O
     }
 }
 
-/// Whether a change at the end of the log removes the node whose log it is. If it was committed, this node was told
-/// nothing of what the others did since.
+/// Whether a change at the end of the log removes this replica's own node. If that change was
+/// committed, the node has seen nothing that the others did since.
 fn removes_own_node(recovery: &Recovery) -> bool {
     let members = &recovery.forced().before;
-    // Voters that only the outgoing configuration has leave with it.
+    // Voters that are only in the outgoing configuration leave with it.
     let stay = [&members.voters, &members.learners, &members.learners_next];
     !stay.iter().any(|ids| ids.contains(&recovery.node()))
 }
 
-/// Whether an earlier recovery did what is asked for. It may have failed for other groups, for which it is repeated.
+/// Whether an earlier recovery already produced the requested members. This happens when the
+/// command is repeated after it failed for other groups.
 fn is_done(args: &Args, replica: &Replica) -> bool {
     let sorted = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
     let has_these =
@@ -102,8 +103,9 @@ fn is_done(args: &Args, replica: &Replica) -> bool {
     has_these && !args.drop_learners.iter().any(|id| replica.members.learners.contains(id))
 }
 
-/// With --all-groups, the names are those of nodes, of which each group has some. All are kept if they are a majority, which is
-/// refused: it may need a node that is about to leave.
+/// The new members of one group. With --all-groups, the arguments list nodes, and each group takes
+/// those that are its members. If they still form a quorum, all are kept so that the recovery is
+/// refused: the quorum may depend on a node that is being removed.
 fn new_members(args: &Args, replica: &Replica) -> NewMembers {
     let learners = &replica.members.learners;
     let takes_all = !args.all_groups || replica.has_quorum(&args.voters);

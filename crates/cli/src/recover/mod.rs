@@ -1,4 +1,4 @@
-//! `seawall recover`.
+//! `seawall recover`: forces new members on Raft groups that have lost their quorum.
 
 mod apply;
 mod args;

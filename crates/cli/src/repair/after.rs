@@ -1,4 +1,4 @@
-//! The groups that remain after a repair, and what they lack.
+//! Reports which groups a repair would leave complete, and which not.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ const REJOIN: &str = "THIS RAFT REPLICA LOSES ENTRIES AND VOTES THAT IT HAD ACKN
 /// The groups of a log after the repair.
 pub(super) struct After {
     is_raft: bool,
-    /// The groups for which an open would refuse the log.
+    /// The incomplete groups, for which an open would fail.
     incomplete: Vec<String>,
     /// The index of the last entry of each of the others.
     last: Vec<(u64, u64)>,
@@ -25,7 +25,7 @@ pub(super) struct After {
 }
 
 impl After {
-    /// What the plan leaves of the groups in this directory, if there are any.
+    /// Evaluates the groups that remain after the plan. `None` if the log has no groups.
     pub(super) fn of(dir: &Path, plan: &Plan) -> Option<After> {
         let log = view::decoding(plan.remaining());
         let kind = account::kind(dir, &log);
@@ -87,7 +87,7 @@ fn of_raft(dir: &Path, log: &seawall::LogView) -> Read {
     let disk = seawall::open_log(dir).map_err(|e| e.to_string())?;
     let lost = view.lost_snapshots(&disk, log.uuid()).map_err(failed)?;
     let mut incomplete: Vec<String> = incomplete.iter().map(ToString::to_string).collect();
-    // For example because a later snapshot had replaced it, which is given up by the cut.
+    // For example, the truncation may discard the record of the snapshot that replaced this one.
     incomplete.extend(lost.iter().map(|(group, e)| format!("group {group} needs its snapshot: {e}")));
     let stays = |group: &u64| !lost.iter().any(|(id, _)| id == group);
     let last = |group: u64| view.recovered(group).map(|state| (group, state.last_index));

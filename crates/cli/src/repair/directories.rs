@@ -1,4 +1,4 @@
-//! The directories of a repair: the log's, and the undo directory, which gets copies of the files first.
+//! Opens the directories of a repair: the log's, and the one for undo copies.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,14 +30,14 @@ pub(super) fn undo_dir(args: &Args) -> Result<Option<Arc<dyn Disk>>, Failure> {
     undo_disk(args.undo_dir.as_deref())
 }
 
-/// The directory for copies, made if it is missing.
+/// Opens the undo directory, creating it if it is missing.
 pub(crate) fn undo_disk(path: Option<&Path>) -> Result<Option<Arc<dyn Disk>>, Failure> {
     let Some(path) = path else { return Ok(None) };
     let made = RealDisk::open_or_create(path);
     Ok(Some(Arc::new(made.map_err(|e| Failure::Undone(format!("cannot create {}: {e}", path.display())))?)))
 }
 
-/// The last undo directory that was not used yet.
+/// The newest undo directory that has not been restored yet.
 pub(super) fn last_undo_dir(dir: &Path) -> Option<PathBuf> {
     let numbers = std::fs::read_dir(dir).ok()?.filter_map(|entry| {
         let name = entry.ok()?.file_name().into_string().ok()?;

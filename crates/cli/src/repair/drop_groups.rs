@@ -1,4 +1,4 @@
-//! `seawall repair --drop-groups`.
+//! `seawall repair --drop-groups`: drops only the groups that need corrupt data.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::{style, view};
 const REJOIN: &str = "THE DROPPED REPLICAS LOSE ENTRIES AND VOTES THAT THEY HAD ACKNOWLEDGED. This node must not vote or rejoin as the \
                       same node in those groups: remove it from them, and add it again under a new id";
 
-/// What would be dropped, or was dropped.
+/// The groups to drop and to keep.
 struct Plan {
     are_replicas: bool,
     problems: Vec<Corruption>,
@@ -37,18 +37,18 @@ struct Dropped {
     group: u64,
     /// Its unreadable parts.
     needs: Vec<String>,
-    /// What is dropped with it.
+    /// A description of the intact data that is dropped with it.
     rest: String,
     json: Value,
 }
 
-/// Returns the problems of the log, and what was done with --yes.
+/// Returns the log's problems and, with --yes, the result of the repair.
 pub(super) fn run(
     args: &Args,
     disk: &Arc<dyn Disk>,
     as_json: bool,
 ) -> Result<(Vec<Corruption>, Option<Repaired>), Failure> {
-    // If not even a view is possible, the plan says why.
+    // If the log cannot even be viewed, creating the plan reports why.
     let look = |log: LogView| {
         let kind = account::kind(&args.dir, &log);
         (kind, account::are_replicas(kind, &log))
@@ -69,15 +69,15 @@ pub(super) fn run(
     Ok((plan.problems, done))
 }
 
-/// What damage costs the groups.
+/// The impact of corruption on the groups.
 pub(crate) struct Cost {
-    /// The groups that need what is damaged.
+    /// The groups that need corrupt data.
     pub(crate) groups: Vec<u64>,
-    /// The number of groups that do not.
+    /// The number of unaffected groups.
     pub(crate) others: usize,
 }
 
-/// `None` if this cannot be told, and so no single group be dropped.
+/// `None` if the affected groups cannot be determined, so that --drop-groups does not apply.
 pub(crate) fn cost(dir: &Path) -> Option<Cost> {
     let disk = open(dir).ok()?;
     match account::kind(dir, &view::open_damaged(dir).ok()?) {
@@ -105,7 +105,7 @@ fn cost_of_raft(_: &Arc<dyn Disk>) -> Option<Cost> {
     None
 }
 
-/// The plan, and what was done with --yes.
+/// The plan and, with --yes, the result of the repair.
 type Outcome = Result<(Plan, Option<Repaired>), Failure>;
 
 fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
@@ -245,13 +245,13 @@ impl Plan {
         }
     }
 
-    /// Like the document of the other choices, with the dropped groups.
+    /// The same JSON as for the other repair modes, with the dropped groups filled in.
     fn document(&self, done: Option<&Repaired>) -> Value {
         let stay = self.stay.iter();
         json!({
             "done": done.is_some_and(|d| d.undo_dir.is_some()),
             "problems": self.problems,
-            // An open refuses a log only for damage that cannot be attributed to single groups.
+            // An open fails only for corruption that cannot be attributed to individual groups.
             "opens_as_it_is": true,
             "end_lsn": self.end_lsn,
             "footers": [],

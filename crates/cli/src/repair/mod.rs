@@ -1,4 +1,4 @@
-//! `seawall repair`.
+//! `seawall repair`: plans and applies the repair of a corrupt log.
 
 mod after;
 mod args;
@@ -67,7 +67,7 @@ fn choice(args: &Args) -> Choice {
     }
 }
 
-/// Good if something was done or there was nothing to do.
+/// Success if a repair was applied or none was needed.
 fn health(done: Option<&Repaired>, problems: &[Corruption]) -> Health {
     if done.is_some_and(|d| d.undo_dir.is_some()) || problems.is_empty() {
         Health::Good

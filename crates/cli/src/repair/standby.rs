@@ -1,4 +1,4 @@
-//! `seawall repair --give-up-standby`: a log whose second disk is gone for good.
+//! `seawall repair --give-up-standby`: detaches a log's standby directory.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use crate::health::Health;
 use crate::output::say;
 use crate::view;
 
-/// The log's standby, and whether it is there.
+/// The log's standby directory, and whether it is present.
 fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
     let is_there = match LogView::open_damaged(&args.dir) {
         Ok(log) => log.standby().is_some(),
@@ -25,19 +25,19 @@ fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
 
 pub(super) fn give_up(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let found = standby(args)?;
-    // A program that uses the log's own codec can do the same with `Options::give_up_standby`.
+    // An application whose log needs its own codec can do the same with `Options::give_up_standby`.
     let opened = match args.yes && found.is_some() {
         true => Some(view::options().create_if_missing(false).give_up_standby(true).open(&args.dir)),
         false => None,
     };
-    // What the standby alone had is missing now: the log has one directory all the same.
+    // The standby is detached even if segments that only it held are now missing.
     let (end, damage) = match opened {
         Some(Ok(wal)) => {
             let end = wal.durable_lsn();
             wal.close()?;
             (Some(end), None)
         }
-        // One that is there, and cannot be read, may hold what was written last.
+        // Only if the standby is absent: a present but unreadable one may hold the newest writes.
         Some(Err(Error::Corruption(damage))) if found.as_ref().is_some_and(|(_, is_there)| !is_there) => {
             seawall::forget_standby(&args.dir)?;
             (None, Some(damage))

@@ -1,4 +1,4 @@
-//! `seawall repair --undo`, and the hint at it when a repair fails halfway.
+//! `seawall repair --undo`, and the undo hint that is printed when a repair fails midway.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) fn command(dir: &Path, undo_dir: &Path) -> String {
     format!("seawall repair {} --undo --yes --undo-dir {}", quoted(dir), quoted(undo_dir))
 }
 
-/// Makes a repair. If that fails halfway, the error says what to do; copies that were there before are of an earlier one.
+/// Runs a repair. If it fails after making new undo copies, adds the undo command to the error.
 pub(super) fn or_restore<T, E: Into<Failure>>(
     args: &Args,
     repair: impl FnOnce() -> Result<T, E>,

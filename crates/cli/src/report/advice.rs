@@ -1,5 +1,5 @@
-//! What the facts mean: the answers to the first questions, and the next steps. The steps are those of the guide's chapter on
-//! operating.
+//! Derives the report's summary and next steps from the facts. The steps follow the guide's
+//! chapters on operation and repair.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +11,7 @@ use seawall::error::{Corruption, CorruptionReason, quoted};
 use super::facts::{Contents, Facts};
 use crate::verify::Problem;
 
-/// How bad an answer is.
+/// The severity of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grade {
     Good,
@@ -19,7 +19,7 @@ pub(super) enum Grade {
     Bad,
 }
 
-/// A question that somebody who was called has first.
+/// One of the first questions of an on-call engineer, with its answer.
 pub(super) struct Answer {
     pub(super) question: &'static str,
     pub(super) grade: Grade,
@@ -27,7 +27,7 @@ pub(super) struct Answer {
     pub(super) more: String,
 }
 
-/// Something to do, and the command that does it, if there is one.
+/// A recommended action, with its command if there is one.
 pub(super) struct Step {
     pub(super) what: String,
     pub(super) command: Option<String>,
@@ -37,7 +37,7 @@ pub(super) fn answers(facts: &Facts) -> [Answer; 3] {
     [is_it_whole(facts), is_it_full(facts), who_pins_it(facts)]
 }
 
-/// What is damaged. Groups are incomplete because of that, or for a reason of their own.
+/// The number of corrupt ranges or, if there are none, of problems with groups.
 fn places(facts: &Facts) -> usize {
     let of_groups = || facts.found.groups.iter().flat_map(|of| &of.problems);
     let files = of_groups().filter(|problem| matches!(problem, Problem::File(_))).count();
@@ -70,7 +70,7 @@ fn is_it_whole(facts: &Facts) -> Answer {
 
 fn opens(facts: &Facts) -> &'static str {
     let opens = match &facts.cost {
-        // Damage that costs single groups keeps nobody from opening the log.
+        // Corruption that affects only individual groups does not prevent an open.
         Some(_) => true,
         None => facts.contents.as_ref().is_ok_and(|contents| !contents.refused),
     };
@@ -100,7 +100,7 @@ fn hit(facts: &Facts) -> Vec<u64> {
     groups.into_iter().collect()
 }
 
-/// Names the first few.
+/// Formats a list of ids, abbreviated after the first few.
 pub(super) fn list(what: &str, ids: &[u64]) -> String {
     const NAMED: usize = 4;
     let names: Vec<String> = ids.iter().take(NAMED).map(ToString::to_string).collect();
@@ -135,7 +135,7 @@ fn is_it_full(facts: &Facts) -> Answer {
     };
     let free = format!("{} free of {}", HumanBytes(disk.free), HumanBytes(disk.size));
     let (grade, short) = match disk.free {
-        // The next segment cannot be made.
+        // The next segment cannot be allocated.
         free if free < facts.files.largest => (Grade::Bad, "Yes"),
         free if free < disk.size / 10 => (Grade::Look, "Soon"),
         _ => (Grade::Good, "No"),
@@ -221,7 +221,7 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
     steps
 }
 
-/// The repair that loses least, and what it keeps.
+/// The repair flag that loses the least data, and a description of its effect.
 fn repair(facts: &Facts) -> (&'static str, String) {
     let problems = &facts.found.log.problems;
     if let Some(cost) = &facts.cost {

@@ -1,4 +1,4 @@
-//! What the report is about: the log, what can be read of it, and the disk below it.
+//! Collects the report's data: the verification result, the log's contents and the disk usage.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,48 +15,49 @@ use crate::{verify, view};
 pub(super) struct Facts {
     pub(super) dir: PathBuf,
     pub(super) found: verify::Verified,
-    /// What can be read, or why nothing can.
+    /// The readable contents, or the reason why nothing can be read.
     pub(super) contents: Result<Contents, String>,
-    /// What damage costs the groups; `None` without damage, or if that is unknown.
+    /// The impact of corruption on the groups. `None` if there is no corruption, or the impact is
+    /// unknown.
     pub(super) cost: Option<Cost>,
-    /// `None` if the system does not tell.
+    /// `None` if the OS does not report it.
     pub(super) disk: Option<Disk>,
-    /// The log's second directory and its disk, if it has one.
+    /// The standby directory and its disk, if the log has one.
     pub(super) standby: Option<(PathBuf, Option<Disk>)>,
     /// The files of the log.
     pub(super) files: Files,
     /// The files beside it that hold snapshots.
     pub(super) snapshots: Files,
-    /// When all this was looked at, in seconds since 1970.
+    /// When the facts were collected, in Unix seconds.
     pub(super) now: u64,
 }
 
-/// What can be read of the log.
+/// The readable contents of the log.
 pub(super) struct Contents {
     pub(super) map: Picture,
     pub(super) segments: Vec<Segment>,
     /// `None` if the log has none.
     pub(super) groups: Option<Vec<Row>>,
-    /// Whether an open refuses the log.
+    /// Whether an open would fail.
     pub(super) refused: bool,
-    /// Whether problems in it are real, and nothing is missing.
+    /// False if a concurrent writer may have caused spurious problems or omissions.
     pub(super) is_certain: bool,
 }
 
 /// The file system.
 pub(super) struct Disk {
     pub(super) size: u64,
-    /// Bytes that a program without special rights can still write.
+    /// Bytes available to an unprivileged process.
     pub(super) free: u64,
 }
 
-/// Files, taken together.
+/// Totals over a set of files.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     pub(super) count: u64,
     pub(super) bytes: u64,
     pub(super) largest: u64,
-    /// When one was last written to, in seconds since 1970.
+    /// The latest modification time, in Unix seconds.
     pub(super) written: Option<u64>,
 }
 
@@ -101,7 +102,7 @@ impl Facts {
     }
 }
 
-/// The directory's full name, which can be copied: not that of a link to it, and without a slash at its end.
+/// The directory's canonical path, without a trailing slash, for use in printed commands.
 fn path_of(dir: &Path) -> std::io::Result<PathBuf> {
     // On Windows it would get a prefix that few programs understand.
     let full = if cfg!(windows) { std::path::absolute(dir) } else { std::fs::canonicalize(dir) };

@@ -1,8 +1,8 @@
-//! `seawall report`: one page for a person who was called because of this log.
+//! `seawall report`: a one-page HTML summary of a log for an on-call engineer.
 //!
 //! ```text
-//!   Facts: what was found ----> advice: what that means, and what to do next
-//!                         \---> page: HTML that answers first, and proves it below
+//!   Facts: collected data ----> advice: summary and next steps
+//!                         \---> page: HTML with the summary first, then the details
 //! ```
 
 mod advice;

@@ -1,5 +1,6 @@
-//! The page. It needs nothing but itself, is legible on a telephone and in print, and follows the reader's light or dark scheme.
-//! Signs stand beside colours, so that it can be read without them.
+//! Renders the report as HTML. The page is self-contained, readable on a phone and in print, and
+//! follows the viewer's light or dark scheme. Symbols accompany colours, so that it is readable
+//! without them.
 
 use std::path::Path;
 
@@ -18,7 +19,7 @@ use crate::view::CHANGED;
 
 const STYLE: &str = include_str!("page.css");
 
-/// Groups in a list; a log may have ten thousand.
+/// Maximum number of groups listed; a log may have ten thousand.
 const GROUPS: usize = 50;
 
 pub(super) fn html(facts: &Facts) -> String {

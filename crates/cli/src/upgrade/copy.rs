@@ -1,4 +1,4 @@
-//! Copies the segments of a log whose records are a program's own. They keep their addresses.
+//! Upgrades a log of plain records by copying its segments. Records keep their LSNs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use seawall::repair::OfflineLog;
 use crate::failure::Failure;
 use crate::style;
 
-/// Copies everything that an open would look at, makes it durable, and verifies it.
+/// Copies the live segments and the superblock, syncs them, and verifies the result.
 pub(super) fn segments(log: &LogView, old: &Arc<dyn Disk>, at: &Path) -> Result<(), Failure> {
     let new = open_directory(at)?;
     let lock = OfflineLog::lock(&new)?;
@@ -33,7 +33,8 @@ pub(super) fn segments(log: &LogView, old: &Arc<dyn Disk>, at: &Path) -> Result<
 
 fn copy(old: &dyn Disk, new: &dyn Disk, name: &str) -> std::io::Result<()> {
     let (from, to) = (old.open(name, Access::Read)?, new.create(name)?);
-    // The log writes into it again. Where the file system cannot promise room for that, a full disk is an error later.
+    // The log will overwrite this file in place. If the file system cannot guarantee space for
+    // that, a full disk causes an error later.
     drop(to.write_in_place());
     copy_first(&*from, &*to, from.len()?)?;
     to.sync_all()

@@ -1,4 +1,4 @@
-//! Puts the Raft groups of an old log together from its records, oldest first.
+//! Reconstructs the Raft groups of a legacy log by replaying its records.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -28,13 +28,14 @@ pub(super) struct Groups<'a> {
 
 #[derive(Default)]
 struct Group {
-    /// `None` until a record was found that has all of it: those before are what is left of something longer.
+    /// `None` until a full State record is found. Earlier records are leftovers from before the
+    /// log's start.
     state: Option<State>,
-    /// Term and address, by index.
+    /// Term and LSN, by index.
     entries: BTreeMap<u64, (u64, Lsn)>,
 }
 
-/// What the new log is to have.
+/// The planned contents of the new log.
 pub(super) struct Plan {
     pub(super) groups: Vec<NewGroup>,
     /// Length of the largest record.
@@ -42,16 +43,18 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Options for a log of this node that takes all records.
+    /// Options for this node's log that allow its largest record.
     pub(super) fn options(&self, node: Option<u64>) -> RaftOptions {
         options(node, self.largest).allow_other_records(true)
     }
 }
 
 impl<'a> Groups<'a> {
-    /// `None` if the log has no Raft groups, but records of a program's own, whatever their labels.
+    /// Replays the log. `None` if it holds plain records instead of Raft groups, whatever their
+    /// labels.
     ///
-    /// Each group has a record with its whole state, which no other program's looks like, or one that says that it was removed.
+    /// A Raft log is recognized by a State record, whose layout is distinctive, or by a removal
+    /// record; every group has one of them.
     pub(super) fn of(log: &'a LogView, disk: &'a Arc<dyn Disk>) -> Result<Option<Groups<'a>>, Failure> {
         let mut found = Groups { log, disk, groups: BTreeMap::new(), others: Vec::new() };
         let (mut has_state, mut has_removal, mut unknown) = (false, false, None);
@@ -114,7 +117,7 @@ impl<'a> Groups<'a> {
         }
     }
 
-    /// What the new log is to have. Everything is read for that.
+    /// Plans the new log. Reads all data, so that any corruption is found now.
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
         let bar = style::bar(self.groups.len() as u64, "groups read");
         let mut plan = Plan { groups: Vec::with_capacity(self.groups.len()), largest: 0 };
@@ -154,7 +157,7 @@ impl<'a> Groups<'a> {
         Ok(log.close()?)
     }
 
-    /// Compares them with what is read back.
+    /// Reads those records back from the new log, and compares them with the source.
     pub(super) fn compare_others(&self, at: &Path) -> Result<(), Failure> {
         let new = LogView::open(at)?;
         let mut old = self.others.iter();
@@ -216,7 +219,7 @@ impl Group {
             last,
             hard: state.hard,
             members: state.members,
-            // What is compacted was applied, with the changes of members in it.
+            // Compacted entries were applied, including their configuration changes.
             members_index: state.members_index.max(begins.index),
             applied: state.applied,
             snapshot: state.snapshot.map(|saved| saved.at),

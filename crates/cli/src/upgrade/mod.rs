@@ -1,12 +1,13 @@
-//! `seawall upgrade`: converts a log with the bytes of before the first release.
+//! `seawall upgrade`: converts a log from the legacy format that precedes format version 1.
 //!
 //! ```text
-//!   OldDisk                       records of a program   copied: the segments, each with another first page
-//!   the files, shown as if a   ->
-//!   release had written them      Raft groups            put together from their records, written anew, and compared
+//!   OldDisk                       plain records   segments are copied with a new first page
+//!   presents the legacy files  ->
+//!   in the current format         Raft groups     replayed, rewritten and compared
 //! ```
 //!
-//! All of the old log is read and checked before anything is written. It is locked, and only read.
+//! The whole old log is read and checked before anything is written. It is locked, and never
+//! modified.
 
 mod copy;
 mod groups;
@@ -75,7 +76,7 @@ fn write_anew(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan) ->
     groups.compare_others(at)
 }
 
-/// Refuses a damaged log: what is damaged in it could not be told from what is not there.
+/// Rejects a corrupt log, because after the conversion its corruption would look like absent data.
 fn check_whole(old: &Arc<dyn Disk>) -> Result<(), Failure> {
     let bar = style::late_bytes("verifying the old log");
     let report = seawall::verify_on_with(old, |at| {

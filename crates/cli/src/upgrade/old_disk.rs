@@ -1,8 +1,10 @@
-//! A directory with the bytes of before the first release, shown as the present release reads it: only for reading, and with the
-//! generation pages that it expects. Blocks, records, headers, footers and the superblock are the same in both.
+//! A read-only `Disk` that presents a legacy log in the current format, by translating each
+//! segment's generation page. Blocks, records, headers, footers and the superblock are identical in
+//! both.
 //!
-//! The first page of a segment had a checksum of 4..72, and zeros from there on. Now 72..80 name the segment that was made ready before,
-//! 0 for none, and the checksum covers that too.
+//! In the legacy format, the checksum of a segment's first page covers bytes 4..72, and zeros
+//! follow. In the current format, bytes 72..80 name the previously prepared segment (0 for none),
+//! and the checksum covers them too.
 
 use std::io;
 use std::path::Path;
@@ -17,11 +19,11 @@ use seawall::repair::OfflineLog;
 
 use crate::failure::Failure;
 
-/// The directory, which no program writes to meanwhile.
+/// The legacy directory, locked against writers.
 #[derive(Debug)]
 pub(super) struct OldDisk {
     files: Arc<dyn Disk>,
-    /// Whether a file with the old bytes was read.
+    /// Whether a file in the legacy format was opened.
     old: AtomicBool,
     _lock: Option<OfflineLog>,
 }
@@ -31,7 +33,7 @@ impl OldDisk {
         let files = open_directory(dir)?;
         let lock = match OfflineLog::lock(&files) {
             Ok(lock) => Some(lock),
-            // Nobody can write to it.
+            // No writer can exist on a read-only file system.
             Err(e) if e.io_kind() == Some(io::ErrorKind::ReadOnlyFilesystem) => None,
             Err(e) => return Err(e.into()),
         };
@@ -43,7 +45,7 @@ impl OldDisk {
     }
 }
 
-/// A segment file, and its first page as it is now.
+/// A legacy segment file, with its first page translated.
 #[derive(Debug)]
 struct OldSegment {
     file: Arc<dyn File>,
@@ -131,7 +133,7 @@ impl File for OldSegment {
     fn allocate(&self, _: u64) -> io::Result<Allocated> {
         read_only()
     }
-    /// It is not what a mapping of the file would show.
+    /// Prevents mmap, which would bypass the translated page.
     fn as_std(&self) -> Option<&std::fs::File> {
         None
     }

@@ -10,7 +10,7 @@ use crate::new_log::groups::NewGroup;
 use crate::new_log::print::{self as new_log, outline};
 use crate::output::say;
 
-/// What is in the old log, and where it is now.
+/// Prints the contents of the old log, and the location of the new one.
 pub(super) fn print(
     log: &LogView,
     groups: Option<&[NewGroup]>,

@@ -1,5 +1,5 @@
-//! The records of Raft groups as they were before the first release. Entries have the payload that they have now; everything else was
-//! kept in other records.
+//! Decodes the Raft records of the legacy format. Entries have the same payload as in format
+//! version 1; all other state used different records.
 //!
 //! ```text
 //! kind                 record             sequence         extra           payload
@@ -22,15 +22,16 @@
 //!            learners_next
 //! ```
 //!
-//! Numbers without a type are u64; all are little-endian. A State record holds everything about a group except its entries, and the
-//! records 0x10 to 0x14 each change a part of it. A relocated entry replaces nothing: it says where the group has this entry now.
+//! Numbers without a type are u64; all are little-endian. A State record holds everything about a
+//! group except its entries, and the records 0x10 to 0x14 each change a part of it. A relocated
+//! entry truncates nothing: it only gives the entry's new location.
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use seawall::Label;
 
 use crate::new_log::groups::Boundary;
 
-/// What is known of a group, except its entries.
+/// A group's state, without its entries.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct State {
     pub(super) hard: HardState,
@@ -41,14 +42,14 @@ pub(super) struct State {
     pub(super) snapshot: Option<SavedSnapshot>,
 }
 
-/// Which snapshot file is the group's.
+/// Identifies the group's snapshot file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SavedSnapshot {
     pub(super) at: Boundary,
     pub(super) serial: u64,
 }
 
-/// What a record says of its group.
+/// The effect of a record on its group.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Change {
     Entry,
@@ -58,7 +59,7 @@ pub(super) enum Change {
     Compacted(Boundary),
     Members(u64, ConfState),
     Snapshot(SavedSnapshot),
-    /// The whole state, and whether entries before it are still the group's.
+    /// The whole state, and whether the group keeps its earlier entries.
     State(State, bool),
     Removed,
 }
@@ -66,12 +67,12 @@ pub(super) enum Change {
 const RELOCATED: u8 = 0x80;
 const WITH_CONTEXT: u8 = 0x40;
 
-/// Whether a record of this kind has something in its payload beside an entry's data.
+/// Whether the payload of this kind of record must be read during replay.
 pub(super) fn has_payload(kind: u8) -> bool {
     matches!(kind, 0x10 | 0x13 | 0x14 | 0x20..=0x22)
 }
 
-/// What a record with this label says; `None` if no group's record is like that.
+/// Decodes a record. `None` if it is not a valid record of a group.
 pub(super) fn change(label: Label, payload: &[u8]) -> Option<Change> {
     let at = Boundary { index: label.sequence, term: label.extra };
     let mut fields = Fields(payload);
@@ -124,7 +125,7 @@ pub(super) fn members(bytes: &[u8]) -> Option<ConfState> {
     fields.0.is_empty().then_some(members)
 }
 
-/// Takes one field after the other, never beyond the end.
+/// A bounds-checked reader of consecutive fields.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

@@ -1,4 +1,5 @@
-//! A snapshot's file as it was before the first release. It differs from the present one in the bytes of the ConfState.
+//! Reads a snapshot file in the legacy format, which differs from the current one only in the
+//! encoding of the ConfState.
 //!
 //! ```text
 //! name     <group>-<index>-<term>-<serial>.snap, each 16 hex digits
@@ -23,12 +24,12 @@ use crate::failure::Failure;
 const HEADER: usize = 80;
 const TRAILER: usize = 20;
 
-/// Reads the data, each chunk after it was verified.
+/// A reader that verifies each chunk before it returns its data.
 pub(super) struct OldSnapshot {
     file: Arc<dyn File>,
     path: String,
     members: ConfState,
-    /// What the checksums begin with.
+    /// The prefix of every checksum's input.
     seed: Vec<u8>,
     chunk_len: usize,
     /// Data that was not read yet.

@@ -75,7 +75,7 @@ fn the_term_before_the_first_entry_is_the_programs_or_nobodys() {
     assert_eq!(judge(7, &args, &group), Err(Reason::Gap { boundary: 3, first: 5 }));
     group.truncated = Some(metadata(4, 3, &[1]));
     assert_eq!(judge(7, &args, &group), Err(Reason::TermFalls { index: 5, term: 2, before: 3 }));
-    // An entry that raft-engine still has, although the program has given it up.
+    // An entry that the application has compacted, but raft-engine still has.
     group.truncated = Some(metadata(6, 3, &[1]));
     assert_eq!(judge(7, &args, &group), Err(Reason::BoundaryTerm { index: 6, stored: 3, found: 2 }));
     for (index, term, entries) in [(4, 1, 3), (4, 2, 3), (6, 2, 1)] {
@@ -155,7 +155,7 @@ fn members_make_sense() {
 }
 
 proptest! {
-    /// Whatever the source says: raft can start with what is accepted, and its boundary is the stored one.
+    /// For any source, raft can start with an accepted group, and its boundary is the stored one.
     #[test]
     fn raft_starts_on_what_is_accepted(
         first in 1..6u64,
