@@ -421,7 +421,7 @@ pub enum Error {
         group: u64,
         /// The index from which the ConfState is in effect.
         index: u64,
-        /// What is wrong with it.
+        /// The problem.
         why: &'static str,
     },
 
@@ -475,7 +475,7 @@ pub enum Error {
         index: u64,
         /// The record's LSN.
         lsn: Lsn,
-        /// What is wrong with it.
+        /// The problem.
         problem: ContentProblem,
     },
 
@@ -486,7 +486,7 @@ pub enum Error {
         group: u64,
         /// The index at which something is first missing.
         index: u64,
-        /// What is missing.
+        /// The missing part.
         what: Missing,
     },
 }

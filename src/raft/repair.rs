@@ -82,7 +82,7 @@ pub struct LostSnapshot {
     pub index: u64,
     /// That entry's term.
     pub term: u64,
-    /// What is wrong with its file.
+    /// The problem with its file.
     pub reason: CorruptionReason,
 }
 

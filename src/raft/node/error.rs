@@ -76,7 +76,7 @@ pub enum NodeError {
     ConfChangeRefused {
         /// The group.
         group: u64,
-        /// What is wrong with it, and what to do.
+        /// The problem, and its remedy.
         why: String,
     },
 
@@ -124,7 +124,7 @@ pub enum NodeError {
         from: u64,
         /// The type of the message.
         kind: MessageType,
-        /// What is wrong with it.
+        /// The problem.
         why: &'static str,
     },
 
