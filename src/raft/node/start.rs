@@ -24,10 +24,10 @@ pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, gr
     if voters.any(|id| *id != config.id) {
         return Ok(());
     }
-    let what =
-        "restored_from_backup needs another voter that has not lost data, but this node is the only voter; \
+    let what = "restored_from_backup needs another voter that has not lost data, but this node is the \
+         only voter; \
                 start it without"
-            .to_owned();
+        .to_owned();
     Err(NodeError::InvalidConfig { group, what })
 }
 
