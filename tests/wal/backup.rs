@@ -1,5 +1,6 @@
-//! A backup is a log with everything acknowledged before it began, up to one moment, made while writers, rotation and
-//! releases continue. One that was interrupted or met damage is not accepted as a log.
+//! A backup is a consistent copy of everything acknowledged before it began, taken while writes,
+//! rotations and releases continue. A backup that was interrupted or hit corruption does not open
+//! as a log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,7 +21,7 @@ fn payload(n: u64) -> Vec<u8> {
     bytes
 }
 
-/// The numbers in a log; each record is checked.
+/// Returns the record numbers in a log, checking each payload.
 fn numbers(wal: &Wal) -> Vec<u64> {
     let number = |record: seawall::Result<seawall::Record>| {
         let record = record.unwrap();
@@ -40,7 +41,7 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Opens the copy and checks that it works as a log: `from..` without a gap, up to at least `acknowledged`.
+/// Checks that the backup has no gaps, reaches at least `acknowledged`, and accepts appends.
 fn check(dir: &std::path::Path, acknowledged: u64) {
     let report = seawall::verify(dir).unwrap();
     assert!(report.is_ok() && report.torn.is_empty(), "{report:?}");
@@ -59,7 +60,7 @@ fn check(dir: &std::path::Path, acknowledged: u64) {
 }
 
 #[test]
-fn a_backup_beside_writers_and_releases_holds_what_was_acknowledged() {
+fn backup_during_writes_and_releases() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
     let (stop, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -94,11 +95,11 @@ fn a_backup_beside_writers_and_releases_holds_what_was_acknowledged() {
             check(&target, before);
         }
     });
-    assert!(wal.stats().segments_recycled > 3, "no file was used again: {:?}", wal.stats());
+    assert!(wal.stats().segments_recycled > 3, "no file was recycled: {:?}", wal.stats());
 }
 
 #[test]
-fn what_is_captured_stays_though_it_is_released() {
+fn capture_pins_released_segments() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
     let append = |numbers: std::ops::Range<u64>| {
@@ -124,7 +125,7 @@ fn what_is_captured_stays_though_it_is_released() {
 }
 
 #[test]
-fn a_quiet_log_and_an_empty_one_are_copied_as_they_are() {
+fn idle_and_empty_logs() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().owner(7).open(dir.path().join("log")).unwrap();
     wal.backup(dir.path().join("empty")).unwrap();
@@ -144,7 +145,7 @@ fn a_quiet_log_and_an_empty_one_are_copied_as_they_are() {
 }
 
 #[test]
-fn a_directory_that_holds_something_is_left_alone() {
+fn non_empty_target_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
     wal.append(b"one").unwrap();
@@ -158,12 +159,12 @@ fn a_directory_that_holds_something_is_left_alone() {
         other => panic!("{other:?}"),
     }
     assert_eq!(std::fs::read_dir(&other).unwrap().count(), 1);
-    // Into itself.
+    // The log's own directory is refused too.
     assert!(wal.backup(dir.path().join("log")).is_err());
 }
 
 #[test]
-fn damage_in_the_original_is_named_and_leaves_no_log() {
+fn corrupt_source_fails_and_cleans_up() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
     for n in 0..1000 {
@@ -182,11 +183,11 @@ fn damage_in_the_original_is_named_and_leaves_no_log() {
         Err(Error::Corruption(c)) => assert_eq!(c.file, path),
         other => panic!("{other:?}"),
     }
-    assert_eq!(std::fs::read_dir(&target).unwrap().count(), 0, "what was copied is removed");
+    assert_eq!(std::fs::read_dir(&target).unwrap().count(), 0, "the partial copy was not removed");
 }
 
 #[test]
-fn the_lock_that_a_killed_backup_left_is_in_nobodys_way() {
+fn stale_lock_file_in_target_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
     wal.append(payload(0)).unwrap();
@@ -197,14 +198,14 @@ fn the_lock_that_a_killed_backup_left_is_in_nobodys_way() {
     check(&target, 0);
 }
 
-/// Possible fates: everything, nothing, and mixtures.
+/// Crashes that lose all, none or a random subset of the unsynced writes.
 fn styles() -> impl Iterator<Item = CrashStyle> {
     [CrashStyle::LoseAll, CrashStyle::KeepAll].into_iter().chain((0..12).map(CrashStyle::Chaos))
 }
 
-/// A crash before each call on the target's disk, in every style: the result is refused, empty, or complete.
+/// Crashes the target disk before each I/O call. The result is refused, empty or complete.
 #[test]
-fn an_interrupted_backup_is_never_half_a_log() {
+fn interrupted_backup_is_never_partial() {
     let source = SimDisk::new();
     let options = small().threads(false).idle_marker(Duration::from_secs(3600));
     let wal = options.open_on(Arc::new(source)).unwrap();
@@ -224,7 +225,7 @@ fn an_interrupted_backup_is_never_half_a_log() {
                 Err(Error::Corruption(_)) => {
                     refused += 1;
                     if refused % 10 == 0 {
-                        // The next backup takes its place.
+                        // A new backup can overwrite the incomplete one.
                         let left = before.crash(style);
                         let copy = wal.capture().unwrap().copy_to(Arc::new(left.clone())).unwrap();
                         copy.finish().unwrap();
@@ -243,9 +244,9 @@ fn an_interrupted_backup_is_never_half_a_log() {
         }
     }
     assert!(refused > 20 && whole > 0, "{refused} refused, {empty} empty, {whole} whole");
-    // Only the very first calls leave nothing: before the first segment's name is durable.
+    // The target is empty only until the first segment's directory entry is synced.
     assert!(empty < refused / 2, "{refused} refused, {empty} empty");
-    // Once it was reported as done, it is complete.
+    // A backup that reported success survives any crash.
     for style in styles() {
         let copy = options.open_on(Arc::new(target.crash(style))).unwrap();
         assert_eq!(numbers(&copy).len(), 400);
@@ -253,7 +254,7 @@ fn an_interrupted_backup_is_never_half_a_log() {
 }
 
 #[test]
-fn a_backup_that_finds_no_room_leaves_nothing_and_can_be_made_again() {
+fn full_target_is_cleaned_up_and_retryable() {
     let wal = small().threads(false).open_on(Arc::new(SimDisk::new())).unwrap();
     (0..400).for_each(|n| assert!(wal.append(payload(n)).is_ok()));
     let target = SimDisk::new();

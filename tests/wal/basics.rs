@@ -12,7 +12,7 @@ fn small() -> Options {
 }
 
 #[test]
-fn what_was_appended_is_read_back_in_order_also_after_reopening() {
+fn append_read_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let mut written = BTreeMap::new();
     for run in 0..4u32 {
@@ -45,7 +45,7 @@ fn what_was_appended_is_read_back_in_order_also_after_reopening() {
 }
 
 #[test]
-fn a_log_that_is_open_was_not_closed_though_nothing_was_written_since() {
+fn open_log_is_not_marked_closed() {
     let dir = tempfile::tempdir().unwrap();
     small().open(dir.path()).unwrap().append(b"record").unwrap();
     let was_closed = || LogView::open(dir.path()).unwrap().was_closed();
@@ -81,7 +81,7 @@ fn batches_keep_labels_and_offsets() {
 }
 
 #[test]
-fn many_threads_and_a_follower_agree() {
+fn concurrent_writers_and_follower() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(256 << 10).open(dir.path()).unwrap();
     let (threads, each) = (8u32, 200u32);
@@ -131,7 +131,7 @@ fn many_threads_and_a_follower_agree() {
 }
 
 #[test]
-fn a_follower_ends_with_the_log() {
+fn follower_ends_on_close() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path()).unwrap();
     let mut follow = wal.follow(Lsn::ZERO);
@@ -146,7 +146,7 @@ fn a_follower_ends_with_the_log() {
 }
 
 #[test]
-fn release_frees_whole_segments_and_their_files_are_used_again() {
+fn release_recycles_segments() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path()).unwrap();
     let mut lsns = Vec::new();
@@ -171,9 +171,10 @@ fn release_frees_whole_segments_and_their_files_are_used_again() {
     assert_eq!(kept, lsns.iter().copied().filter(|l| *l >= first).collect::<Vec<_>>());
 }
 
-/// A block left by an earlier generation at the same address and with the same size differs only by the salt.
+/// In a recycled file, only the salt distinguishes a stale block from a new one of the same address
+/// and size.
 #[test]
-fn each_generation_of_a_file_draws_its_own_salt() {
+fn each_generation_has_its_own_salt() {
     let dir = tempfile::tempdir().unwrap();
     let mut salts = BTreeMap::new();
     for _ in 0..3 {
@@ -214,7 +215,7 @@ fn bytes_outlive_release_and_close() {
 }
 
 #[test]
-fn without_mmap_everything_reads_the_same() {
+fn reads_without_mmap() {
     let dir = tempfile::tempdir().unwrap();
     let options = small().mmap(false);
     let wal = options.open(dir.path()).unwrap();
@@ -228,7 +229,7 @@ fn without_mmap_everything_reads_the_same() {
 }
 
 #[test]
-fn limits_are_errors_before_anything_is_written() {
+fn limits_are_checked_before_writing() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().max_record_size(5000).open(dir.path()).unwrap();
     assert!(matches!(wal.append(vec![0; 5001]), Err(Error::RecordTooLarge { size: 5001, max: 5000 })));
@@ -261,7 +262,7 @@ fn every_block_align_works() {
 }
 
 #[test]
-fn an_empty_batch_is_as_durable_as_what_came_before() {
+fn empty_batch_waits_for_earlier_batches() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path()).unwrap();
     assert!(wal.submit(Batch::new()).unwrap().is_durable());
@@ -273,8 +274,7 @@ fn an_empty_batch_is_as_durable_as_what_came_before() {
     assert!(first.is_durable());
 }
 
-/// W9: bytes that change under an open log are detected by the next read of them, every time, in every way of
-/// reading.
+/// W9: every read path detects bytes that changed under an open log, on every read.
 #[test]
 fn w9_every_read_is_verified() {
     for mmap in [true, false] {
@@ -303,10 +303,10 @@ fn w9_every_read_is_verified() {
     }
 }
 
-/// A marker block is written when the log falls idle: from then on, damage to the last commit does not count as a
+/// An idle log writes a marker block, so that corruption of its last commit is not mistaken for a
 /// torn write.
 #[test]
-fn an_idle_log_proves_its_last_commit() {
+fn idle_marker_confirms_last_commit() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
@@ -316,7 +316,7 @@ fn an_idle_log_proves_its_last_commit() {
         std::thread::sleep(Duration::from_millis(1));
     }
     let segment = wal.segments()[0];
-    // A copy of the directory is what a kill would leave: the later close is not in it.
+    // Copying the open directory simulates a kill: the copy lacks the clean shutdown.
     let copy = tempfile::tempdir().unwrap();
     seawall_test_support::copy::copy_log(dir.path(), copy.path());
     let name = format!("{:020}-{:016x}.seg", segment.id.get(), segment.first_lsn.get());

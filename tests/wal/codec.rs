@@ -1,5 +1,5 @@
-//! Everything that passes through a codec comes back unchanged, however it is read. Without the codec a reader gets
-//! an error, and never bytes that were not a payload.
+//! Payloads round-trip through a codec on every read path. A reader without the codec gets an
+//! error, never encoded bytes.
 
 use std::num::NonZeroU16;
 use std::sync::{Arc, OnceLock};
@@ -18,14 +18,14 @@ fn label(n: usize) -> Label {
     Label { kind: 1, stream: 2, sequence: n as u64, extra: 3 }
 }
 
-/// Payloads between noise and monotony, in pieces.
+/// Multi-part payloads that mix random and repetitive bytes.
 fn payload() -> impl Strategy<Value = Vec<Vec<u8>>> {
     let noise = proptest::collection::vec(any::<u8>(), 0..300);
-    let monotony = (any::<u8>(), 0usize..9000).prop_map(|(byte, len)| vec![byte; len]);
-    proptest::collection::vec(prop_oneof![noise, monotony], 0..4)
+    let repetitive = (any::<u8>(), 0usize..9000).prop_map(|(byte, len)| vec![byte; len]);
+    proptest::collection::vec(prop_oneof![noise, repetitive], 0..4)
 }
 
-/// Every record as given, read in every possible way.
+/// Checks that every read path returns the records as written.
 fn check(wal: &Wal, written: &[(Lsn, Vec<u8>)]) {
     let mut reader = wal.reader();
     for (lsn, payload) in written {
@@ -81,7 +81,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 12, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_given_is_read_back(
+    fn payloads_round_trip(
         payloads in proptest::collection::vec(payload(), 1..40),
         mapped in any::<bool>(),
     ) {
@@ -91,7 +91,7 @@ proptest! {
     }
 
     #[test]
-    fn after_a_crash_what_was_acknowledged_is_read_back(
+    fn acknowledged_payloads_survive_crash(
         payloads in proptest::collection::vec(payload(), 1..20),
         seed in any::<u64>(),
     ) {
@@ -110,16 +110,16 @@ proptest! {
     }
 }
 
-/// Copying encodes nothing, and copies what is stored.
+/// A backup copies the stored bytes without re-encoding them.
 #[test]
-fn a_backup_is_encoded_as_the_log_is() {
+fn backup_keeps_encoding() {
     for codec in all() {
         let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let wal = options().codec(Arc::clone(&codec)).open(dir.path()).unwrap();
         let written: Vec<(Lsn, Vec<u8>)> =
             (0..100u8).map(|n| (wal.append([n; 2000]).unwrap(), vec![n; 2000])).collect();
         drop(wal);
-        // With a handle that encodes nothing.
+        // Back up through a handle that only decodes.
         let plain = options().decode_with(Arc::clone(&codec)).open(dir.path()).unwrap();
         plain.backup(copy.path()).unwrap();
         check(&options().codec(codec).open(copy.path()).unwrap(), &written);
@@ -137,16 +137,16 @@ fn secret_log() -> (tempfile::TempDir, Vec<Lsn>) {
 }
 
 #[test]
-fn without_the_codec_nothing_is_handed_out() {
+fn without_codec_reads_fail() {
     let (dir, lsns) = secret_log();
     for file in std::fs::read_dir(dir.path()).unwrap() {
         let bytes = std::fs::read(file.unwrap().path()).unwrap();
         assert!(!bytes.windows(SECRET.len()).any(|w| w == SECRET));
     }
-    // It would store plain text from now on.
+    // Opening without the codec is refused, because new records would be stored as plaintext.
     let refused = options().open(dir.path()).unwrap_err();
     assert!(matches!(refused, Error::UnknownCodec { id, .. } if id.get() == XOR), "{refused}");
-    // Only who knows the codec can give it up.
+    // Turning the codec off requires one open that can still decode it.
     drop(options().decode_with(xor(0x33)).open(dir.path()).unwrap());
     let wal = options().open(dir.path()).unwrap();
     let errors = [
@@ -170,7 +170,7 @@ fn without_the_codec_nothing_is_handed_out() {
 }
 
 #[test]
-fn another_key_is_an_error_that_does_not_blame_the_disk() {
+fn wrong_key_is_not_reported_as_corruption() {
     let (dir, lsns) = secret_log();
     let wal = options().codec(xor(0x34)).open(dir.path()).unwrap();
     let e = wal.read(lsns[0]).unwrap_err();
@@ -179,8 +179,8 @@ fn another_key_is_an_error_that_does_not_blame_the_disk() {
 }
 
 #[test]
-fn a_payload_that_would_be_too_long_is_refused() {
-    /// Takes its input for the length of the payload.
+fn oversized_decoded_payload_is_refused() {
+    /// Decodes its input as the length of a payload of zeros.
     struct Bomb;
     impl Codec for Bomb {
         fn id(&self) -> NonZeroU16 {
@@ -205,7 +205,7 @@ fn a_payload_that_would_be_too_long_is_refused() {
 }
 
 #[test]
-fn a_batch_that_did_not_go_through_the_log_s_codec_is_refused() {
+fn batch_with_other_codec_is_refused() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let log = options().codec(xor(1)).open(dir.path()).unwrap();
     let same_number = options().codec(xor(2)).open(other.path()).unwrap();
@@ -240,7 +240,7 @@ fn a_batch_that_did_not_go_through_the_log_s_codec_is_refused() {
 }
 
 #[test]
-fn a_log_goes_from_one_codec_to_another() {
+fn switching_codecs() {
     let dir = tempfile::tempdir().unwrap();
     let (first, second): (Arc<dyn Codec>, Arc<dyn Codec>) = (xor(1), Arc::new(Xor { id: 301, key: 2 }));
     let runs = [
@@ -263,44 +263,45 @@ fn a_log_goes_from_one_codec_to_another() {
         .flat_map(|s| s.heads().map(|head| head.unwrap().codec.map(NonZeroU16::get)))
         .collect();
     assert_eq!(ids, [None, Some(XOR), Some(301), None]);
-    // The same codec twice is no contradiction; two with the same number are.
+    // Registering the same codec twice is allowed; two codecs with the same id are not.
     options().codec(Arc::clone(&first)).decode_with(first).open(dir.path()).unwrap();
     let e = options().codec(xor(1)).decode_with(xor(1)).open(dir.path()).unwrap_err();
     assert!(matches!(e, Error::InvalidOptions { .. }), "{e}");
 }
 
-/// A codec is foreign code: it may call the log.
+/// A codec is user code and may call back into the log.
 #[test]
-fn a_codec_is_called_under_no_lock() {
+fn codec_runs_outside_locks() {
     #[derive(Default)]
-    struct Asks(OnceLock<Wal>);
-    impl Asks {
-        fn ask(&self) {
+    struct Reentrant(OnceLock<Wal>);
+    impl Reentrant {
+        fn call_log(&self) {
             if let Some(wal) = self.0.get() {
                 assert!(wal.next_lsn() >= wal.durable_lsn());
             }
         }
     }
-    impl Codec for Asks {
+    impl Codec for Reentrant {
         fn id(&self) -> NonZeroU16 {
             NonZeroU16::new(400).unwrap()
         }
         fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool {
-            self.ask();
+            self.call_log();
             out.extend(payload.concat());
             true
         }
         fn decode(&self, stored: &[u8], _: usize, out: &mut Vec<u8>) -> Result<(), DecodeError> {
-            self.ask();
+            self.call_log();
             out.extend_from_slice(stored);
             Ok(())
         }
     }
     let (done, wait) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let codec = Arc::new(Asks::default());
+        let codec = Arc::new(Reentrant::default());
         let disk = Arc::new(SimDisk::new());
-        // Without threads nothing is flushed until a caller waits: the record is read while it is staged.
+        // Without threads nothing is flushed until a caller waits: the record is read while it is
+        // staged.
         let wal = options().threads(false).codec(codec.clone()).open_on(disk).unwrap();
         codec.0.set(wal.clone()).unwrap();
         let mut batch = wal.batch();
@@ -317,7 +318,7 @@ fn a_codec_is_called_under_no_lock() {
 }
 
 #[test]
-fn limits_are_on_what_is_given() {
+fn size_limit_applies_before_encoding() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().max_record_size(1000).codec(xor(1)).open(dir.path()).unwrap();
     let lsn = wal.append([1; 1000]).unwrap();
@@ -328,7 +329,7 @@ fn limits_are_on_what_is_given() {
 
 #[cfg(feature = "lz4")]
 #[test]
-fn lz4_stores_what_it_cannot_shorten_as_it_is() {
+fn lz4_stores_incompressible_payloads_raw() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().codec(Arc::new(seawall::Lz4)).open(dir.path()).unwrap();
     let mut noise = 1u64;

@@ -1,5 +1,5 @@
-//! Records that were compressed together are read, verified and copied as any others, and damage hits only those that were compressed with
-//! them.
+//! Compressed records are read, verified and backed up like any others. Corruption affects only the
+//! records that were compressed together with the corrupt bytes.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn label(n: u64) -> Label {
     Label { kind: 1, stream: n % 7, sequence: n, extra: 3 }
 }
 
-/// Documents of a few hundred bytes; a few are long, empty, or noise.
+/// Mostly JSON documents of a few hundred bytes; a few payloads are long, empty or random.
 fn payload(n: u64, rng: &mut Rng) -> Vec<u8> {
     match rng.below(20) {
         0 => Vec::new(),
@@ -58,7 +58,7 @@ fn write(wal: &Wal, from: u64, rng: &mut Rng) -> Records {
     records
 }
 
-/// Every record as given, read in every way.
+/// Checks that every read path returns the records as written.
 fn check(wal: &Wal, records: &Records) {
     let found: Records = wal
         .iter()
@@ -91,13 +91,13 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 12, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_written_is_read(seed in any::<u64>(), mapped in any::<bool>()) {
+    fn records_round_trip(seed in any::<u64>(), mapped in any::<bool>()) {
         let (dir, wal, mut records) = log(seed, 12);
         check(&wal, &records);
         let stats = wal.stats();
         prop_assert!(stats.written_bytes < stats.batch_bytes, "{stats:?}");
         drop(wal);
-        // Who compresses nothing reads it too, and goes on behind it.
+        // A handle with compression off can read the log and append to it.
         let wal = options().compression(Compression::Never).mmap(mapped).open(dir.path()).unwrap();
         check(&wal, &records);
         records.extend(write(&wal, 1 << 20, &mut Rng::new(seed)));
@@ -115,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn a_crash_leaves_what_was_acknowledged(seed in any::<u64>()) {
+    fn acknowledged_records_survive_crash(seed in any::<u64>()) {
         let (mut disk, mut rng, mut records) = (SimDisk::new(), Rng::new(seed), Records::new());
         for run in 0..4 {
             let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
@@ -123,16 +123,17 @@ proptest! {
             for n in 0..3 {
                 records.extend(write(&wal, run * 10_000 + n * 1000, &mut rng));
             }
-            // What was not synced is there, gone, or torn; what was killed leaves an unproven tail, which is copied.
+            // A crash keeps, loses or tears unsynced writes. A kill leaves an unconfirmed tail,
+            // which recovery rewrites.
             disk = if run % 2 == 0 { disk.crash(CrashStyle::Chaos(rng.below(1 << 40))) } else { disk.kill() };
         }
         check(&options().threads(false).open_on(Arc::new(disk)).unwrap(), &records);
     }
 }
 
-/// What is stored of a packed block ends anywhere between two places where a block could begin.
+/// The stored bytes of a compressed block can end at any offset between two alignment boundaries.
 #[test]
-fn each_record_of_a_block_can_be_the_first_that_is_read() {
+fn cold_read_at_every_compressed_length() {
     for align in [8, 512, 4096] {
         let (disk, mut rng) = (SimDisk::new(), Rng::new(align.into()));
         let options = options().segment_size(64 << 20).first_segment_size(64 << 20).threads(false);
@@ -143,8 +144,8 @@ fn each_record_of_a_block_can_be_the_first_that_is_read() {
             let mut batch = wal.batch();
             batch.push(vec![1; 10_000]);
             batch.push(noise);
-            let place = batch.push(vec![2; 10_000]);
-            last.push(place.from_first(wal.commit(&batch).unwrap()));
+            let offset_in_batch = batch.push(vec![2; 10_000]);
+            last.push(offset_in_batch.from_first(wal.commit(&batch).unwrap()));
         }
         wal.close().unwrap();
         let wal = options.open_on(Arc::new(disk)).unwrap();
@@ -155,9 +156,9 @@ fn each_record_of_a_block_can_be_the_first_that_is_read() {
     }
 }
 
-/// Any damaged byte of a block is noticed, and whoever reads gets an error or what was written.
+/// Any corrupt byte in a block is detected, and each read returns an error or the original record.
 #[test]
-fn damage_hits_the_records_that_were_compressed_with_it() {
+fn corruption_is_limited_to_its_chunk() {
     let disk = SimDisk::new();
     let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = Batch::new();
@@ -194,10 +195,10 @@ fn damage_hits_the_records_that_were_compressed_with_it() {
     }
 }
 
-/// An open and a verification name the same place: that of the damaged piece, and not where its records would be if they were not packed. What can
-/// still be unpacked tells which streams are affected.
+/// `open` and `verify` both report the file offset of the corrupt chunk, not the offset that its
+/// records would have uncompressed. The chunks that still decompress identify the affected streams.
 #[test]
-fn damage_is_named_once_where_it_is() {
+fn corruption_is_reported_at_stored_offset() {
     let disk = SimDisk::new();
     let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     for stream in [20, 30] {
@@ -210,7 +211,7 @@ fn damage_is_named_once_where_it_is() {
     wal.close().unwrap();
     let mut files = files_of(&disk);
     let name = files.keys().find(|name| name.ends_with(".seg")).unwrap().clone();
-    // In the middle of what was written of the first block.
+    // An offset in the middle of the first block's stored bytes.
     let at = 8192 + 5000;
     files.get_mut(&name).unwrap()[at] ^= 1;
     let disk = Arc::new(disk_of(&files)) as Arc<dyn Disk>;
@@ -223,16 +224,17 @@ fn damage_is_named_once_where_it_is() {
     assert_eq!(streams, [20, 30], "{refused}");
 }
 
-/// What a read found damaged is looked at again by the next one. Without its block's header a packed record is read as any other.
+/// A failed read is not cached. A compressed record stays readable if only its block header is
+/// corrupt.
 #[test]
-fn a_block_is_read_again_when_it_verifies_again() {
+fn failed_read_is_not_cached() {
     for (mapped, at, is_read) in [(true, 5, true), (true, 45, false), (false, 5, true), (false, 45, false)] {
         let dir = tempfile::tempdir().unwrap();
         let wal = options().open(dir.path()).unwrap();
         let lsns: Vec<Lsn> = (0..4u8).map(|n| wal.append([n; 20_000]).unwrap()).collect();
         wal.close().unwrap();
         drop(wal);
-        // This handle has not looked at any block yet.
+        // A new handle has no cached block information.
         let wal = options().mmap(mapped).open(dir.path()).unwrap();
         let name = seawall::format::segment::file_name(wal.segments()[0].id, Lsn::ZERO);
         let file = RealDisk::open(dir.path()).unwrap().open(&name, Access::ReadWrite).unwrap();
@@ -252,9 +254,10 @@ fn text(n: u64) -> String {
     format!("{{\"order\":{},\"state\":\"paid\"}}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).repeat(5)
 }
 
-/// Only the beginning of a compressed block is written; what its file held before lies behind that.
+/// A compressed block fills only the start of its extent. In a recycled file the rest holds stale
+/// data.
 #[test]
-fn a_copy_has_nothing_that_was_released() {
+fn backup_omits_stale_bytes() {
     const OLD: &[u8] = b"of the time before";
     let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let wal = options().open(dir.path()).unwrap();
@@ -263,26 +266,26 @@ fn a_copy_has_nothing_that_was_released() {
     }
     wal.release(wal.durable_lsn()).unwrap();
     let mut records: Records = (0..20).flat_map(|n| write(&wal, n * 1000, &mut Rng::new(n))).collect();
-    // With the segment in which both times meet.
+    // Also release the segment that holds both old and new records.
     wal.release(wal.segments()[1].first_lsn).unwrap();
     records.retain(|(lsn, ..)| *lsn >= wal.first_lsn());
     // The log may remove or rename a file meanwhile.
     let is_old = |path: std::path::PathBuf| {
         std::fs::read(path).is_ok_and(|bytes| bytes.windows(OLD.len()).any(|bytes| bytes == OLD))
     };
-    let used_again = |dir: &std::path::Path| {
+    let has_stale_bytes = |dir: &std::path::Path| {
         let files = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|e| e == "seg")).any(is_old)
     };
-    assert!(used_again(dir.path()), "no file was used again");
+    assert!(has_stale_bytes(dir.path()), "no file was recycled");
     wal.backup(copy.path()).unwrap();
-    assert!(!used_again(copy.path()));
+    assert!(!has_stale_bytes(copy.path()));
     check(&options().open(copy.path()).unwrap(), &records);
 }
 
-/// A repair rewrites the blocks before the damage.
+/// A repair rewrites the blocks before the corruption.
 #[test]
-fn a_repair_keeps_what_lies_before_the_damage() {
+fn repair_keeps_blocks_before_corruption() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(5));
     let on = |disk: &SimDisk| Arc::new(disk.clone()) as Arc<dyn Disk>;
     let options = || options().segment_size(1 << 20).first_segment_size(1 << 20);
@@ -292,8 +295,8 @@ fn a_repair_keeps_what_lies_before_the_damage() {
     let name = disk.files().into_iter().find(|name| name.ends_with(".seg")).unwrap();
     let mut bytes = disk.contents(&name).unwrap();
     let last = usize::try_from(batches[3][0].0.get()).unwrap() + 8192;
-    assert!(bytes.len() > last, "all of it lies in the first segment");
-    // The table of the last block.
+    assert!(bytes.len() > last, "the log must fit in its first segment");
+    // Corrupt the last block's chunk table.
     bytes[last + 4] ^= 1;
     disk.put(&name, bytes);
     assert!(options().threads(false).open_on(on(&disk)).is_err());

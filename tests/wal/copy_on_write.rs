@@ -1,6 +1,6 @@
-//! File systems that give new space to bytes that are written again: on a full disk prepared space serves the write that
-//! it was prepared for, and where it cannot, because a copy shares it, the log makes room. Nothing is poisoned, room can be
-//! freed, and the log opens.
+//! Full disks on copy-on-write file systems. Preallocated space stays writable. If a snapshot or
+//! reflink shares that space, the log frees other space instead. The log is not poisoned, can
+//! release segments, and reopens.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use seawall::io::{Access, Disk as _};
 use seawall::{Error, Lsn, Options, Wal};
 
 const RECORD: usize = 13_000;
-/// So many records fill a segment.
-const IN_SEGMENT: usize = 3;
+/// Records per segment.
+const RECORDS_PER_SEGMENT: usize = 3;
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).max_staged_size(16 << 10).mmap(false).threads(false)
@@ -20,7 +20,7 @@ fn open(disk: &SimDisk) -> Wal {
     options().open_on(Arc::new(disk.clone())).unwrap()
 }
 
-/// Somebody else takes all space that is left.
+/// Simulates another process taking all free space.
 fn fill(disk: &SimDisk) {
     disk.set_space(Some(u64::MAX / 2));
     let used = u64::MAX / 2 - disk.free_space().unwrap();
@@ -42,39 +42,39 @@ fn until_full(wal: &Wal) -> Vec<Lsn> {
     }
 }
 
-fn begun(disk: &SimDisk, records: u8) -> (Wal, Vec<Lsn>) {
+fn open_with_records(disk: &SimDisk, records: u8) -> (Wal, Vec<Lsn>) {
     let wal = open(disk);
     let lsns = (0..records).map(|n| wal.append([n; RECORD]).unwrap()).collect();
     (wal, lsns)
 }
 
 #[test]
-fn prepared_space_serves_the_writes_that_it_was_prepared_for() {
+fn preallocated_space_stays_writable() {
     for records in 1..14 {
         let disk = SimDisk::new();
         disk.copy_on_write();
-        let (wal, _) = begun(&disk, records);
+        let (wal, _) = open_with_records(&disk, records);
         if records > 8 {
-            // Files that are used again are written in place, too.
+            // Recycled files are overwritten in place too.
             wal.release(wal.durable_lsn()).unwrap();
         }
         fill(&disk);
-        // What is left of the segment in use, and the next one.
+        // The rest of the active segment and the preallocated one remain writable.
         let more = until_full(&wal);
-        assert!(more.len() >= IN_SEGMENT, "{records}: {}", more.len());
-        assert!(disk.contents("reserve").is_some(), "{records}: the reserve was given up");
+        assert!(more.len() >= RECORDS_PER_SEGMENT, "{records}: {}", more.len());
+        assert!(disk.contents("reserve").is_some(), "{records}: the reserve was freed");
         wal.release(more[more.len() - 1]).unwrap();
-        assert!(until_full(&wal).len() >= IN_SEGMENT, "{records}: there is room after a release");
+        assert!(until_full(&wal).len() >= RECORDS_PER_SEGMENT, "{records}: no space after a release");
         drop(wal);
         assert!(open(&disk).recovery().cut.is_empty());
     }
 }
 
-/// What an earlier release made was not marked to be written in place.
+/// Files from an earlier release were not marked for in-place writes.
 #[test]
-fn files_that_are_copied_on_write_are_not_used_again() {
+fn copy_on_write_files_are_not_recycled() {
     let disk = SimDisk::new();
-    let (wal, _) = begun(&disk, 12);
+    let (wal, _) = open_with_records(&disk, 12);
     wal.release(wal.durable_lsn()).unwrap();
     assert!(wal.stats().spare_segments > 0);
     drop(wal);
@@ -82,9 +82,9 @@ fn files_that_are_copied_on_write_are_not_used_again() {
         disk.put(&name, disk.contents(&name).unwrap());
     }
     disk.copy_on_write();
-    let (wal, _) = begun(&disk, 20);
+    let (wal, _) = open_with_records(&disk, 20);
     let superblock = disk.open("superblock", Access::ReadWrite).unwrap();
-    assert!(superblock.write_in_place().unwrap(), "it was put into another file");
+    assert!(superblock.write_in_place().unwrap(), "the superblock was not moved to a new file");
     let stats = wal.stats();
     assert_eq!((stats.segments_recycled, stats.background_errors), (0, 0), "{stats:?}");
     wal.release(wal.durable_lsn()).unwrap();
@@ -93,20 +93,21 @@ fn files_that_are_copied_on_write_are_not_used_again() {
 }
 
 #[test]
-fn where_a_copy_shares_the_files_the_log_makes_room() {
+fn shared_extents_make_log_free_space() {
     for copies_on_write in [false, true] {
         for records in 1..14 {
             let disk = SimDisk::new();
             if copies_on_write {
                 disk.copy_on_write();
             }
-            let (wal, mut lsns) = begun(&disk, records);
+            let (wal, mut lsns) = open_with_records(&disk, records);
             disk.share_files();
             fill(&disk);
             lsns.extend(until_full(&wal));
             let what = format!("{copies_on_write} {records}");
-            assert!(lsns.len() > usize::from(records), "{what}: what was accepted is written");
-            // Nothing that is released gives room, because the copy holds it; but it is released.
+            assert!(lsns.len() > usize::from(records), "{what}: accepted records were not written");
+            // The release frees no space, because the copy holds the extents, but it still takes
+            // effect.
             wal.release(lsns[lsns.len() - 1]).unwrap();
             until_full(&wal);
             let found = [disk.clone(), disk.kill(), disk.crash(CrashStyle::LoseAll)];
@@ -115,7 +116,7 @@ fn where_a_copy_shares_the_files_the_log_makes_room() {
             for disk in found {
                 let wal = open(&disk);
                 assert_eq!((wal.first_lsn(), wal.iter().count()), (first, kept), "{what}");
-                // The copy is deleted, or something else.
+                // Space becomes available, for example because the copy was deleted.
                 disk.set_space(Some(u64::MAX / 2));
                 wal.append([1; RECORD]).unwrap();
             }
@@ -123,9 +124,9 @@ fn where_a_copy_shares_the_files_the_log_makes_room() {
     }
 }
 
-/// The same beside writers that do not wait for each other.
+/// Shared extents on a full disk, with concurrent writers.
 #[test]
-fn what_was_submitted_before_the_disk_was_found_full_is_written() {
+fn accepted_batches_are_written_on_full_disk() {
     for round in 0..60u64 {
         let disk = SimDisk::new();
         let wal = options().threads(true).max_staged_size(64 << 10).open_on(Arc::new(disk.clone())).unwrap();
@@ -152,18 +153,18 @@ fn what_was_submitted_before_the_disk_was_found_full_is_written() {
         let before = usize::try_from(round % 9).unwrap();
         assert_eq!(wal.iter().count(), before + written);
         disk.set_space(None);
-        // The first may be given the answer of an attempt made while the disk was full.
+        // The first append may get the error of a preallocation that began while the disk was full.
         wal.append([3; RECORD]).or_else(|_| wal.append([3; RECORD])).unwrap();
         wal.close().unwrap();
         assert_eq!(open(&disk.crash(CrashStyle::LoseAll)).iter().count(), before + written + 1);
     }
 }
 
-/// There is nothing that could be given up.
+/// The log has no reserve or spare file left to free.
 #[test]
-fn a_write_that_finds_no_room_at_all_poisons_the_log_and_it_opens_when_there_is_some() {
+fn no_space_to_free_poisons_until_reopen() {
     let disk = SimDisk::new();
-    let (wal, lsns) = begun(&disk, 5);
+    let (wal, lsns) = open_with_records(&disk, 5);
     disk.share_files();
     fill(&disk);
     disk.take("reserve");
@@ -180,10 +181,10 @@ fn a_write_that_finds_no_room_at_all_poisons_the_log_and_it_opens_when_there_is_
     assert!(open(&disk).iter().count() >= lsns.len());
 }
 
-/// `cp --sparse=always` makes a hole of a file without content.
+/// `cp --sparse=always` turns a file of zeros into a hole.
 #[cfg(unix)]
 #[test]
-fn a_reserve_that_was_copied_as_a_hole_gets_its_space_again() {
+fn sparse_reserve_is_reallocated() {
     use std::os::unix::fs::MetadataExt as _;
     let dir = tempfile::tempdir().unwrap();
     let options = || Options::new().segment_size(256 << 10).threads(false);
@@ -199,10 +200,10 @@ fn a_reserve_that_was_copied_as_a_hole_gets_its_space_again() {
     assert!(found.blocks() * 512 >= len, "{} blocks", found.blocks());
 }
 
-/// Released files are shorter than new ones: the log gives one up for what the other lacks. An attempt that began before the
-/// release is no answer either.
+/// Released files are shorter than new segments, so the log deletes one to extend another. The
+/// error of a preallocation that began before the release must not be returned after it.
 #[test]
-fn there_is_room_as_soon_as_a_release_has_made_some() {
+fn release_makes_space_available_at_once() {
     for threads in [false, true] {
         for records in 4..14 {
             let disk = SimDisk::new();

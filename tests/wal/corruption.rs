@@ -1,5 +1,5 @@
-//! W4, W7, W9: damage below what is proven durable is refused and named, and not one byte is changed; damage to the
-//! unproven tail is cut and reported; no bytes make the log panic or return wrong data.
+//! W4, W7, W9: corruption of data known to be durable is refused and located, without changing any
+//! file. A torn tail is truncated and reported. No input makes the log panic or return wrong data.
 
 use seawall::error::{CorruptionReason, WitnessSource};
 use seawall::format::superblock::Superblock;
@@ -14,7 +14,8 @@ fn options() -> Options {
     seawall_test_support::common::options().segment_size(16 << 10).block_align(512)
 }
 
-/// A log of a few segments, and what is in it. Closed, all of it is proven; not closed, the newest block is not.
+/// Builds a log of a few segments. Unless it is `closed`, nothing confirms that its newest block
+/// was durable.
 fn build(seed: u64, closed: bool) -> (Files, Records) {
     let disk = SimDisk::new();
     let wal = open(&options(), &disk).unwrap();
@@ -25,7 +26,7 @@ fn build(seed: u64, closed: bool) -> (Files, Records) {
         let mut pushed = Vec::new();
         for m in 0..2u64 {
             let len = usize::try_from(rng.below(900)).unwrap();
-            // Payloads full of zeros are payloads.
+            // All-zero payloads must not be mistaken for unwritten space.
             let payload = vec![if m == 0 { 0 } else { u8::try_from(n).unwrap() }; len];
             let label = Label { kind: 1, stream: 40 + m, sequence: n, extra: 0 };
             pushed.push((batch.push_labelled(label, &[&payload]), payload));
@@ -40,7 +41,7 @@ fn build(seed: u64, closed: bool) -> (Files, Records) {
 }
 
 #[test]
-fn w4_one_superblock_slot_may_go_and_both_may_not() {
+fn w4_one_bad_superblock_slot_is_tolerated() {
     let (files, records) = build(5, true);
     let page = vec![0x55; PAGE];
     for at in [0, PAGE] {
@@ -60,9 +61,9 @@ fn w4_one_superblock_slot_may_go_and_both_may_not() {
     assert_eq!(examine(&options(), &disk_of(&gone), &records).unwrap(), Outcome::Refused);
 }
 
-/// W3: a segment of another log is not only refused, but identified.
+/// W3: a segment of another log is reported as foreign rather than corrupt.
 #[test]
-fn w3_a_segment_of_another_log_is_called_foreign() {
+fn w3_foreign_segment_is_identified() {
     let (files, _) = build(6, true);
     let (others, _) = build(6, true); // the same content, another log
     for name in segments(&files) {
@@ -74,10 +75,10 @@ fn w3_a_segment_of_another_log_is_called_foreign() {
 }
 
 #[test]
-fn the_error_names_file_offset_addresses_streams_and_witness() {
+fn error_locates_corruption() {
     let (files, records) = build(7, false);
     let name = segments(&files).into_iter().nth_back(1).unwrap();
-    // The newest segment's first block: the blocks after it prove it.
+    // Corrupt the newest segment's first block. The later blocks prove that it was durable.
     let mut damaged = files.clone();
     let bytes = damaged.get_mut(&name).unwrap();
     let at = 8192 + 40 + 40 + 3;
@@ -97,7 +98,7 @@ fn the_error_names_file_offset_addresses_streams_and_witness() {
 }
 
 #[test]
-fn w7_a_newer_version_is_unsupported_and_arbitrary_bytes_are_refused() {
+fn w7_arbitrary_bytes_never_yield_wrong_data() {
     let (files, records) = build(8, true);
     let mut rng = Rng::new(1);
     for _ in 0..300 {
@@ -123,10 +124,10 @@ fn w7_a_newer_version_is_unsupported_and_arbitrary_bytes_are_refused() {
     }
 }
 
-/// A valid superblock names a future segment as the oldest: the next segment must not get a lower number, or the next
-/// open would take it for junk.
+/// The superblock's oldest segment does not exist yet. The next segment must not get a lower id, or
+/// the next open would delete it as obsolete.
 #[test]
-fn w1_what_is_written_into_an_empty_log_is_numbered_from_the_oldest_segment_on() {
+fn w1_empty_log_numbers_segments_from_oldest() {
     let disk = SimDisk::new();
     drop(open(&options(), &disk).unwrap());
     let mut files = files_of(&disk);
@@ -140,13 +141,13 @@ fn w1_what_is_written_into_an_empty_log_is_numbered_from_the_oldest_segment_on()
     let lsn = open(&options(), &disk).unwrap().append(b"acknowledged").unwrap();
     assert_eq!(open(&options(), &disk).unwrap().read(lsn).unwrap().payload(), b"acknowledged");
 
-    // Near the last number the log can be opened, and nothing is acknowledged any more.
+    // Near the last segment id, the log opens but refuses appends.
     sb.oldest = SegmentId::new(u64::MAX - 100);
     full.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
     let wal = open(&options(), &disk_of(&full)).unwrap();
     let e = wal.append(b"refused").unwrap_err();
     assert!(matches!(e, Error::Exhausted { .. }), "{e}");
-    // When no numbers are left, that is reported before anything is changed.
+    // With no ids left, the open fails before it changes any file.
     sb.oldest = SegmentId::new(u64::MAX - 1);
     full.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
     let disk = disk_of(&full);
@@ -155,7 +156,8 @@ fn w1_what_is_written_into_an_empty_log_is_numbered_from_the_oldest_segment_on()
     assert_eq!(files_of(&disk), full);
 }
 
-/// A killed log of three full-sized segments, the superblock that it had in the first, and the segments' names.
+/// Returns a killed log of three full segments, its superblock from the time of the first segment,
+/// and the segments' file names.
 fn three_segments() -> (Files, Vec<u8>, impl Fn(usize) -> String) {
     let disk = SimDisk::new();
     let wal = open(&options(), &disk).unwrap();
@@ -168,13 +170,13 @@ fn three_segments() -> (Files, Vec<u8>, impl Fn(usize) -> String) {
     (files_of(&disk), superblock, move |n| segment::file_name(segments[n].id, segments[n].first_lsn))
 }
 
-/// The newest segment's header page and its first block are damaged, its predecessor has no footer, and the
-/// superblock is an older one: only the later blocks show that something was there.
+/// The newest segment's header page and first block are corrupt, its predecessor has no footer, and
+/// the superblock is stale. Only the later blocks show that the segment held durable data.
 #[test]
-fn w4_any_block_of_a_segment_without_a_header_is_a_witness() {
+fn w4_later_blocks_expose_lost_header() {
     let (mut files, superblock, name) = three_segments();
     let (before, newest) = (name(1), name(2));
-    // Its predecessor's footer would show it too.
+    // Remove the predecessor's footer, which would be evidence too.
     files.get_mut(&before).unwrap().truncate(16 << 10);
     files.insert("superblock".into(), superblock);
     files.get_mut(&newest).unwrap()[4096..8192 + 512].fill(0);
@@ -186,15 +188,15 @@ fn w4_any_block_of_a_segment_without_a_header_is_a_witness() {
     assert_eq!(files_of(&disk), files);
 }
 
-/// The newest segment's last block is damaged, its successor is gone and the superblock is an older one: only the
-/// footer after the damage shows that the block was durable.
+/// The newest remaining segment's last block is corrupt, its successor is missing, and the
+/// superblock is stale. Only the footer shows that the block was durable.
 #[test]
-fn w4_a_footer_testifies_to_the_blocks_before_it() {
+fn w4_footer_proves_blocks_durable() {
     let (mut files, superblock, name) = three_segments();
     files.remove(&name(2));
     files.insert("superblock".into(), superblock);
     let (disk, second) = (disk_of(&files), name(1));
-    // The last sector of blocks, 16 KiB into the file, where the footer is.
+    // Corrupt the last data sector, just before the footer at 16 KiB.
     files.get_mut(&second).unwrap()[(16 << 10) - 512..16 << 10].fill(0x55);
     let damaged = disk_of(&files);
     let e = open(&options(), &disk).unwrap_err();
@@ -206,9 +208,10 @@ fn w4_a_footer_testifies_to_the_blocks_before_it() {
     assert_eq!(files_of(&damaged), files);
 }
 
-/// The newest segment has another number, and the superblock is an older one: a kept segment has its own name.
+/// The newest segment was renamed to another id, and the superblock is stale. The file name must
+/// match the header.
 #[test]
-fn w4_a_segment_under_another_name_is_refused() {
+fn w4_renamed_segment_is_refused() {
     let (mut files, superblock, name) = three_segments();
     let newest = files.remove(&name(2)).unwrap();
     files.get_mut(&name(1)).unwrap().truncate(16 << 10);
@@ -220,13 +223,13 @@ fn w4_a_segment_under_another_name_is_refused() {
     assert_eq!(files_of(&disk), files);
 }
 
-/// A segment without a block has an unusable successor, so the empty one becomes the newest. Evidence that it had a
-/// block counts immediately, and not only at the next open, which would refuse what this one accepted.
+/// An empty segment becomes the newest because its successor is unusable. Evidence that it once had
+/// a block must be checked now. Otherwise the next open would refuse a log that this one accepted.
 #[test]
-fn w4_what_is_known_of_an_empty_segment_counts_before_its_successor_is_left_out() {
+fn w4_evidence_for_empty_segment_is_checked_first() {
     let (mut files, superblock, name) = three_segments();
     let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
-    // The ready segment has the successor's number.
+    // Remove the preallocated segment, which has the successor's id.
     files.retain(|file, _| (0..3).any(|n| *file == name(n)));
     let empty = files.get_mut(&name(2)).unwrap();
     empty[2 * PAGE..].fill(0);
@@ -266,8 +269,8 @@ fn w4_what_is_known_of_an_empty_segment_counts_before_its_successor_is_left_out(
         assert_eq!(c.reason, CorruptionReason::SegmentChain, "{c}");
         assert_eq!(files_of(&disk), files);
     }
-    // The control: without such evidence the log opens. Nothing it does then creates such evidence: neither a close,
-    // nor a release, nor a backup.
+    // Control: without such evidence the log opens, and no later close, release or backup creates
+    // any.
     let files = files_with(None, false);
     let disk = disk_of(&files);
     let wal = open(&options(), &disk).unwrap();
@@ -287,10 +290,10 @@ fn w4_what_is_known_of_an_empty_segment_counts_before_its_successor_is_left_out(
     assert_eq!(open(&options(), &disk).unwrap().read(lsn).unwrap().payload(), b"continues");
 }
 
-/// The superblock names a segment with a durable block, and the segment after it names no predecessor: only the
-/// superblock shows that one is missing.
+/// The superblock records a segment with a durable block, but the next segment has no predecessor.
+/// Only the superblock shows that a segment is missing.
 #[test]
-fn w4_a_chain_that_passes_by_the_newest_known_segment_is_refused() {
+fn w4_chain_skipping_recorded_segment_is_refused() {
     let opened = |newest: Option<usize>| {
         let (mut files, superblock, name) = three_segments();
         let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
@@ -312,14 +315,14 @@ fn w4_a_chain_that_passes_by_the_newest_known_segment_is_refused() {
         matches!(&refused, Error::Corruption(c) if c.reason == CorruptionReason::MissingSegment),
         "{refused}"
     );
-    // The control: only that evidence is missing.
+    // Control: without that evidence the log opens.
     opened(None).unwrap();
 }
 
-/// Everything but the newest segment of a log was released, and that one is unusable and unproven. The cut is
-/// reported, and the log continues after the addresses that it has used.
+/// All segments but the newest were released, and the newest is unusable and unconfirmed. The
+/// truncation is reported, and LSNs continue from that segment instead of from zero.
 #[test]
-fn w3_an_emptied_log_does_not_begin_again_at_zero() {
+fn w3_emptied_log_does_not_restart_at_zero() {
     let (mut files, superblock, name) = three_segments();
     let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
     let (id, first) = segment::parse_file_name(&name(2)).unwrap();
@@ -329,7 +332,7 @@ fn w3_an_emptied_log_does_not_begin_again_at_zero() {
     files.remove(&name(1));
     let bytes = files.get_mut(&name(2)).unwrap();
     bytes[8192..].fill(0x55);
-    // As if it were a log's first segment.
+    // Rewrite the header as that of a log's first segment.
     let page = bytes[PAGE..].first_chunk::<PAGE>().unwrap();
     let mut header = segment::SegmentHeader::decode(page, sb.uuid).unwrap();
     (header.durable, header.predecessor) = (Lsn::ZERO, None);
@@ -337,7 +340,8 @@ fn w3_an_emptied_log_does_not_begin_again_at_zero() {
     let disk = disk_of(&files);
     let wal = open(&options(), &disk).unwrap();
     assert_eq!((wal.recovery().cut.len(), wal.next_lsn()), (1, first));
-    // Killed before it wrote anything; files that are not segments are removed in the background, and may be gone.
+    // Kill the log before it writes. The discarded file is deleted in the background, so it may
+    // already be gone.
     let disk = disk.kill();
     if wal.segments().is_empty() {
         disk.take(&name(2)).unwrap();
@@ -347,9 +351,9 @@ fn w3_an_emptied_log_does_not_begin_again_at_zero() {
     assert_eq!(open(&options(), &disk).unwrap().read(lsn).unwrap().payload(), b"continues");
 }
 
-/// A verification searches for what is whole behind damage once, however often that comes.
+/// `verify` scans for intact blocks after corruption only once, however many blocks are corrupt.
 #[test]
-fn w4_much_damage_is_not_read_much_more_often_than_little() {
+fn w4_verify_cost_is_independent_of_corruption() {
     let disk = SimDisk::new();
     let wal = open(&options().segment_size(1 << 20).first_segment_size(1 << 20), &disk).unwrap();
     let records: Vec<Lsn> = (0..400).map(|_| wal.append(vec![7; 2000]).unwrap()).collect();
@@ -359,7 +363,7 @@ fn w4_much_damage_is_not_read_much_more_often_than_little() {
     let read_with = |damaged: usize| {
         let mut files = files.clone();
         for record in records.iter().step_by(2).take(damaged) {
-            // In the header of its block.
+            // Corrupt the header of the record's block.
             files.get_mut(&name).unwrap()[2 * PAGE + usize::try_from(record.get()).unwrap() - 10] ^= 1;
         }
         let disk = disk_of(&files);

@@ -1,4 +1,4 @@
-//! Damage, and sectors that cannot be read, concern what lies there and nothing else.
+//! Corruption and unreadable sectors affect only the data stored there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,12 +17,13 @@ fn options() -> Options {
     options.compression(Compression::Always)
 }
 
-/// What does not compress.
+/// Incompressible bytes.
 fn noise(len: usize, rng: &mut Rng) -> Vec<u8> {
     (0..len).map(|_| rng.draw().to_le_bytes()[0]).collect()
 }
 
-/// The log in its first segment, opened anew: nothing has looked at its blocks.
+/// Reopens the log, so that nothing about its blocks is cached. Also returns its first segment's
+/// file name.
 fn reopened(disk: &SimDisk, wal: Wal) -> (Wal, String) {
     wal.close().unwrap();
     (options().open_on(Arc::new(disk.clone())).unwrap(), first_segment(disk))
@@ -32,23 +33,23 @@ fn first_segment(disk: &SimDisk) -> String {
     disk.files().into_iter().find(|name| name.ends_with(".seg")).unwrap()
 }
 
-/// Changes a bit where the log has its file open.
+/// Flips a bit in place, so that an open log sees the change.
 fn flip(disk: &SimDisk, name: &str, lsn: u64) {
     let (file, mut byte) = (disk.open(name, Access::ReadWrite).unwrap(), [0]);
     read_exact_at(&*file, &mut byte, DATA_START + lsn).unwrap();
     write_all_at(&*file, &[byte[0] ^ 1], DATA_START + lsn).unwrap();
 }
 
-/// The address of the block in which this record is the first.
+/// Returns the LSN of the block whose first record is `first`.
 fn block_of(first: Lsn) -> u64 {
     first.get() - seawall::format::block::BLOCK_HEADER as u64
 }
 
 #[test]
-fn a_record_is_read_whatever_lies_elsewhere() {
+fn unreadable_blocks_do_not_affect_others() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(1));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
-    // Packed blocks and others in turns.
+    // Alternate compressed and uncompressed blocks.
     let payload =
         |n: u8, rng: &mut Rng| if n.is_multiple_of(2) { vec![n; 20_000] } else { noise(20_000, rng) };
     let written: Vec<_> =
@@ -66,25 +67,25 @@ fn a_record_is_read_whatever_lies_elsewhere() {
     }
 }
 
-/// What lies between a record and its block's header is not asked of the disk more than it takes to find that.
+/// Unreadable sectors between a record and its block header must not fail the read.
 #[test]
-fn unreadable_sectors_hide_nothing_behind_them_in_their_block() {
+fn unreadable_sectors_do_not_hide_later_records() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(4));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
-    let packed = wal.append([7; 20_000]).unwrap();
+    let compressed = wal.append([7; 20_000]).unwrap();
     let mut batch = wal.batch();
     batch.push(noise(60_000, &mut rng));
-    let place = batch.push(b"small");
-    let small = place.from_first(wal.commit(&batch).unwrap());
+    let offset = batch.push(b"small");
+    let small = offset.from_first(wal.commit(&batch).unwrap());
     let (wal, name) = reopened(&disk, wal);
     let first = usize::try_from(DATA_START + block_of(small)).unwrap() / SECTOR - 12;
     (first..first + 8).for_each(|sector| disk.break_sector(&name, sector));
-    wal.read(packed).unwrap();
+    wal.read(compressed).unwrap();
     assert_eq!(wal.read(small).unwrap().payload(), b"small");
 }
 
 #[test]
-fn damage_is_named_where_it_is() {
+fn error_has_extent_of_corruption() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(2));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let lsns: Vec<Lsn> = (0..10).map(|_| wal.append(noise(500, &mut rng)).unwrap()).collect();
@@ -96,9 +97,9 @@ fn damage_is_named_where_it_is() {
         panic!("the header of record 7 is damaged: {found:?}")
     };
     assert_eq!(damage.lsns.start, lsns[7], "{damage}");
-    // No record begins there, and nothing is wrong with the block.
+    // The block is intact, and no record starts at this LSN.
     assert!(matches!(wal.read(lsns[5].plus(8)), Err(Error::NotFound { .. })));
-    // There nobody knows.
+    // With a corrupt block header, record boundaries are unknown.
     let Err(Error::Corruption(damage)) = wal.read(lsns[3].plus(8)) else { panic!("block 3 is damaged") };
     assert_eq!(
         damage.lsns.start.get()..damage.lsns.end.get(),
@@ -107,13 +108,13 @@ fn damage_is_named_where_it_is() {
     );
 }
 
-/// A program that drops what is older would drop all.
+/// Otherwise time-based retention would drop every record.
 #[test]
-fn what_is_young_is_found_though_the_last_block_has_no_time() {
+fn find_time_with_corrupt_last_block() {
     let (disk, clock) = (SimDisk::new(), Arc::new(AtomicU64::new(START)));
-    let of_log = Arc::clone(&clock);
+    let log_clock = Arc::clone(&clock);
     let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-    let options = options().clock(move || time(of_log.load(Ordering::Relaxed)));
+    let options = options().clock(move || time(log_clock.load(Ordering::Relaxed)));
     let wal = options.clone().open_on(Arc::new(disk.clone())).unwrap();
     let append = |n| {
         clock.store(START + n, Ordering::Relaxed);
@@ -130,27 +131,28 @@ fn what_is_young_is_found_though_the_last_block_has_no_time() {
 }
 
 #[test]
-fn records_behind_a_damaged_header_are_read_as_quickly_as_others() {
+fn reads_after_corrupt_header_stay_cheap() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(3));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
-    let packed = wal.append([7; 20_000]).unwrap();
+    let compressed = wal.append([7; 20_000]).unwrap();
     let mut batch = wal.batch();
-    let places: Vec<_> = (0..2000).map(|_| batch.push(noise(500, &mut rng))).collect();
+    let offsets: Vec<_> = (0..2000).map(|_| batch.push(noise(500, &mut rng))).collect();
     let first = wal.commit(&batch).unwrap();
     let (wal, name) = reopened(&disk, wal);
     flip(&disk, &name, block_of(first) + 9);
-    wal.read(packed).unwrap();
+    wal.read(compressed).unwrap();
     let before = disk.calls();
-    for place in &places {
-        assert_eq!(wal.read(place.from_first(first)).unwrap().payload().len(), 500);
+    for offset in &offsets {
+        assert_eq!(wal.read(offset.from_first(first)).unwrap().payload().len(), 500);
     }
-    let calls = (disk.calls() - before) / places.len() as u64;
+    let calls = (disk.calls() - before) / offsets.len() as u64;
     assert!(calls < 20, "{calls} calls for each record");
 }
 
-/// What begins behind damage can be read, also if that goes as far as whoever asked wanted to know.
+/// Blocks after corruption stay readable, even if the corruption extends to the end of the range
+/// that was scanned.
 #[test]
-fn damage_ends_where_the_next_block_begins() {
+fn corruption_ends_at_next_block() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(5));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = wal.batch();
@@ -158,28 +160,28 @@ fn damage_ends_where_the_next_block_begins() {
     batch.push(noise(700, &mut rng));
     let damaged = wal.commit(&batch).unwrap();
     wal.append(noise(500, &mut rng)).unwrap();
-    let packed = [wal.append([7; 20_000]).unwrap(), wal.append([8; 20_000]).unwrap()];
+    let compressed = [wal.append([7; 20_000]).unwrap(), wal.append([8; 20_000]).unwrap()];
     let (wal, name) = reopened(&disk, wal);
     let view = LogView::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>)).unwrap();
     let segment = &view.segments()[0];
     let mut heads = segment.heads();
     heads.next().unwrap().unwrap();
-    // The block is overwritten while somebody walks through it.
+    // Overwrite the block during the iteration.
     let file = disk.open(&name, Access::ReadWrite).unwrap();
     write_all_at(&*file, &[1; 4096], DATA_START + block_of(damaged)).unwrap();
     assert!(matches!(heads.next(), Some(Err(Error::Corruption(_)))));
-    for (lsn, byte) in packed.into_iter().zip([7, 8]) {
+    for (lsn, byte) in compressed.into_iter().zip([7, 8]) {
         assert!(segment.read(lsn).unwrap().payload() == [byte; 20_000]);
         assert!(wal.read(lsn).unwrap().payload() == [byte; 20_000]);
     }
-    // Without their headers, too.
-    packed.iter().for_each(|lsn| flip(&disk, &name, block_of(*lsn) + 9));
-    assert!(segment.read(packed[1]).unwrap().payload() == [8; 20_000]);
+    // The records stay readable when their block headers are corrupt too.
+    compressed.iter().for_each(|lsn| flip(&disk, &name, block_of(*lsn) + 9));
+    assert!(segment.read(compressed[1]).unwrap().payload() == [8; 20_000]);
 }
 
-/// A segment can be freed if its live records can be read, whatever else it has.
+/// A segment can be freed as long as its live records are readable.
 #[test]
-fn a_purge_needs_no_page_but_those_of_live_records() {
+fn purge_reads_only_live_records() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(6));
     let log = GroupOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, None).unwrap();
@@ -201,11 +203,11 @@ fn a_purge_needs_no_page_but_those_of_live_records() {
 }
 
 #[test]
-fn a_time_is_found_past_pages_that_cannot_be_read() {
+fn find_time_skips_unreadable_pages() {
     let (disk, clock, mut rng) = (SimDisk::new(), Arc::new(AtomicU64::new(START)), Rng::new(7));
-    let of_log = Arc::clone(&clock);
+    let log_clock = Arc::clone(&clock);
     let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-    let options = options().clock(move || time(of_log.load(Ordering::Relaxed)));
+    let options = options().clock(move || time(log_clock.load(Ordering::Relaxed)));
     let wal = options.open_on(Arc::new(disk.clone())).unwrap();
     let lsns: Vec<Lsn> = (0..8)
         .map(|n| {
@@ -213,7 +215,7 @@ fn a_time_is_found_past_pages_that_cannot_be_read() {
             wal.append(noise(400_000, &mut rng)).unwrap()
         })
         .collect();
-    // Inside each record, and so of no use to anybody who looks for a block.
+    // Break sectors inside each payload, which a search for block headers does not need.
     for lsn in &lsns {
         let middle = usize::try_from(DATA_START + lsn.get()).unwrap() + 100_000;
         (0..80).step_by(10).for_each(|n| disk.break_sector(&first_segment(&disk), middle / SECTOR + n));
@@ -224,18 +226,20 @@ fn a_time_is_found_past_pages_that_cannot_be_read() {
 }
 
 #[test]
-fn damage_with_an_unreadable_page_in_it_has_one_extent() {
+fn corruption_with_unreadable_page_is_one_extent() {
     let (disk, mut rng) = (SimDisk::new(), Rng::new(8));
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = wal.batch();
-    let places: Vec<_> = (0..30).map(|_| batch.push(noise(2_000, &mut rng))).collect();
+    let offsets: Vec<_> = (0..30).map(|_| batch.push(noise(2_000, &mut rng))).collect();
     let first = wal.commit(&batch).unwrap();
     let next = wal.append(noise(500, &mut rng)).unwrap();
     let (wal, name) = reopened(&disk, wal);
-    let lost = places[25].from_first(first);
+    let lost = offsets[25].from_first(first);
     flip(&disk, &name, block_of(first) + 9);
     flip(&disk, &name, lost.get() + 4);
     disk.break_sector(&name, usize::try_from(DATA_START + block_of(first)).unwrap() / SECTOR + 2);
-    let Err(Error::Corruption(damage)) = wal.read(lost) else { panic!("nobody knows where it begins") };
+    let Err(Error::Corruption(damage)) = wal.read(lost) else {
+        panic!("expected corruption: the record boundary is unknown")
+    };
     assert_eq!(damage.lsns.start.get()..damage.lsns.end.get(), block_of(first)..block_of(next), "{damage}");
 }

@@ -1,10 +1,11 @@
-//! W4, W7, W9: a log of a few segments is damaged in every possible way. Damage to proven data is refused and named,
-//! or detected by a read, and not one byte is changed; an unproven tail is cut and reported; wrong data is never
-//! returned.
+//! W4, W7, W9: corrupts a small log in every way. Corruption of confirmed data is refused at open
+//! or detected by a read, and no file changes. An unconfirmed tail is truncated and reported. Wrong
+//! data is never returned.
 //!
-//! `cargo test --test wal corruption_sweep:: -- --nocapture` prints the results for each kind of damage. *Cut* is the one
-//! undecidable case: the newest block, with nothing to prove that it was durable, damaged after it was acknowledged.
-//! *Unseen* is the same where the damage also looks like a place that was never written.
+//! `cargo test --test wal corruption_sweep:: -- --nocapture` prints the results for each kind of
+//! corruption. *Cut* is the one undecidable case: the newest block was corrupted after it was
+//! acknowledged, and nothing proves that it was durable. *Unseen* is the same case when the block
+//! also looks like unwritten space.
 
 use seawall_test_support::damage::ways;
 use seawall_test_support::damage::{
@@ -24,7 +25,7 @@ const WAYS: [(&str, Way); 7] = [
 ];
 
 #[test]
-fn w4_w7_w9_damage_is_refused_or_found_or_cut_where_nothing_is_proven() {
+fn w4_w7_w9_corruption_is_detected_or_truncated() {
     print_head();
     let mut total = Counts::default();
     for left in [Left::Closed, Left::Killed] {
@@ -35,9 +36,9 @@ fn w4_w7_w9_damage_is_refused_or_found_or_cut_where_nothing_is_proven() {
             let counts = tally(&base, &damages, |disk| examine(&tight(), disk, &sample.records));
             print_row(what, &format!("{left:?}"), counts);
             assert!(counts.sum() >= 20 && counts.refused > 0, "{what}: {counts:?}");
-            // A close proves everything: then nothing may be cut.
+            // A clean close confirms all data, so nothing may be truncated.
             assert!(left == Left::Killed || counts.cut + counts.unseen == 0, "{what}: {counts:?}");
-            // Wrong or missing bytes are not taken for bytes that were never written.
+            // Flipped bits and truncated files are never mistaken for unwritten space.
             assert!(n > 1 || counts.unseen == 0, "{what}: {counts:?}");
             total = total.plus(counts);
         }

@@ -1,5 +1,6 @@
-//! W1 to W6: after any crash or failed call, the log has what was acknowledged, in whole batches, and nothing else;
-//! what it exposes is on the device; and nothing is acknowledged after a failure.
+//! W1 to W6: after any crash or I/O error, the log holds all acknowledged batches, whole, and
+//! nothing that was not submitted. Recovered data is durable, and nothing is acknowledged after a
+//! failure.
 
 use std::sync::Arc;
 
@@ -24,8 +25,8 @@ fn sweep<S: Subject>(core: &S, form: &Form, first: u64, states: u64) -> Tally {
 }
 
 #[test]
-fn w1_to_w6_a_crash_or_a_failure_at_every_call() {
-    // An open that relies on a name that nobody synced matters here first.
+fn w1_to_w6_fault_at_every_call() {
+    // Seed 20 is the first to catch an open that relies on an unsynced directory entry.
     let tally = sweep(&Core::new(), &Form::QUICK, 20, 20_000);
     // The sweep reaches the intended situations.
     for (what, n) in [
@@ -41,46 +42,48 @@ fn w1_to_w6_a_crash_or_a_failure_at_every_call() {
 }
 
 #[test]
-fn w1_to_w6_a_crash_or_a_failure_at_every_call_in_other_segments() {
+fn w1_to_w6_other_segment_layouts() {
     sweep(&Core::of(options().segment_size(40 << 10)), &Form::QUICK, 1, 4000);
     // Blocks that share sectors.
     sweep(&Core::of(options().block_align(512)), &Form { wipes: false, ..Form::QUICK }, 1, 4000);
 }
 
 #[test]
-fn w1_to_w6_a_crash_or_a_failure_at_every_call_where_some_batches_need_not_be_durable() {
+fn w1_to_w6_unsynced_writes() {
     sweep(&Core { early: true, ..Core::new() }, &Form::QUICK, 1, 8000);
 }
 
 #[test]
-fn w1_to_w6_a_crash_or_a_failure_at_every_call_of_a_log_that_compresses() {
+fn w1_to_w6_compression() {
     let options = || options().compression(Compression::Always);
     sweep(&Core::of(options().segment_size(40 << 10)), &Form::QUICK, 1, 4000);
     sweep(&Core::of(options().block_align(512)), &Form { wipes: false, ..Form::QUICK }, 1, 4000);
 }
 
 #[test]
-fn w19_a_crash_while_either_of_two_disks_hangs_or_fails() {
+fn w19_crash_during_disk_stall_or_failure() {
     sweep(&OnTwoDisks(Core::new()), &Form::QUICK, 1, 10_000);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
-    // Here a disk finishes blocks late,
+    // With these seeds, a stalled disk completes blocks after the failover.
     sweep(&early, &Form::QUICK, 15, 5000);
-    // and here a crash leaves a segment that has a header and no block, and replaces others, which must go first.
+    // With these seeds, a crash leaves a segment that has a header but no block. The segments that
+    // it replaces must be deleted before it.
     sweep(&early, &Form::QUICK, 74, 9000);
 }
 
-/// From one seed, everything.
+/// The seed determines the whole run.
 #[test]
-fn a_seed_says_what_happens() {
+fn sweep_is_deterministic() {
     let core = Core::new();
     let tallies = [(); 2].map(|()| sweep_seed(&core, &Form::QUICK, 7));
     assert_eq!(tallies[0].0, tallies[1].0);
     assert_ne!(tallies[0].0, sweep_seed(&core, &Form::QUICK, 8).0);
 }
 
-/// W5: after a kill the cache holds bytes that no sync covered; what an open exposes of them it has made durable.
+/// W5: after a kill, the page cache holds unsynced bytes. An open makes them durable before it
+/// exposes them.
 #[test]
-fn w5_what_is_recovered_is_durable() {
+fn w5_recovered_data_is_durable() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
         let disk = SimDisk::new();
@@ -89,7 +92,8 @@ fn w5_what_is_recovered_is_durable() {
         for _ in 0..6 {
             oracle.append(&wal, &mut rng).unwrap();
         }
-        // One more batch is written and its sync fails: it is in the cache, and a later sync would do nothing for it.
+        // Fail the sync of one more batch. It stays in the page cache, and a later fsync may not
+        // write it.
         let failure = if seed % 2 == 0 { SyncFailure::DropsPages } else { SyncFailure::KeepsDirty };
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 0), Fault::Sync(failure)));
         assert!(oracle.append(&wal, &mut rng).is_err());
@@ -105,9 +109,10 @@ fn w5_what_is_recovered_is_durable() {
     }
 }
 
-/// W5 for names: the first open of a log is killed before it syncs the directory; the next one must not rely on it.
+/// W5 for directory entries: the first open is killed before it syncs the directory, so the next
+/// open must sync it.
 #[test]
-fn w5_the_name_of_the_superblock_is_durable_before_a_segment_is_made() {
+fn w5_superblock_entry_is_synced_before_segments() {
     let first = SimDisk::new();
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::SyncDir, 0), Fault::Os(5)));
     open(&options(), &first).unwrap_err();
@@ -122,15 +127,15 @@ fn w5_the_name_of_the_superblock_is_durable_before_a_segment_is_made() {
     }
 }
 
-/// The finding that the seeds from `first` on must lead to.
+/// Returns the first violation found from seed `first` on, and panics if there is none.
 fn finding<S: Subject>(subject: &S, first: u64) -> Finding {
     let found = (first..first + 60).find_map(|seed| sweep_seed(subject, &Form::QUICK, seed).1);
-    found.unwrap_or_else(|| panic!("what is broken goes unnoticed"))
+    found.unwrap_or_else(|| panic!("the sweep did not detect the fault"))
 }
 
-/// The negative control: without a sync, the sweep finds what was lost, and it is minimised to a run with one batch.
+/// Negative control: the sweep detects a skipped sync and shrinks the case to a single batch.
 #[test]
-fn a_sync_that_is_left_out_is_found_and_made_small() {
+fn skipped_sync_is_detected_and_shrunk() {
     for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
         let forgetful = Forgetful(Core::new(), forgotten);
         let finding = finding(&forgetful, 1);
@@ -144,12 +149,12 @@ fn a_sync_that_is_left_out_is_found_and_made_small() {
 
 /// The absence of each other sync of the log is detected too.
 #[test]
-fn every_sync_counts() {
+fn every_skipped_sync_is_detected() {
     for (forgotten, first) in [
         (Forgotten::SegmentSync, 1),
         (Forgotten::SuperblockSync, 1),
         (Forgotten::SuperblockName, 1),
-        // It matters more rarely.
+        // Fewer seeds expose this one.
         (Forgotten::OpenNames, 20),
         (Forgotten::RewriteSync, 1),
         (Forgotten::RewriteOrder, 1),
@@ -160,16 +165,16 @@ fn every_sync_counts() {
     }
 }
 
-/// The oracle identifies what is wrong with a log that breaks a guarantee, and a panic does not end the sweep.
+/// The oracle classifies each violated guarantee, and a panic does not abort the sweep.
 #[test]
-fn what_is_broken_is_found() {
+fn oracle_classifies_violations() {
     for (breach, kind) in
         [(Breach::Invents, Kind::Phantom), (Breach::Halves, Kind::Half), (Breach::Panics, Kind::Panic)]
     {
         let broken = Broken(Core::new(), breach);
         let finding = finding(&broken, 1);
         let wrong = finding.wrong.kind;
-        // A batch too short is not told from a wrong one when another follows.
+        // A partial batch looks like a phantom record when another batch follows it.
         let fits = wrong == kind || (kind == Kind::Half && wrong == Kind::Phantom);
         assert!(fits, "{breach:?}: {:?}", finding.wrong);
         let small = minimise(&broken, &finding).unwrap();
@@ -178,10 +183,10 @@ fn what_is_broken_is_found() {
     }
 }
 
-/// Of two writes to one sector the device may have the earlier and not the later: a sector that holds two blocks, the
-/// second in flight.
+/// Two blocks share a sector, and the second is in flight. After a crash the device may hold the
+/// earlier version of the sector.
 #[test]
-fn w1_an_older_version_of_a_sector_holds_what_was_acknowledged() {
+fn w1_older_sector_version_keeps_acknowledged_data() {
     let options = options().block_align(512);
     let disk = SimDisk::new();
     let wal = open(&options, &disk).unwrap();

@@ -1,4 +1,4 @@
-//! Whichever step fails, nothing is left behind, and the statistics match the disk.
+//! After a failure at any step, no file is leaked and the statistics match the disk.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ const KINDS: &[(Call, &[Fault])] = &[
 ];
 
 #[test]
-fn the_accounts_say_what_the_disk_says_after_each_failure() {
+fn stats_match_disk_after_each_failure() {
     let mut failures = 0;
     for (call, faults) in KINDS {
         for fault in *faults {
@@ -59,7 +59,7 @@ fn the_accounts_say_what_the_disk_says_after_each_failure() {
                 work(&wal, 14);
                 let hit = disk.trace().iter().any(|line| line.ends_with(&format!(" -> {fault:?}")));
                 disk.plan(FaultPlan::none());
-                // One more of each, so that pending retries happen.
+                // Run a few more rounds, so that pending retries complete.
                 work(&wal, 6);
                 let files = disk.files();
                 assert_eq!(accounted(&disk, &wal), on_disk(&disk), "{call:?} {nth} {fault:?}: {files:?}");
@@ -75,7 +75,7 @@ fn the_accounts_say_what_the_disk_says_after_each_failure() {
 }
 
 #[test]
-fn preparations_that_fail_again_and_again_leave_no_file() {
+fn repeated_preallocation_failures_leak_no_files() {
     for call in [Call::SyncDir, Call::Resize, Call::Stat] {
         let disk = SimDisk::new();
         let wal = options().open_on(Arc::new(disk.clone())).unwrap();

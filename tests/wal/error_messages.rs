@@ -1,4 +1,5 @@
-//! Errors as a first-time user encounters them: each says what happened, where, and what to do next.
+//! Errors as a first-time user encounters them: each says what happened, where, and what to do
+//! next.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,16 +43,16 @@ fn options() -> Options {
     Options::new().segment_size(64 << 10)
 }
 
-/// The message, with the directory as DIR.
-fn said(dir: &Path, e: &Error) -> String {
+/// Returns the error message, with the directory replaced by `DIR`.
+fn message(dir: &Path, e: &Error) -> String {
     placed(dir, &e.to_string())
 }
 
 fn refused(dir: &Path, options: &Options) -> String {
-    said(dir, &options.open(dir).unwrap_err())
+    message(dir, &options.open(dir).unwrap_err())
 }
 
-/// A closed log with one record; the name of its first segment.
+/// Creates a closed log with one record, and returns its first segment's file name.
 fn log(dir: &Path) -> String {
     let wal = options().open(dir).unwrap();
     wal.append([7; 300]).unwrap();
@@ -60,7 +61,7 @@ fn log(dir: &Path) -> String {
 }
 
 #[test]
-fn a_wrong_directory() {
+fn wrong_directory() {
     let dir = tempfile::tempdir().unwrap();
     let existing = options().create_if_missing(false);
     assert_eq!(
@@ -71,42 +72,51 @@ fn a_wrong_directory() {
         refused(&dir.path().join("nowhere"), &existing),
         format!("open directory DIR: {} (check the path)", words(2))
     );
-    assert_eq!(said(dir.path(), &verify(dir.path()).unwrap_err()), refused(dir.path(), &existing));
+    assert_eq!(message(dir.path(), &verify(dir.path()).unwrap_err()), refused(dir.path(), &existing));
 }
 
-/// What cannot be made has another cause than what is not there.
+/// A directory that cannot be created gets a different hint from one that does not exist.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-fn a_place_where_no_directory_can_be_made() {
+fn directory_cannot_be_created() {
     assert_eq!(
         refused(Path::new("/proc/seawall"), &options()),
         "create directory DIR: No such file or directory (os error 2) (the file system allows no directory there: check \
          the path)"
     );
     let file = tempfile::NamedTempFile::new().unwrap();
-    let said = refused(&file.path().join("log"), &options());
-    assert!(said.starts_with("create directory DIR: "), "{said}");
-    assert!(said.ends_with("(a log is a directory, and this path leads to a file or a link)"), "{said}");
+    let message = refused(&file.path().join("log"), &options());
+    assert!(message.starts_with("create directory DIR: "), "{message}");
+    assert!(
+        message.ends_with("(a log is a directory, and this path leads to a file or a link)"),
+        "{message}"
+    );
 }
 
 #[test]
-fn a_file_in_the_place_of_a_directory_and_the_other_way_round() {
+fn file_and_directory_mixed_up() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, b"x").unwrap();
     for create in [true, false] {
-        let said = refused(&file, &options().create_if_missing(create));
-        assert!(said.ends_with("(a log is a directory, and this path leads to a file or a link)"), "{said}");
-        assert!(said.starts_with("open directory DIR: "), "{said}");
+        let message = refused(&file, &options().create_if_missing(create));
+        assert!(
+            message.ends_with("(a log is a directory, and this path leads to a file or a link)"),
+            "{message}"
+        );
+        assert!(message.starts_with("open directory DIR: "), "{message}");
     }
     std::fs::create_dir(dir.path().join(FILE_NAME)).unwrap();
-    let said = refused(dir.path(), &options());
-    assert!(said.starts_with("open DIR/superblock: "), "{said}");
-    assert!(said.ends_with("(this is a directory with the name of a log file: move it away)"), "{said}");
+    let message = refused(dir.path(), &options());
+    assert!(message.starts_with("open DIR/superblock: "), "{message}");
+    assert!(
+        message.ends_with("(this is a directory with the name of a log file: move it away)"),
+        "{message}"
+    );
 }
 
 #[test]
-fn a_second_opener() {
+fn already_locked() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     assert_eq!(
@@ -126,7 +136,7 @@ fn edit(dir: &Path, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
-fn a_newer_format() {
+fn newer_format() {
     for slots in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let segment = log(dir.path());
@@ -150,7 +160,7 @@ fn a_newer_format() {
 }
 
 #[test]
-fn a_damaged_file() {
+fn corrupt_file() {
     let dir = tempfile::tempdir().unwrap();
     let segment = log(dir.path());
     edit(dir.path(), &segment, |bytes| bytes[8192 + 100] ^= 1);
@@ -166,7 +176,7 @@ fn a_damaged_file() {
 }
 
 #[test]
-fn an_empty_file() {
+fn empty_file() {
     let rest = "Nothing was changed: keep the directory as it is, and restore this node from a replica \
                 or a backup; without either, `seawall report DIR` shows what can be kept";
     let dir = tempfile::tempdir().unwrap();
@@ -191,18 +201,18 @@ fn an_empty_file() {
 }
 
 #[test]
-fn another_log_and_another_owner() {
+fn foreign_segment_and_wrong_owner() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (segment, _) = (log(one.path()), log(two.path()));
     std::fs::copy(two.path().join(&segment), one.path().join(&segment)).unwrap();
     let uuids = [&one, &two].map(|d| verify(d.path()).map(|r| r.uuid.unwrap().to_string()));
-    let said = refused(one.path(), &options());
+    let message = refused(one.path(), &options());
     assert_eq!(
-        said,
+        message,
         format!(
             "DIR/{segment} belongs to log {}, this directory to log {}. Move the file to where it belongs",
             uuids[1].as_ref().unwrap(),
-            said.rsplit_once("to log ").unwrap().1.split('.').next().unwrap()
+            message.rsplit_once("to log ").unwrap().1.split('.').next().unwrap()
         )
     );
     let dir = tempfile::tempdir().unwrap();
@@ -215,9 +225,9 @@ fn another_log_and_another_owner() {
 }
 
 #[test]
-fn options_that_cannot_work() {
+fn invalid_options() {
     let dir = tempfile::tempdir().unwrap();
-    for (options, said) in [
+    for (options, message) in [
         (options().segment_size(1), "invalid options: segment_size is 1, but must be from 16 KiB to 4 GiB"),
         (
             options().block_align(100),
@@ -242,9 +252,9 @@ fn options_that_cannot_work() {
              at most 57264: lower it, or raise segment_size",
         ),
     ] {
-        assert_eq!(refused(dir.path(), &options), said);
+        assert_eq!(refused(dir.path(), &options), message);
     }
-    assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "nothing was made");
+    assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "a refused open created files");
 }
 
 /// The error message if every system call of this kind fails with this error.
@@ -253,11 +263,11 @@ fn failing(call: Call, code: i32) -> String {
     let open = |disk: &SimDisk| options().threads(false).open_on(Arc::new(disk.clone()));
     open(&disk).unwrap().append(b"x").unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(call, 0), Fault::Os(code)));
-    said(Path::new("sim"), &open(&disk).unwrap_err())
+    message(Path::new("sim"), &open(&disk).unwrap_err())
 }
 
 #[test]
-fn no_permission_and_a_read_only_mount() {
+fn permission_denied_and_read_only_mount() {
     assert_eq!(
         failing(Call::Open, 13),
         format!(
@@ -275,11 +285,12 @@ fn no_permission_and_a_read_only_mount() {
     );
 }
 
-/// The same on the real system. Root may do everything, so the test gives up root first.
+/// Permission errors from the real OS. Root bypasses permissions, so the test drops privileges
+/// first.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no user that may do nothing")]
-fn no_permission_for_a_real_directory() {
-    if !alone("error_messages::no_permission_for_a_real_directory") {
+fn permission_denied_on_real_directory() {
+    if !alone("error_messages::permission_denied_on_real_directory") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -299,7 +310,7 @@ fn no_permission_for_a_real_directory() {
 }
 
 #[test]
-fn a_device_that_fails() {
+fn device_error() {
     assert_eq!(
         failing(Call::Read, 5),
         format!(
@@ -312,21 +323,21 @@ fn a_device_that_fails() {
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
 fn too_many_files() {
-    let said = failing(Call::Open, 24);
+    let message = failing(Call::Open, 24);
     assert!(
-        said.ends_with(
+        message.ends_with(
             "(nothing is damaged: raise this process's limit on open files, `ulimit -n`; a log keeps one \
              open for each segment)"
         ),
-        "{said}"
+        "{message}"
     );
 }
 
-/// System failures come with advice, in the message and in the guide.
+/// Common OS errors come with a hint, both in the message and in the guide.
 #[test]
-fn each_failure_of_the_system_with_a_usual_cause_has_a_hint_and_stands_on_the_page() {
+fn common_os_errors_have_hints() {
     let page = include_str!("../../docs/guide/errors.md");
-    let of_system = page.split_once("### `Io`").unwrap().1.split_once("### `Corruption`").unwrap().0;
+    let io_section = page.split_once("### `Io`").unwrap().1.split_once("### `Corruption`").unwrap().0;
     let cases = [
         (Call::Lock, 37, "NFS needs its lock service", "ENOLCK"),
         (Call::Lock, 30, "opened for writing", "EROFS"),
@@ -342,9 +353,9 @@ fn each_failure_of_the_system_with_a_usual_cause_has_a_hint_and_stands_on_the_pa
             // Windows has no such error.
             continue;
         }
-        let said = failing(call, code);
-        assert!(said.contains(hint), "{name}: {said}");
-        assert!(of_system.contains(name), "{name} is not in docs/guide/errors.md");
+        let message = failing(call, code);
+        assert!(message.contains(hint), "{name}: {message}");
+        assert!(io_section.contains(name), "{name} is not in docs/guide/errors.md");
     }
     for (code, hint, name, full) in [
         (27, "`ulimit -f`", "EFBIG", false),
@@ -357,16 +368,16 @@ fn each_failure_of_the_system_with_a_usual_cause_has_a_hint_and_stands_on_the_pa
         let error = wal.append(b"x").unwrap_err();
         assert!(error.to_string().contains(hint), "{error}");
         assert_eq!(error.is_full(), full, "{error}");
-        assert!(of_system.contains(name), "{name} is not in docs/guide/errors.md");
+        assert!(io_section.contains(name), "{name} is not in docs/guide/errors.md");
         disk.plan(FaultPlan::none());
         wal.append(b"nothing was poisoned").unwrap();
     }
     assert!(failing(Call::SyncDir, 22).starts_with("fsync directory DIR: "));
 }
 
-/// A loop that frees space on a full-disk error ends when that does not help.
+/// A loop that frees space while `is_full` holds must end once the log is poisoned.
 #[test]
-fn a_poisoned_log_is_not_full_whatever_poisoned_it() {
+fn poisoned_log_does_not_report_full() {
     let disk = SimDisk::new();
     let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     wal.append(b"x").unwrap();
@@ -374,19 +385,19 @@ fn a_poisoned_log_is_not_full_whatever_poisoned_it() {
     let mut tries = 0;
     while wal.append(b"y").is_err_and(|e| tries == 0 || e.is_full()) {
         tries += 1;
-        assert!(tries < 10, "it says that it is full for ever");
+        assert!(tries < 10, "the poisoned log keeps reporting a full disk");
     }
     assert!(matches!(wal.append(b"y"), Err(Error::Poisoned { .. })));
 }
 
 #[test]
-fn a_codec_that_is_not_there_or_is_another() {
+fn missing_or_wrong_codec() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().codec(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
     let mut batch = Batch::new();
     batch.push(b"plain");
     assert_eq!(
-        said(dir.path(), &wal.submit(&batch).unwrap_err()),
+        message(dir.path(), &wal.submit(&batch).unwrap_err()),
         "the log stores payloads through codec 300, but the batch was made with no codec: make batches \
          for this log with `Wal::batch`"
     );
@@ -397,7 +408,7 @@ fn a_codec_that_is_not_there_or_is_another() {
     let without = options().open(dir.path()).unwrap_err();
     let next = lsn.get() / 4096 * 4096 + 8192;
     assert_eq!(
-        said(dir.path(), &without),
+        message(dir.path(), &without),
         format!(
             "DIR/superblock: the records at LSN {next} need codec 300, which this handle does not have. The log is intact: \
              pass the codec to `Options::codec` or `Options::decode_with`, or to `LogView::decode_with`"
@@ -406,7 +417,7 @@ fn a_codec_that_is_not_there_or_is_another() {
     drop(options().decode_with(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap());
     let without = options().open(dir.path()).unwrap().read(lsn).unwrap_err();
     assert_eq!(
-        said(dir.path(), &without),
+        message(dir.path(), &without),
         format!(
             "DIR/{file}: the records at LSN {lsn} need codec 300, which this \
              handle does not have. The log is intact: pass the codec to `Options::codec` or \
@@ -416,7 +427,7 @@ fn a_codec_that_is_not_there_or_is_another() {
     let another =
         options().codec(seawall_test_support::codec::xor(2)).open(dir.path()).unwrap().read(lsn).unwrap_err();
     assert_eq!(
-        said(dir.path(), &another),
+        message(dir.path(), &another),
         format!(
             "DIR/{file} at offset {}: codec 300 cannot decode the payload of the record at LSN {lsn}: \
              another key. The stored bytes match their checksum, so they are intact: check that the \
@@ -427,7 +438,7 @@ fn a_codec_that_is_not_there_or_is_another() {
 }
 
 #[test]
-fn a_full_disk() {
+fn full_disk() {
     let disk = SimDisk::new();
     disk.set_space(Some(100 << 10));
     let wal = options().threads(false).open_on(Arc::new(disk)).unwrap();
@@ -437,19 +448,25 @@ fn a_full_disk() {
     }
     let e = e.unwrap();
     assert!(e.is_full());
-    let said = said(Path::new("sim"), &e);
-    assert!(["allocate", "fill", "write"].iter().any(|op| said.starts_with(&format!("{op} DIR/"))), "{said}");
-    assert!(said.ends_with("(nothing is damaged: free space, or release records, and try again)"), "{said}");
+    let message = message(Path::new("sim"), &e);
+    assert!(
+        ["allocate", "fill", "write"].iter().any(|op| message.starts_with(&format!("{op} DIR/"))),
+        "{message}"
+    );
+    assert!(
+        message.ends_with("(nothing is damaged: free space, or release records, and try again)"),
+        "{message}"
+    );
 }
 
 #[test]
-fn an_open_log_that_refuses() {
+fn refusals_of_open_log() {
     let disk = SimDisk::new();
     let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     let lsn = wal.append([1; 100]).unwrap();
-    let said = |e: &Error| said(Path::new("sim"), e);
+    let message = |e: &Error| message(Path::new("sim"), e);
     assert_eq!(
-        said(&wal.append([0; 60_000]).unwrap_err()),
+        message(&wal.append([0; 60_000]).unwrap_err()),
         "a record of 60000 bytes exceeds the limit of 57264 (`Options::max_record_size`). Nothing was submitted: \
          raise the limit, or split the record"
     );
@@ -458,13 +475,13 @@ fn an_open_log_that_refuses() {
         batch.push([0; 30_000]);
     }
     assert_eq!(
-        said(&wal.commit(&batch).unwrap_err()),
+        message(&wal.commit(&batch).unwrap_err()),
         "a batch of 90048 bytes exceeds the limit of 57304, which follows from `Options::segment_size`: \
          a batch is atomic, so it must fit into one segment. Nothing was submitted: split it, or use \
          larger segments"
     );
     assert_eq!(
-        said(&wal.read(lsn.plus(8)).unwrap_err()),
+        message(&wal.read(lsn.plus(8)).unwrap_err()),
         "no record starts at 48: the log ends at 4096. Use an LSN returned by an append, a \
          ticket or a read; LSNs are not consecutive"
     );
@@ -474,19 +491,19 @@ fn an_open_log_that_refuses() {
     wal.release(wal.durable_lsn()).unwrap();
     let first = wal.first_lsn();
     assert_eq!(
-        said(&wal.read(lsn).unwrap_err()),
+        message(&wal.read(lsn).unwrap_err()),
         format!("record {lsn} was released: the log starts at {first}. Read from there")
     );
     let other = options().threads(false).open_on(Arc::new(SimDisk::new())).unwrap();
     other.close().unwrap();
-    assert_eq!(said(&other.append(b"x").unwrap_err()), "the log is closed; open it again");
+    assert_eq!(message(&other.append(b"x").unwrap_err()), "the log is closed; open it again");
     poisoned(&disk, &wal);
 }
 
 fn poisoned(disk: &SimDisk, wal: &Wal) {
     disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 0), Fault::Os(5)));
     wal.append(b"x").unwrap_err();
-    let e = said(Path::new("sim"), &wal.append(b"y").unwrap_err());
+    let e = message(Path::new("sim"), &wal.append(b"y").unwrap_err());
     let (before, after) = e.split_once(" failed earlier ").unwrap();
     assert!(before.starts_with("the log is poisoned: fdatasync DIR/"), "{e}");
     assert_eq!(

@@ -1,8 +1,8 @@
-//! W6 for every call and every kind of failure: nothing is acknowledged after it, every waiter gets an answer, and
-//! after reopening the log has what was acknowledged, from the device and not from the page cache.
+//! W6 for every I/O call and every kind of failure: nothing is acknowledged afterwards, every
+//! waiter gets a result, and a reopen finds all acknowledged data on the device rather than only in
+//! the page cache.
 //!
-//! Callers, committer and segment manager run as in a program; the fault occurs at the n-th call of a kind, for every
-//! n.
+//! The log runs with its background threads. The fault hits the n-th call of a kind, for each n.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -19,21 +19,22 @@ fn options() -> Options {
     Options::new().segment_size(24 << 10).max_staged_size(8 << 10).idle_marker(Duration::from_millis(1))
 }
 
-/// What several threads did to one log.
+/// The outcomes that the client threads observed.
 #[derive(Default)]
 struct Seen {
     acknowledged: Mutex<BTreeMap<Lsn, Vec<u8>>>,
-    /// A caller got the error that the log is poisoned.
+    /// A caller has received `Error::Poisoned`.
     poisoned: AtomicBool,
     /// The oldest record that must still be there.
     kept_from: Mutex<Lsn>,
 }
 
 impl Seen {
-    /// Records the outcome of one operation, with the value of `told` when it began.
-    fn note(&self, told: bool, payload: &[u8], outcome: Result<Lsn, Error>) -> Result<(), String> {
+    /// Records the outcome of one operation. `saw_poison` is whether a caller had seen the
+    /// poisoning before it began.
+    fn note(&self, saw_poison: bool, payload: &[u8], outcome: Result<Lsn, Error>) -> Result<(), String> {
         match outcome {
-            Ok(lsn) if told => Err(format!("{lsn} was acknowledged after somebody was told of the failure")),
+            Ok(lsn) if saw_poison => Err(format!("{lsn} was acknowledged after a caller saw the failure")),
             Ok(lsn) => {
                 self.acknowledged.lock().unwrap().insert(lsn, payload.to_vec());
                 Ok(())
@@ -42,13 +43,13 @@ impl Seen {
                 self.poisoned.store(true, Ordering::SeqCst);
                 Ok(())
             }
-            // A segment that cannot be made damages nothing and poisons nothing.
+            // A failed preallocation does not poison the log.
             Err(Error::Io { .. }) => Ok(()),
             Err(e) => Err(format!("another error: {e}")),
         }
     }
 
-    fn told(&self) -> bool {
+    fn saw_poison(&self) -> bool {
         self.poisoned.load(Ordering::SeqCst)
     }
 }
@@ -59,28 +60,29 @@ fn one(payload: &[u8]) -> Batch {
     batch
 }
 
-/// Writers that block, one that waits for tickets in reverse, one that polls, one that releases, and a follower.
-fn use_it(wal: &Wal, seen: &Seen) -> Result<(), String> {
+/// Runs two blocking writers, one that waits for its tickets in reverse, one that polls, a releaser
+/// and a follower.
+fn run_workload(wal: &Wal, seen: &Seen) -> Result<(), String> {
     let payload = |who: u8, n: u8| vec![who.wrapping_mul(40) ^ n; 300 + usize::from(n) * 150];
     let blocks = |who: u8| {
         for n in 0..8 {
-            let (told, payload) = (seen.told(), payload(who, n));
-            seen.note(told, &payload, wal.append(&payload))?;
+            let (saw_poison, payload) = (seen.saw_poison(), payload(who, n));
+            seen.note(saw_poison, &payload, wal.append(&payload))?;
         }
         Ok(())
     };
     let waits = || {
-        let (told, payloads) = (seen.told(), (0..6).map(|n| payload(3, n)).collect::<Vec<_>>());
+        let (saw_poison, payloads) = (seen.saw_poison(), (0..6).map(|n| payload(3, n)).collect::<Vec<_>>());
         let tickets: Vec<_> = payloads.iter().map(|p| wal.submit(one(p))).collect();
         for (payload, ticket) in payloads.iter().zip(tickets).rev() {
-            seen.note(told, payload, ticket.and_then(seawall::Ticket::wait))?;
+            seen.note(saw_poison, payload, ticket.and_then(seawall::Ticket::wait))?;
         }
         Ok(())
     };
     let polls = || {
         for n in 0..6 {
-            let (told, payload) = (seen.told(), payload(4, n));
-            seen.note(told, &payload, wal.submit(one(&payload)).and_then(poll_to_the_end))?;
+            let (saw_poison, payload) = (seen.saw_poison(), payload(4, n));
+            seen.note(saw_poison, &payload, wal.submit(one(&payload)).and_then(poll_to_the_end))?;
         }
         Ok(())
     };
@@ -129,26 +131,26 @@ fn poll_to_the_end(mut ticket: seawall::Ticket) -> Result<Lsn, Error> {
     }
 }
 
-/// One run with one fault, checked to its end; a waiter that hangs makes it fail.
-fn live(disk: &SimDisk, plan: FaultPlan) -> Result<Seen, String> {
+/// Runs the workload under `plan`. Fails if a waiter hangs.
+fn run_with_faults(disk: &SimDisk, plan: FaultPlan) -> Result<Seen, String> {
     let (disk, (done, result)) = (disk.clone(), mpsc::channel());
     std::thread::spawn(move || {
         let seen = Seen::default();
         disk.plan(plan);
         let used = match options().open_on(Arc::new(disk)) {
-            Ok(wal) => use_it(&wal, &seen),
+            Ok(wal) => run_workload(&wal, &seen),
             Err(_) => Ok(()),
         };
         drop(done.send(used.map(|()| seen)));
     });
-    result.recv_timeout(Duration::from_secs(30)).unwrap_or_else(|_| Err("somebody is left waiting".into()))
+    result.recv_timeout(Duration::from_secs(30)).unwrap_or_else(|_| Err("a waiter hung".into()))
 }
 
 fn records(wal: &Wal) -> BTreeMap<Lsn, Vec<u8>> {
     wal.iter().map(|r| r.unwrap()).map(|r| (r.lsn(), r.payload().to_vec())).collect()
 }
 
-/// Opens what was left: everything acknowledged and not released is there, and on the device.
+/// Reopens the log and checks that all acknowledged, unreleased records are present and durable.
 fn check(found: &SimDisk, seen: &Seen) -> Result<(), String> {
     let open =
         |disk: &SimDisk| options().threads(false).open_on(Arc::new(disk.clone())).map_err(|e| e.to_string());
@@ -162,7 +164,7 @@ fn check(found: &SimDisk, seen: &Seen) -> Result<(), String> {
     }
     let lost = found.crash(CrashStyle::LoseAll);
     drop(wal);
-    if records(&open(&lost)?) == shown { Ok(()) } else { Err("what was shown was not on the device".into()) }
+    if records(&open(&lost)?) == shown { Ok(()) } else { Err("recovered records were not durable".into()) }
 }
 
 fn every_call(call: Call, faults: &[Fault]) {
@@ -171,9 +173,9 @@ fn every_call(call: Call, faults: &[Fault]) {
         for n in 0..CALLS {
             let disk = SimDisk::new();
             let what = format!("{call:?} {n} with {fault:?}");
-            let seen = live(&disk, FaultPlan::none().with(Trigger::Nth(call, n), *fault))
+            let seen = run_with_faults(&disk, FaultPlan::none().with(Trigger::Nth(call, n), *fault))
                 .unwrap_or_else(|e| panic!("{what}: {e}"));
-            poisoned += usize::from(seen.told());
+            poisoned += usize::from(seen.saw_poison());
             for found in [disk.kill(), disk.crash(CrashStyle::LoseAll), disk.crash(CrashStyle::Chaos(n))] {
                 check(&found, &seen).unwrap_or_else(|e| panic!("{what}: {e}\n{}", disk.trace().join("\n")));
             }
@@ -206,15 +208,15 @@ fn w6_any_directory_sync() {
 }
 
 #[test]
-fn w6_any_file_that_cannot_be_made_sized_renamed_or_removed() {
+fn w6_any_create_resize_rename_or_remove() {
     for call in [Call::Create, Call::Resize, Call::Rename, Call::Remove] {
         every_call(call, &[EIO, ENOSPC]);
     }
 }
 
-/// What a call may do on a healthy system, every time, without any effect.
+/// Short writes and `EINTR` occur on healthy systems and must have no effect.
 #[test]
-fn short_and_interrupted_calls_are_no_failures() {
+fn short_and_interrupted_calls_succeed() {
     let plans = [
         FaultPlan::none().with(Trigger::From(Call::Write, 0), Fault::Short),
         (0..200).fold(FaultPlan::none(), |plan, n| {
@@ -224,8 +226,8 @@ fn short_and_interrupted_calls_are_no_failures() {
     ];
     for plan in plans {
         let disk = SimDisk::new();
-        let seen = live(&disk, plan).unwrap();
-        assert!(!seen.told());
+        let seen = run_with_faults(&disk, plan).unwrap();
+        assert!(!seen.saw_poison());
         assert_eq!(seen.acknowledged.lock().unwrap().len(), 8 + 8 + 6 + 6);
         check(&disk.crash(CrashStyle::LoseAll), &seen).unwrap();
     }

@@ -1,5 +1,6 @@
-//! W6: after a failed write or sync nothing is acknowledged any more, every waiter gets the error, and none hangs; an
-//! operation that could not even start (because a segment cannot be made) returns an error and damages nothing.
+//! W6: after a failed write or sync, nothing more is acknowledged, and every waiter gets the error.
+//! An operation that fails before it starts, because no segment can be preallocated, leaves the log
+//! usable.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use seawall_test_support::common::forgetful::{ForgetfulDisk, Forgotten};
 use seawall_test_support::common::rest::until_at_rest;
 use seawall_test_support::common::{Oracle, open, options};
 
-/// With threads: callers, committer and segment manager run as in a program.
+/// Options with the log's background threads enabled.
 fn threaded() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(Duration::from_millis(1))
 }
@@ -28,11 +29,12 @@ fn one(payload: &[u8]) -> Batch {
 }
 
 #[test]
-fn w6_one_failed_sync_poisons_all_waiters_and_everything_after() {
+fn w6_failed_sync_fails_all_waiters() {
     for failure in [SyncFailure::DropsPages, SyncFailure::KeepsDirty] {
         let disk = SimDisk::new();
         let wal = open_threaded(&disk);
-        // The segment manager must not get the failing sync, so there is room for what comes.
+        // Rotate first, so that the rest fits in one segment and the segment manager does not hit
+        // the failing sync.
         for len in [40_000, 20_000] {
             wal.append(vec![0; len]).unwrap();
         }
@@ -72,12 +74,12 @@ fn w6_one_failed_sync_poisons_all_waiters_and_everything_after() {
             }
         });
         assert!(start.elapsed() < Duration::from_secs(20), "a waiter hung");
-        assert!(failed >= 8, "every thread runs into it: {failed}");
+        assert!(failed >= 8, "every thread must see the failure: {failed}");
         assert!(matches!(wal.append(b"x"), Err(Error::Poisoned { .. })));
         assert!(matches!(wal.submit(one(b"x")), Err(Error::Poisoned { .. })));
         assert!(matches!(wal.close(), Err(Error::Poisoned { .. })));
         drop(wal);
-        // What was acknowledged is there after a power failure; reopening is the way to continue.
+        // Acknowledged records survive a power failure, and the reopened log accepts appends.
         let wal = open_threaded(&disk.crash(CrashStyle::LoseAll));
         for lsn in succeeded {
             wal.read(lsn).unwrap();
@@ -87,9 +89,9 @@ fn w6_one_failed_sync_poisons_all_waiters_and_everything_after() {
 }
 
 #[test]
-fn w6_a_future_gets_the_error_too() {
+fn w6_failed_sync_fails_futures() {
     let disk = SimDisk::new();
-    // No marker block meets the failing sync first.
+    // Keep a marker block from hitting the failing sync first.
     let wal = threaded().idle_marker(Duration::from_secs(3600)).open_on(Arc::new(disk.clone())).unwrap();
     wal.append(b"before").unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::DropsPages)));
@@ -98,7 +100,7 @@ fn w6_a_future_gets_the_error_too() {
     assert!(matches!(result, Err(Error::Poisoned { .. })), "{result:?}");
 }
 
-/// A waker that unparks, the only part of an executor needed here.
+/// A minimal executor that parks the thread.
 fn block_on<F: Future + Unpin>(mut future: F) -> F::Output {
     struct Unpark(std::thread::Thread);
     impl std::task::Wake for Unpark {
@@ -130,14 +132,14 @@ fn futures_resolve() {
 }
 
 #[test]
-fn w6_a_full_disk_in_a_write_is_an_error_and_no_damage() {
+fn w6_enospc_on_write_loses_nothing() {
     for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
         let mut rng = Rng::new(7);
         let disk = SimDisk::new();
         let mut oracle = Oracle::default();
         let wal = open(&options(), &disk).unwrap();
         oracle.append(&wal, &mut rng).unwrap();
-        // Once: the log makes room and writes again.
+        // After a single failure the log frees space and rewrites the block.
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::Error(kind)));
         oracle.append(&wal, &mut rng).unwrap();
         disk.plan(FaultPlan::none().with(Trigger::From(Call::Write, 0), Fault::Error(kind)));
@@ -152,7 +154,7 @@ fn w6_a_full_disk_in_a_write_is_an_error_and_no_damage() {
 }
 
 #[test]
-fn a_segment_that_cannot_be_made_is_an_error_that_poisons_nothing() {
+fn failed_preallocation_does_not_poison() {
     for call in [Call::Create, Call::Resize, Call::SyncDir] {
         let mut rng = Rng::new(3);
         let disk = SimDisk::new();
@@ -177,7 +179,7 @@ fn a_segment_that_cannot_be_made_is_an_error_that_poisons_nothing() {
 }
 
 #[test]
-fn a_full_disk_can_be_opened_and_read_and_freed() {
+fn full_disk_allows_open_read_and_release() {
     let mut rng = Rng::new(11);
     let disk = SimDisk::new();
     let mut oracle = Oracle::default();
@@ -207,7 +209,7 @@ fn a_full_disk_can_be_opened_and_read_and_freed() {
 }
 
 #[test]
-fn short_and_interrupted_calls_are_gone_on_with() {
+fn short_and_interrupted_calls_are_retried() {
     let mut rng = Rng::new(5);
     let disk = SimDisk::new();
     let mut oracle = Oracle::default();
@@ -231,7 +233,7 @@ fn short_and_interrupted_calls_are_gone_on_with() {
 }
 
 #[test]
-fn a_write_that_takes_nothing_is_an_error() {
+fn zero_length_write_is_an_error() {
     let mut rng = Rng::new(5);
     let disk = SimDisk::new();
     let mut oracle = Oracle::default();
@@ -242,7 +244,7 @@ fn a_write_that_takes_nothing_is_an_error() {
 }
 
 #[test]
-fn a_directory_sync_that_fails_once_is_not_taken_for_done() {
+fn failed_directory_sync_is_not_trusted() {
     let mut rng = Rng::new(9);
     for nth in 0..6 {
         let disk = SimDisk::new();
@@ -252,7 +254,7 @@ fn a_directory_sync_that_fails_once_is_not_taken_for_done() {
         );
         let wal = match open(&options(), &disk) {
             Ok(wal) => wal,
-            // The first one is the superblock's, without which there is no log.
+            // The first directory sync is the superblock's, so its failure fails the open.
             Err(_) => open(&options(), &disk).unwrap(),
         };
         for _ in 0..30 {
@@ -269,7 +271,7 @@ fn a_directory_sync_that_fails_once_is_not_taken_for_done() {
 }
 
 #[test]
-fn a_read_error_is_that_error_and_not_the_end_of_the_log() {
+fn read_error_is_not_end_of_log() {
     let mut rng = Rng::new(13);
     let disk = SimDisk::new();
     let mut oracle = Oracle::default();
@@ -312,7 +314,7 @@ fn w12_visible_is_not_durable() {
 }
 
 #[test]
-fn a_dropped_ticket_changes_nothing_for_its_batch() {
+fn dropped_ticket_still_commits() {
     let disk = SimDisk::new();
     let wal = open_threaded(&disk);
     for n in 0..50u8 {
@@ -320,13 +322,13 @@ fn a_dropped_ticket_changes_nothing_for_its_batch() {
     }
     let start = Instant::now();
     while wal.iter().count() < 50 {
-        assert!(start.elapsed() < Duration::from_secs(10), "nobody flushes");
+        assert!(start.elapsed() < Duration::from_secs(10), "the batches were never flushed");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 #[test]
-fn w11_what_is_staged_is_bounded() {
+fn w11_staged_bytes_are_bounded() {
     let disk = SimDisk::new();
     let wal =
         Options::new().segment_size(1 << 20).max_staged_size(10_000).open_on(Arc::new(disk.clone())).unwrap();
@@ -338,10 +340,10 @@ fn w11_what_is_staged_is_bounded() {
     assert_eq!(wal.iter().count(), 200);
 }
 
-/// A waker is foreign code. One that panics while its caller's thread flushes, with another block pending, would
-/// leave the flush without an owner, and all others waiting forever.
+/// A waker is user code. If it panics on the flush leader's thread while another block is pending,
+/// the other writers must not wait forever for a new leader.
 #[test]
-fn w6_a_panic_of_whoever_flushes_poisons_the_log_and_leaves_nobody_waiting() {
+fn w6_flush_leader_panic_poisons_log() {
     struct Panics;
     impl Wake for Panics {
         fn wake(self: Arc<Self>) {
@@ -352,7 +354,8 @@ fn w6_a_panic_of_whoever_flushes_poisons_the_log_and_leaves_nobody_waiting() {
     let waker = Arc::new(Panics).into();
     let mut ticket = std::pin::pin!(wal.submit(one(&[1; 40_000])).unwrap());
     assert!(ticket.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-    // It does not fit into the same block: the first one is flushed, its waker called, and then the second one.
+    // This record needs a second block, so the append flushes the first block and calls its waker
+    // before flushing its own.
     let flushes = std::panic::AssertUnwindSafe(|| wal.append([2; 40_000]));
     std::panic::catch_unwind(flushes).unwrap_err();
     let e = wal.append(b"afterwards").unwrap_err();

@@ -15,7 +15,7 @@ fn segment_name(id: u64, lsn: u64) -> String {
     format!("{id:020}-{lsn:016x}.seg")
 }
 
-/// A log whose first segments were released, and the name that its third one had.
+/// Creates a log whose first segments were released.
 fn released(dir: &Path) {
     let wal = options().open(dir).unwrap();
     for _ in 0..40 {
@@ -36,13 +36,13 @@ fn reopen_and_rotate(dir: &Path) {
 }
 
 #[test]
-fn w14_files_with_temporary_names_of_others_stay() {
+fn w14_foreign_tmp_files_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
     std::fs::write(dir.path().join("notes.tmp"), "mine").unwrap();
     reopen_and_rotate(dir.path());
     assert_eq!(std::fs::read(dir.path().join("notes.tmp")).unwrap(), b"mine");
-    // One of the log's own files does not.
+    // The log's own temporary files are deleted.
     let own = dir.path().join(format!("{}.tmp", segment_name(1000, 4096)));
     std::fs::write(&own, [0; 4096]).unwrap();
     reopen_and_rotate(dir.path());
@@ -51,7 +51,7 @@ fn w14_files_with_temporary_names_of_others_stay() {
 
 #[test]
 #[cfg_attr(windows, ignore = "not every user of Windows may make links")]
-fn w14_links_with_temporary_names_stay() {
+fn w14_tmp_symlinks_are_kept() {
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     released(dir.path());
     let target = elsewhere.path().join("precious");
@@ -62,7 +62,7 @@ fn w14_links_with_temporary_names_stay() {
 }
 
 #[test]
-fn w14_a_foreign_file_with_a_segments_name_stays() {
+fn w14_foreign_file_named_like_segment_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
     let (old, new) = (segment_name(2, 1 << 16), segment_name(1 << 20, 1 << 40));
@@ -74,7 +74,7 @@ fn w14_a_foreign_file_with_a_segments_name_stays() {
     for name in [&old, &new] {
         assert_eq!(std::fs::read(dir.path().join(name)).unwrap(), b"a letter that somebody saved here");
     }
-    // Another log's segment stays too, but beside the kept ones it is refused.
+    // Another log's segment is kept too. If its id is in the live range, the open is refused.
     let other = tempfile::tempdir().unwrap();
     released(other.path());
     let names =
@@ -89,16 +89,16 @@ fn w14_a_foreign_file_with_a_segments_name_stays() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such files in directories")]
-fn w14_what_is_no_file_is_refused_or_harmless() {
+fn w14_special_files_are_refused_or_ignored() {
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
-    // A FIFO with a segment's name and no other end: nothing waits for it.
+    // Opening a FIFO that has no writer must not block.
     make_fifo(&dir.path().join(segment_name(1, 0)));
     make_fifo(&dir.path().join(segment_name(1 << 20, 1 << 40)));
     make_socket(&dir.path().join(segment_name(1 << 21, 1 << 41)));
     symlink(Path::new("/etc/hosts"), &dir.path().join(segment_name(1 << 22, 1 << 42)));
     reopen_and_rotate(dir.path());
-    // With the name of a file that the log needs.
+    // Special files in place of files that the log needs.
     for name in ["reserve", "superblock", "lock"] {
         let path = dir.path().join(name);
         let kept = std::fs::read(&path).unwrap();
@@ -121,14 +121,14 @@ fn w14_what_is_no_file_is_refused_or_harmless() {
 }
 
 #[test]
-fn w14_a_name_that_somebody_took_is_left_to_them() {
+fn w14_taken_segment_names_are_skipped() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     wal.append([7; 10_000]).unwrap();
     while wal.stats().segments_prepared < 2 {
         std::thread::sleep(std::time::Duration::from_millis(1));
     }
-    // The names of the next two but one.
+    // Occupy the names of the segments after the preallocated one.
     let first = wal.segments()[0].first_lsn.get();
     let capacity = (64 << 10) - 8192;
     for (id, nth) in [(3, 2), (4, 3), (5, 3)] {
@@ -160,9 +160,9 @@ fn count(dir: &Path) -> usize {
     options().open(dir).unwrap().iter().map(Result::unwrap).count()
 }
 
-/// Verifies, repairs and restores a log with a broken chain, and then one without a superblock, in a directory that also
-/// has these files of others.
-fn repair_beside(dir: &Path, segments: &[String], theirs: &[String]) {
+/// Verifies, repairs and restores a log with a broken segment chain, then one without a superblock.
+/// `theirs` lists foreign files in the same directory.
+fn repair_with_foreign_files(dir: &Path, segments: &[String], theirs: &[String]) {
     let disk = open_directory(dir).unwrap();
     let damage = || {
         let path = dir.join(&segments[2]);
@@ -177,7 +177,7 @@ fn repair_beside(dir: &Path, segments: &[String], theirs: &[String]) {
     assert!(plan.files_to_remove().iter().all(|name| !theirs.contains(name)), "{plan:?}");
     let done = plan.apply(None).unwrap();
     assert!(done.copied.iter().all(|name| !theirs.contains(name)), "{done:?}");
-    // It has files open that were removed, and not every system takes their names away before they are closed.
+    // The plan holds deleted files open, and some systems keep their names until they are closed.
     drop(plan);
     let report = verify(dir).unwrap();
     assert_eq!((report.is_ok(), report.foreign.as_slice()), (true, theirs), "{report}");
@@ -189,21 +189,21 @@ fn repair_beside(dir: &Path, segments: &[String], theirs: &[String]) {
     std::fs::remove_file(dir.join("superblock")).unwrap();
     let report = verify(dir).unwrap();
     assert_eq!((report.problems.len(), report.foreign.as_slice()), (1, theirs), "{report}");
-    let anew = Choice::RebuildSuperblock { owner: None, oldest: None };
-    Plan::of(&disk, anew).unwrap().apply(None).unwrap();
+    let rebuild = Choice::RebuildSuperblock { owner: None, oldest: None };
+    Plan::of(&disk, rebuild).unwrap().apply(None).unwrap();
     assert_eq!(count(dir), 40);
 }
 
 #[test]
-fn w14_a_repair_leaves_a_foreign_file_with_a_segments_name() {
+fn w14_repair_keeps_foreign_files() {
     let dir = tempfile::tempdir().unwrap();
     let segments = filled(dir.path());
-    // One has the number of a segment, and comes after it.
+    // The first has the id of a real segment and sorts after it.
     let theirs = [segment_name(2, 1 << 40), segment_name(1 << 20, 1 << 41)];
     for name in &theirs {
         std::fs::write(dir.path().join(name), "a letter that somebody saved here").unwrap();
     }
-    repair_beside(dir.path(), &segments, &theirs);
+    repair_with_foreign_files(dir.path(), &segments, &theirs);
     for name in &theirs {
         assert_eq!(std::fs::read(dir.path().join(name)).unwrap(), b"a letter that somebody saved here");
     }
@@ -211,28 +211,28 @@ fn w14_a_repair_leaves_a_foreign_file_with_a_segments_name() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such files in directories")]
-fn w14_a_repair_leaves_what_is_no_file() {
+fn w14_repair_keeps_special_files() {
     let dir = tempfile::tempdir().unwrap();
     let segments = filled(dir.path());
     let theirs = [20, 21, 22].map(|n| segment_name(1 << n, 1 << 40));
     symlink(Path::new("/etc/hosts"), &dir.path().join(&theirs[0]));
     make_fifo(&dir.path().join(&theirs[1]));
     make_socket(&dir.path().join(&theirs[2]));
-    repair_beside(dir.path(), &segments, &theirs);
+    repair_with_foreign_files(dir.path(), &segments, &theirs);
     for name in &theirs {
         assert!(!std::fs::symlink_metadata(dir.path().join(name)).unwrap().is_file());
     }
 }
 
 #[test]
-fn w14_an_undo_leaves_the_segments_of_another_log() {
+fn w14_undo_keeps_foreign_segments() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     released(dir.path());
     let segment = filled(other.path()).swap_remove(0);
     let disk = open_directory(dir.path()).unwrap();
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
-    let anew = Choice::RebuildSuperblock { owner: None, oldest: None };
-    Plan::of(&disk, anew).unwrap().apply(None).unwrap();
+    let rebuild = Choice::RebuildSuperblock { owner: None, oldest: None };
+    Plan::of(&disk, rebuild).unwrap().apply(None).unwrap();
     std::fs::copy(other.path().join(&segment), dir.path().join(&segment)).unwrap();
     undo(&disk, &disk.subdir("repair-1").unwrap()).unwrap();
     assert!(dir.path().join(&segment).exists());
@@ -241,7 +241,7 @@ fn w14_an_undo_leaves_the_segments_of_another_log() {
 #[cfg(feature = "raft")]
 #[test]
 #[cfg_attr(windows, ignore = "not every user of Windows may make links")]
-fn w14_snapshots_behind_a_link_are_refused() {
+fn w14_symlinked_snapshot_directory_is_refused() {
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let foreign =
         elsewhere.path().join("0000000000000007-0000000000000001-0000000000000001-0000000000000001.snap");

@@ -1,8 +1,9 @@
 //! The format is pinned: old bytes can be read, and the same input writes the same bytes.
 //!
-//! The files in `tests/golden/` were written once, and no test writes them again. These are `v1`, and `v1-encoded`, where
-//! codecs encoded some of the payloads. The random parts of a log, its UUID and its salts, are fixed in them through
-//! the codecs. `golden_logs.rs` has whole logs as programs leave them.
+//! The files in `tests/golden/` were written once and are never regenerated. This module covers
+//! `v1`, `v2`, `v1-encoded` (some payloads encoded by codecs) and `v2-dated`. It builds them with
+//! the format encoders, so that the UUID and the salts are fixed. `golden_logs.rs` covers whole
+//! logs written through the public API.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -29,9 +30,9 @@ struct GoldenBlock {
 struct GoldenRecord {
     label: Option<Label>,
     codec: u16,
-    /// As it is stored.
+    /// The stored, possibly encoded, bytes.
     payload: Vec<u8>,
-    /// When the record that this one repeats was written.
+    /// For a relocated record, the time of the original write.
     date: Option<u32>,
 }
 
@@ -58,11 +59,12 @@ fn content() -> [Vec<GoldenBlock>; 2] {
     ]
 }
 
-/// An LZ4 block of sixteen bytes: one literal, a match of 250 bytes one byte back, and five literals.
+/// An LZ4 block of sixteen bytes: one literal, a match of 250 bytes one byte back, and five
+/// literals.
 const LZ4_OF_256: &[u8] = b"\0\x01\0\0\x1fz\x01\0\xe7\x50zzzzz";
 
-/// The content of the golden log with codecs: a record stored unchanged, one encoded by LZ4, one by codec 300 of
-/// `seawall_test_support::codec`.
+/// The content of the golden log with codecs: a record stored unchanged, one encoded by LZ4, one by
+/// codec 300 of `seawall_test_support::codec`.
 fn encoded_content() -> [Vec<GoldenBlock>; 1] {
     let label = Some(Label { kind: 7, stream: 1, sequence: 2, extra: 3 });
     let hidden: Vec<u8> = b"hidden".iter().map(|b| b ^ 0x5a).collect();
@@ -75,7 +77,7 @@ fn encoded_content() -> [Vec<GoldenBlock>; 1] {
     [vec![GoldenBlock { kind: BlockKind::Data, records }, marker]]
 }
 
-/// A record, one that repeats an older one, and another block.
+/// A block with a plain record and a relocated one, followed by a second block.
 fn dated_content() -> [Vec<GoldenBlock>; 1] {
     let label = Label { kind: 0xa0, stream: 5, sequence: 7, extra: 1 };
     let mut first = data(vec![(None, b"first".to_vec()), (Some(label), b"repeated".to_vec())]);
@@ -188,7 +190,7 @@ fn write<const N: usize>(version: u32, content: [Vec<GoldenBlock>; N]) -> BTreeM
 }
 
 #[test]
-fn the_same_input_writes_the_same_bytes() {
+fn encoding_is_stable() {
     for (log, files) in logs() {
         for (name, bytes) in files {
             let path = golden_file(log).join(&name);
@@ -201,7 +203,7 @@ fn the_same_input_writes_the_same_bytes() {
 }
 
 #[test]
-fn old_bytes_are_read() {
+fn reads_v1() {
     let dir = copy_of("v1");
     let report = verify(dir.path()).unwrap();
     assert!(report.is_ok(), "{report}");
@@ -217,7 +219,7 @@ fn old_bytes_are_read() {
 }
 
 #[test]
-fn times_are_read() {
+fn reads_timestamps() {
     let dir = copy_of("v2-dated");
     assert!(verify(dir.path()).unwrap().is_ok());
     let wal = Options::new().decode_with(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
@@ -230,7 +232,7 @@ fn times_are_read() {
 }
 
 #[test]
-fn old_encoded_bytes_are_read() {
+fn reads_v1_encoded() {
     let dir = copy_of("v1-encoded");
     assert!(verify(dir.path()).unwrap().is_ok());
     let mut options = Options::new();
@@ -251,7 +253,7 @@ fn old_encoded_bytes_are_read() {
 
 /// Compares with `docs/FORMAT.md`, byte by byte.
 #[test]
-fn fields_lie_where_the_document_says() {
+fn field_offsets_match_format_doc() {
     let files = write(1, content());
     let first = &files[&file_name(SegmentId::new(1), Lsn::ZERO)];
     let u32_at = |at: usize| u32::from_le_bytes(first[at..at + 4].try_into().unwrap());
@@ -275,7 +277,7 @@ fn fields_lie_where_the_document_says() {
     let header = RecordHeader::decode(&first[record..], &identity, Lsn::new(40)).unwrap();
     assert_eq!(u32_at(record), crc32(&first[record + 4..record + 16]) ^ identity.mask(Lsn::new(40)));
     assert_eq!(header.payload_len, 5);
-    // The second block follows at the next multiple of 512, and names the first one's checksum.
+    // The second block starts at the next multiple of 512 and stores the first block's checksum.
     assert_eq!(u32_at(block + 512 + 32), u32_at(block));
     assert_eq!(
         parse_file_name("00000000000000000002-0000000000002000.seg"),
@@ -283,7 +285,7 @@ fn fields_lie_where_the_document_says() {
     );
 }
 
-/// Run by hand, once, when a version of the format is made: `cargo test --test wal golden_ -- --ignored`.
+/// Run manually, once for each new format version: `cargo test --test wal golden_ -- --ignored`.
 #[test]
 #[ignore = "writes the golden files of a new format version; never changes those of a released one"]
 fn write_golden_files() {

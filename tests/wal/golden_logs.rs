@@ -1,5 +1,5 @@
-//! A log that a released version wrote opens whole: every record is what it was, and the log goes on. `golden_files.rs` pins the
-//! bytes.
+//! A log written by a released version opens with every record intact and accepts appends.
+//! `golden_files.rs` pins the byte format.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -14,12 +14,12 @@ use seawall::{Compression, Label, Options, Verdict, Wal, verify};
 use seawall_test_support::codec;
 use seawall_test_support::golden::{self as golden, Files, files_in, quote};
 
-/// An open without options for it must do; only codecs must be known.
+/// Old logs must open without special options, apart from their codecs.
 fn options() -> Options {
     codec::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
 }
 
-/// What the log contains, in text.
+/// Renders the log's contents as text.
 fn records(wal: &Wal) -> String {
     let mut text = format!("log {}, owner {:?}, first {}\n", wal.uuid(), wal.owner(), wal.first_lsn());
     for record in wal.iter().map(|record| record.unwrap()) {
@@ -52,15 +52,15 @@ fn groups(log: &GroupLog) -> String {
     text
 }
 
-/// What an open of this directory finds, with what `verify` says before it.
-fn see_log(dir: &Path, mmap: bool) -> (Wal, String) {
+/// Verifies and opens the log, and renders the verdict and the contents.
+fn open_and_dump_log(dir: &Path, mmap: bool) -> (Wal, String) {
     let verdict = verify(dir).unwrap().verdict();
     let wal = options().mmap(mmap).open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", records(&wal));
     (wal, found)
 }
 
-fn see_groups(dir: &Path) -> (GroupLog, String) {
+fn open_and_dump_groups(dir: &Path) -> (GroupLog, String) {
     let verdict = seawall::groups::verify(dir).unwrap().verdict();
     let log = GroupOptions::new().allow_other_records(true).wal(options()).open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", groups(&log));
@@ -68,20 +68,20 @@ fn see_groups(dir: &Path) -> (GroupLog, String) {
 }
 
 #[test]
-fn logs_of_released_versions_open_whole_and_go_on() {
-    // One has payloads that need this codec.
+fn released_logs_open_and_accept_appends() {
+    // The `-codecs` logs need LZ4.
     let is_readable = |name: &String| cfg!(feature = "lz4") || !name.ends_with("-codecs");
     for name in golden::logs_of("log").into_iter().filter(is_readable) {
         for mmap in [true, false] {
             let dir = golden::copy_of(&name);
-            let (wal, found) = see_log(dir.path(), mmap);
+            let (wal, found) = open_and_dump_log(dir.path(), mmap);
             golden::check(&name, &found);
             let last = (0..20).map(|n| wal.append(format!("more {n}").repeat(100)).unwrap()).max().unwrap();
             let longer = records(&wal);
             assert!(longer.starts_with(found.split_once('\n').unwrap().1) && longer.lines().count() > 20);
             wal.close().unwrap();
             drop(wal);
-            let (wal, again) = see_log(dir.path(), mmap);
+            let (wal, again) = open_and_dump_log(dir.path(), mmap);
             assert_eq!(again, format!("{:?}\n{longer}", Verdict::Whole), "{name}");
             wal.release(last).unwrap();
             assert!(wal.first_lsn() > seawall::Lsn::ZERO && wal.read(last).is_ok());
@@ -90,10 +90,10 @@ fn logs_of_released_versions_open_whole_and_go_on() {
 }
 
 #[test]
-fn groups_of_released_versions_open_whole_and_go_on() {
+fn released_group_logs_open_and_accept_appends() {
     for name in golden::logs_of("groups") {
         let dir = golden::copy_of(&name);
-        let (log, found) = see_groups(dir.path());
+        let (log, found) = open_and_dump_groups(dir.path());
         golden::check(&name, &found);
         for id in log.groups() {
             let group = log.group(id).unwrap();
@@ -108,13 +108,13 @@ fn groups_of_released_versions_open_whole_and_go_on() {
         assert_ne!(longer, found);
         log.close().unwrap();
         drop(log);
-        assert_eq!(see_groups(dir.path()).1, format!("{:?}\n{longer}", Verdict::Whole), "{name}");
+        assert_eq!(open_and_dump_groups(dir.path()).1, format!("{:?}\n{longer}", Verdict::Whole), "{name}");
     }
 }
 
-/// The copies that a repair made are part of what a released version wrote, too.
+/// Undo directories written by a released version must stay usable too.
 #[test]
-fn a_repair_by_a_released_version_can_be_undone() {
+fn released_repair_can_be_undone() {
     let repaired: Vec<String> =
         golden::logs_of("log").into_iter().filter(|name| name.ends_with("-repaired")).collect();
     assert!(!repaired.is_empty());
@@ -132,7 +132,7 @@ fn golden_files_never_change() {
     golden::check_that_none_changed();
 }
 
-/// How a golden log came about.
+/// The name of a golden log and the function that writes it.
 type History = (&'static str, fn() -> Files);
 
 const LOGS: [History; 8] = [
@@ -148,19 +148,20 @@ const LOGS: [History; 8] = [
 
 const GROUPS: [History; 2] = [("closed", closed_groups), ("killed", killed_groups)];
 
-/// Run by hand, once, when a version of the format is made: `cargo test --test wal golden_ -- --ignored`.
+/// Run manually, once for each new format version: `cargo test --test wal golden_ -- --ignored`.
 #[test]
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 fn write_golden_logs() {
-    type Look = fn(&Path) -> String;
-    let (log, group): (Look, Look) = (|dir| see_log(dir, true).1, |dir| see_groups(dir).1);
+    type Dump = fn(&Path) -> String;
+    let (log, group): (Dump, Dump) =
+        (|dir| open_and_dump_log(dir, true).1, |dir| open_and_dump_groups(dir).1);
     let logs = LOGS.map(|history| ("log", history, log)).into_iter();
-    for (layer, (history, write), look) in logs.chain(GROUPS.map(|history| ("groups", history, group))) {
+    for (layer, (history, write), dump) in logs.chain(GROUPS.map(|history| ("groups", history, group))) {
         let name = golden::name(layer, history);
         if !golden::is_there(&name) {
             let (files, copy) = (write(), tempfile::tempdir().unwrap());
             golden::put(copy.path(), &files);
-            golden::write(&name, &files, Some(&look(copy.path())));
+            golden::write(&name, &files, Some(&dump(copy.path())));
         }
     }
 }
@@ -184,7 +185,7 @@ fn in_a_directory(write: impl FnOnce(&Path)) -> Files {
     files_in(dir.path())
 }
 
-/// Three runs; the second released its oldest segments, and the third wrote into their files.
+/// Three runs: the second releases the oldest segments, and the third recycles their files.
 fn closed() -> Files {
     in_a_directory(|dir| {
         for run in 0..3 {
@@ -198,7 +199,7 @@ fn closed() -> Files {
     })
 }
 
-/// What a killed process leaves is what its files contain while it runs: nothing proves its newest blocks.
+/// Copies the files of an open log, which simulates a kill: the newest blocks are unconfirmed.
 fn killed() -> Files {
     let dir = tempfile::tempdir().unwrap();
     append(&Options::new().segment_size(32 << 10).open(dir.path()).unwrap(), 0);
@@ -208,7 +209,7 @@ fn killed() -> Files {
     files_in(dir.path())
 }
 
-/// Segments and blocks of other sizes in each run, and records of all lengths.
+/// Each run uses a different segment size and block alignment, with records of many lengths.
 fn odd() -> Files {
     in_a_directory(|dir| {
         for (run, (segment, align)) in
@@ -224,7 +225,7 @@ fn odd() -> Files {
     })
 }
 
-/// Two codecs one after the other, and none at last.
+/// One run with each codec, then one without a codec.
 fn codecs() -> Files {
     in_a_directory(|dir| {
         let all = codec::all();
@@ -238,7 +239,7 @@ fn codecs() -> Files {
     })
 }
 
-/// Blocks whose records are compressed together, and others.
+/// Compressed and uncompressed blocks.
 fn compressed() -> Files {
     in_a_directory(|dir| {
         for run in 0..2 {
@@ -268,7 +269,7 @@ fn backup() -> Files {
     })
 }
 
-/// Damage in the middle was cut off; `repair-1` has what was there.
+/// A log truncated by a repair at corruption in its middle. `repair-1` holds the undo data.
 fn repaired() -> Files {
     let mut files = closed();
     let segment = files.keys().filter(|name| name.ends_with(".seg")).nth(2).unwrap().clone();
@@ -290,16 +291,16 @@ fn files_of(disk: &SimDisk) -> Files {
     disk.files().into_iter().map(|name| (name.clone(), disk.contents(&name).unwrap())).collect()
 }
 
-/// The last state of a run that satisfies this.
-fn last_state(disk: &SimDisk, is_it: impl Fn(&SimDisk) -> bool) -> Files {
+/// Returns the run's last crash state that satisfies the predicate.
+fn last_state(disk: &SimDisk, predicate: impl Fn(&SimDisk) -> bool) -> Files {
     let states = disk.history().into_iter().rev().flat_map(|call| {
         let before = disk.before(call).unwrap();
         [CrashStyle::KeepAll, CrashStyle::Chaos(call)].map(|style| before.crash(style))
     });
-    files_of(&states.into_iter().find(is_it).unwrap())
+    files_of(&states.into_iter().find(predicate).unwrap())
 }
 
-/// The power failed within a write: an open cuts off what is torn.
+/// A power failure during a write, which leaves a torn tail.
 fn power_failed() -> Files {
     let disk = SimDisk::new();
     disk.keep_history();
@@ -312,7 +313,8 @@ fn power_failed() -> Files {
     })
 }
 
-/// Entries of several terms and kinds; groups that were truncated, purged, reset, and removed; fields; and others' records.
+/// Writes entries of several terms and kinds, state fields, and a record outside any group. Groups
+/// are truncated, purged, reset and removed.
 fn fill(log: &GroupLog) {
     let append = |batch: &mut seawall::groups::WriteBatch, id: u64, from: u64, count: u64, term: u64| {
         let mut appender = batch.append(id, from).unwrap();
@@ -346,7 +348,7 @@ fn fill(log: &GroupLog) {
     log.create_group(6, None).unwrap();
     log.remove_group(6).unwrap();
     log.wal().append(b"not of a group").unwrap();
-    // What the groups above keep is relocated meanwhile.
+    // These purges relocate the live records of the groups above.
     log.create_group(7, None).unwrap();
     for n in 0..30 {
         log.group(7).unwrap().append(&vec![vec![b'a' + n; 300]; 8]).unwrap().1.wait().unwrap();
@@ -367,7 +369,7 @@ fn closed_groups() -> Files {
     })
 }
 
-/// Killed in its last call.
+/// A log of groups killed at its last I/O call.
 fn killed_groups() -> Files {
     let disk = SimDisk::new();
     disk.keep_history();

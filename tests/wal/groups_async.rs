@@ -1,5 +1,5 @@
-//! What a layer on asynchronous tasks needs of a log of groups: submits that cause no sync of their own, and which entries can
-//! be read without waiting for the disk.
+//! `GroupLog` features for async callers: submits that trigger no sync of their own, and finding
+//! out which entries can be read without disk I/O.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -13,16 +13,16 @@ use seawall::io::sim::SimDisk;
 use seawall::{Flush, Options, Ticket};
 
 fn log(dir: &tempfile::TempDir) -> GroupLog {
-    let below = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
-    GroupOptions::new().wal(below).open(dir.path()).unwrap()
+    let wal_options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
+    GroupOptions::new().wal(wal_options).open(dir.path()).unwrap()
 }
 
-/// Submits a batch for which there is room.
+/// Submits a batch that must not hit backpressure.
 fn submit(log: &GroupLog, batch: WriteBatch, flush: Flush) -> Ticket {
     let mut submitting = log.submit_async_with(batch, flush);
     match Pin::new(&mut submitting).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(ticket) => ticket.unwrap(),
-        Poll::Pending => panic!("there was room"),
+        Poll::Pending => panic!("unexpected backpressure"),
     }
 }
 
@@ -33,7 +33,7 @@ fn note(log: &GroupLog, value: &[u8]) -> WriteBatch {
 }
 
 #[test]
-fn an_awaited_submit_can_go_out_with_the_next_flush() {
+fn async_submit_can_defer_flush() {
     let dir = tempfile::tempdir().unwrap();
     let log = log(&dir);
     log.create_group(1, None).unwrap();
@@ -44,15 +44,15 @@ fn an_awaited_submit_can_go_out_with_the_next_flush() {
     assert_eq!(log.wal().stats().syncs, syncs);
 
     submit(&log, note(&log, b"now"), Flush::Now).wait().unwrap();
-    assert!(lazy.is_durable(), "what was submitted before is durable too");
+    assert!(lazy.is_durable(), "earlier submits must be durable too");
     assert_eq!(log.wal().stats().syncs, syncs + 1);
 }
 
-/// A simulation looks at its tickets to see what is durable, and must find every state in between.
+/// A simulation polls tickets to observe durability, so polling must not flush.
 #[test]
-fn without_threads_waiting_flushes_and_polling_does_not() {
-    let below = Options::new().segment_size(64 << 10).threads(false);
-    let log = GroupOptions::new().wal(below).open_on(Arc::new(SimDisk::new())).unwrap();
+fn without_threads_only_waiting_flushes() {
+    let wal_options = Options::new().segment_size(64 << 10).threads(false);
+    let log = GroupOptions::new().wal(wal_options).open_on(Arc::new(SimDisk::new())).unwrap();
     log.create_group(1, None).unwrap();
     let mut ticket = submit(&log, note(&log, b"x"), Flush::WithNext);
     assert!(!ticket.is_durable());
@@ -62,7 +62,7 @@ fn without_threads_waiting_flushes_and_polling_does_not() {
 }
 
 #[test]
-fn entries_are_recent_until_their_segment_has_its_footer() {
+fn entries_are_recent_until_footer_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let log = log(&dir);
     let group = log.create_group(1, None).unwrap();
@@ -75,22 +75,22 @@ fn entries_are_recent_until_their_segment_has_its_footer() {
     }
     let since = Instant::now();
     while group.is_recent(0).unwrap() {
-        assert!(since.elapsed() < Duration::from_secs(30), "the first segment ended long ago");
+        assert!(since.elapsed() < Duration::from_secs(30), "the first segment never got its footer");
         std::thread::sleep(Duration::from_millis(5));
     }
     assert!(!group.is_recent(300).unwrap());
 }
 
 #[test]
-fn who_waits_for_an_entry_that_a_reset_skips_is_woken_when_that_is_durable() {
+fn durable_reset_wakes_waiter_for_skipped_entry() {
     struct Woken(AtomicBool);
     impl Wake for Woken {
         fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let below = Options::new().segment_size(64 << 10).threads(false);
-    let log = GroupOptions::new().wal(below).open_on(Arc::new(SimDisk::new())).unwrap();
+    let wal_options = Options::new().segment_size(64 << 10).threads(false);
+    let log = GroupOptions::new().wal(wal_options).open_on(Arc::new(SimDisk::new())).unwrap();
     let group = log.create_group(1, None).unwrap();
     let woken = Arc::new(Woken(AtomicBool::new(false)));
     let waker = Waker::from(Arc::clone(&woken));
@@ -104,11 +104,11 @@ fn who_waits_for_an_entry_that_a_reset_skips_is_woken_when_that_is_durable() {
     assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
 }
 
-/// There is no thread that would flush it.
+/// No background thread would flush the entry.
 #[test]
-fn whoever_waits_for_an_entry_flushes_a_log_without_threads() {
-    let below = Options::new().threads(false);
-    let log = GroupOptions::new().wal(below).open_on(Arc::new(SimDisk::new())).unwrap();
+fn without_threads_wait_for_flushes() {
+    let wal_options = Options::new().threads(false);
+    let log = GroupOptions::new().wal(wal_options).open_on(Arc::new(SimDisk::new())).unwrap();
     let group = log.create_group(1, None).unwrap();
     let (indexes, ticket) = group.append(&[b"an entry"]).unwrap();
     drop(ticket);

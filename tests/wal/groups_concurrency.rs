@@ -1,4 +1,4 @@
-//! What several threads do to one log of groups at the same time.
+//! Concurrent operations on one `GroupLog`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ fn log(options: Options) -> GroupLog {
     GroupOptions::new().wal(options).open_on(Arc::new(SimDisk::new())).unwrap()
 }
 
-/// Replaces the entries from `from` on by this many with this payload.
+/// Replaces the entries from `from` on with `count` entries of `payload`.
 fn replace(log: &GroupLog, from: u64, count: u64, payload: &[u8]) {
     let mut batch = log.batch();
     let mut appender = batch.append(1, from).unwrap();
@@ -22,7 +22,7 @@ fn replace(log: &GroupLog, from: u64, count: u64, payload: &[u8]) {
 }
 
 #[test]
-fn entries_that_are_read_together_were_there_together() {
+fn range_reads_are_atomic() {
     let log = log(Options::new());
     let group = log.create_group(1, None).unwrap();
     replace(&log, 0, 2000, &[0]);
@@ -35,13 +35,16 @@ fn entries_that_are_read_together_were_there_together() {
         while !is_over.load(Ordering::Relaxed) {
             let entries = group.entries(0..2000, u64::MAX).unwrap();
             let (_, replaced) = entries.split_at(100);
-            assert!(replaced.iter().all(|e| e.payload == replaced[0].payload), "parts of two logs");
+            assert!(
+                replaced.iter().all(|e| e.payload == replaced[0].payload),
+                "the read mixed entries from two overwrites"
+            );
         }
     });
 }
 
 #[test]
-fn a_batch_does_not_replace_what_was_purged_meanwhile() {
+fn append_conflicts_with_concurrent_purge() {
     let log = log(Options::new().threads(false));
     let group = log.create_group(1, None).unwrap();
     replace(&log, 0, 10, b"old");
@@ -57,9 +60,9 @@ fn a_batch_does_not_replace_what_was_purged_meanwhile() {
     assert_eq!(group.indexes().unwrap(), 8..9);
 }
 
-/// An idle group has one large entry, and the others write little between two purges.
+/// An idle group has one large entry, and the other group writes little between purges.
 #[test]
-fn an_entry_above_the_limit_of_a_purge_is_moved() {
+fn entry_above_relocation_limit_is_relocated() {
     let options = Options::new().threads(false).segment_size(256 << 10);
     let log = GroupOptions::new().wal(options).max_relocated_size(16 << 10);
     let log = log.open_on(Arc::new(SimDisk::new())).unwrap();
@@ -79,9 +82,9 @@ fn an_entry_above_the_limit_of_a_purge_is_moved() {
     assert_eq!(idle.entries(0..1, u64::MAX).unwrap()[0].payload.len(), 100_000);
 }
 
-/// Each field is within the limit on records, and the record that repeats them all is not.
+/// Each field fits the record size limit, but the relocation record with all fields does not.
 #[test]
-fn a_state_above_the_limit_on_records_is_moved() {
+fn state_above_record_limit_is_relocated() {
     let log = log(Options::new().threads(false).segment_size(64 << 10).max_record_size(4096));
     let group = log.create_group(1, None).unwrap();
     for field in &Field::ALL[..5] {

@@ -1,6 +1,6 @@
-//! A log of groups compared with a model: after any operations in any order, with reopens at any point, both have the
-//! same content. Indexes begin at 0 or after any entry; logs are truncated without replacement, purged beyond their
-//! end, and reset; segments are small, so that purging relocates and releases all the time.
+//! Model test of `GroupLog`: after any operations and reopens, the log matches the model. Groups
+//! start at index 0 or after any entry, and are truncated, purged beyond their end and reset.
+//! Segments are small, so purges relocate and release constantly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn op() -> impl Strategy<Value = Op> {
 #[derive(Clone, Debug)]
 enum Step {
     Batch(Vec<(u64, Op)>, bool),
-    /// Two concurrent batches that concern the same thing.
+    /// Two concurrent batches that set the same field.
     Conflict(u64),
     Purge,
     Reopen,
@@ -218,7 +218,7 @@ fn conflict(log: &GroupLog, models: &mut BTreeMap<u64, Model>, id: u64) {
     assert!(matches!(refused, Error::BatchConflict { group } if group == id), "{refused}");
 }
 
-/// What the log holds.
+/// Reads the log's contents into models.
 fn seen(log: &GroupLog) -> BTreeMap<u64, Model> {
     let of = |id: u64| {
         let group = log.group(id).unwrap();
@@ -243,7 +243,7 @@ fn seen(log: &GroupLog) -> BTreeMap<u64, Model> {
 #[allow(deprecated)] // `recount_space`, which only tests need.
 fn check(log: &GroupLog, disk: &SimDisk, models: &BTreeMap<u64, Model>) {
     assert_eq!(&seen(log), models);
-    // What is not durable cannot be seen from outside, and belongs to no segment yet.
+    // Flush first: a `LogView` does not see staged data, and no segment accounts for it yet.
     log.commit(log.batch()).unwrap();
     let (space, recounted) = (log.space().unwrap(), log.recount_space().unwrap());
     let live = |s: &Space| s.segments.iter().map(|s| s.live_bytes).collect::<Vec<_>>();
@@ -261,7 +261,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_holds_what_was_done_to_it(steps in proptest::collection::vec(step(), 1..80)) {
+    fn log_matches_model(steps in proptest::collection::vec(step(), 1..80)) {
         let mut disk = SimDisk::new();
         let mut log = open(&disk);
         let mut models = BTreeMap::new();
@@ -291,11 +291,11 @@ proptest! {
     }
 }
 
-/// The disk holds at most twice the live bytes plus three segments, with many idle streams and a few that are
-/// appended to and purged.
+/// The disk holds at most twice the live bytes plus three segments, with many idle streams and a
+/// few that are appended to and purged.
 #[test]
 fn idle_streams_pin_nothing() {
-    // Larger segments, because the two pages before the first block are half of a small one.
+    // With small segments, the two header pages would be too large a share.
     const SEGMENT: u64 = 64 << 10;
     let log = options(SEGMENT).open_on(Arc::new(SimDisk::new())).unwrap();
     for id in 0..200 {
@@ -323,7 +323,7 @@ fn idle_streams_pin_nothing() {
 }
 
 #[test]
-fn batches_side_by_side_conflict_only_where_they_concern_the_same() {
+fn concurrent_batches_conflict_only_on_overlap() {
     let disk = SimDisk::new();
     let log = open(&disk);
     let group = log.create_group(1, None).unwrap();
@@ -366,7 +366,7 @@ fn batches_side_by_side_conflict_only_where_they_concern_the_same() {
         let refused = log.commit(batch).err();
         let conflict = matches!(refused, Some(Error::BatchConflict { group: 1 }));
         assert_eq!((conflict, refused.is_none()), (conflicts, !conflicts), "case {n}");
-        // As before.
+        // Restore the initial state.
         let mut batch = log.batch();
         batch.reset(1, None, State::new()).unwrap();
         let mut appender = batch.append(1, 0).unwrap();

@@ -1,5 +1,5 @@
-//! Dropping groups of any protocol gives up only those that need something unreadable: it says so first, and can be
-//! undone byte for byte. The tests for Raft are in `raft_log::repair`.
+//! A repair by dropping groups drops only those that need an unreadable record. It reports them
+//! first and can be undone byte for byte. `raft_log::repair` has the tests for Raft.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ fn open(disk: &SimDisk) -> GroupLog {
     GroupOptions::new().wal(wal()).open_on(on(disk)).unwrap()
 }
 
-/// Entries, where the log begins, and the state.
+/// A group's entries, index range and state.
 type Contents = (Vec<Entry>, std::ops::Range<u64>, State);
 
-fn see(log: &GroupLog) -> BTreeMap<u64, Contents> {
+fn contents(log: &GroupLog) -> BTreeMap<u64, Contents> {
     let of = |id: u64| {
         let group = log.group(id).unwrap();
         let indexes = group.indexes().unwrap();
@@ -44,8 +44,8 @@ fn see(log: &GroupLog) -> BTreeMap<u64, Contents> {
     log.groups().into_iter().map(of).collect()
 }
 
-/// A closed log of four segments at least. Groups 1 to 3 have six entries in each, and a field that changed in each; group 1 has
-/// purged the first six.
+/// Builds a closed log of at least four segments. In each, groups 1 to 3 append six entries and
+/// change a field. Group 1 has purged its first six entries.
 fn sample() -> (Files, BTreeMap<u64, Contents>) {
     let mut disk = SimDisk::new();
     let mut seen = BTreeMap::new();
@@ -66,7 +66,7 @@ fn sample() -> (Files, BTreeMap<u64, Contents>) {
             batch.purge(1, Position { index: 5, term: 0 }).unwrap();
             log.commit(batch).unwrap();
         }
-        seen = see(&log);
+        seen = contents(&log);
         log.close().unwrap();
         drop(log);
         disk = disk.kill();
@@ -75,13 +75,13 @@ fn sample() -> (Files, BTreeMap<u64, Contents>) {
 }
 
 /// Corrupts the payload of an entry; returns the file.
-fn spoil(files: &mut Files, group: u64, index: u64) -> String {
+fn corrupt_entry(files: &mut Files, group: u64, index: u64) -> String {
     let view = LogView::open_on(&on(&disk_of(files))).unwrap();
     let mut found = None;
     for segment in view.segments() {
         for head in segment.heads().map(|h| h.unwrap()) {
-            let is_it = |l: seawall::Label| (l.stream, l.sequence) == (group, index) && l.kind < 0xc0;
-            if head.label.is_some_and(is_it) {
+            let is_target = |l: seawall::Label| (l.stream, l.sequence) == (group, index) && l.kind < 0xc0;
+            if head.label.is_some_and(is_target) {
                 let at = 8192 + (head.lsn.get() - segment.first_lsn().get()) as usize;
                 found = Some((segment.file_name().to_owned(), at + 60));
             }
@@ -97,12 +97,12 @@ fn plan(disk: &SimDisk) -> Result<DropPlan, Error> {
 }
 
 #[test]
-fn a_group_that_needs_what_is_damaged_is_dropped_and_no_other() {
+fn drops_only_affected_group() {
     let (mut files, seen) = sample();
-    spoil(&mut files, 2, 7);
-    spoil(&mut files, 2, 8);
-    // Purged since: no group needs it.
-    spoil(&mut files, 1, 3);
+    corrupt_entry(&mut files, 2, 7);
+    corrupt_entry(&mut files, 2, 8);
+    // This entry was purged, so no group needs it.
+    corrupt_entry(&mut files, 1, 3);
     let disk = disk_of(&files);
     let report = verify_on(&on(&disk), &wal(), |_| {}).unwrap();
     assert_eq!((report.verdict(), report.log.problems.len()), (Verdict::Damaged, 3));
@@ -117,31 +117,31 @@ fn a_group_that_needs_what_is_damaged_is_dropped_and_no_other() {
     assert!(files_of(&disk) == files, "making a plan changes nothing");
 
     let done = plan.apply(None).unwrap();
-    let after = see(&open(&disk));
+    let after = contents(&open(&disk));
     assert_eq!(after, seen.into_iter().filter(|(id, _)| *id != 2).collect());
 
     let undo_dir = disk.subdir(done.undo_dir.unwrap().file_name().unwrap().to_str().unwrap()).unwrap();
     undo(&on(&disk), &undo_dir).unwrap();
     let mut back = files_of(&disk);
     back.retain(|name, _| files.contains_key(name));
-    assert!(back == files, "undoing gives back every byte");
+    assert!(back == files, "undo must restore every byte");
 }
 
 #[test]
-fn dead_damage_drops_nothing_and_a_whole_log_has_nothing_to_drop() {
+fn corrupt_dead_record_drops_nothing() {
     let (mut files, seen) = sample();
     assert!(plan(&disk_of(&files)).unwrap().is_empty());
-    spoil(&mut files, 1, 0);
+    corrupt_entry(&mut files, 1, 0);
     let disk = disk_of(&files);
     let plan = plan(&disk).unwrap();
     assert!(plan.is_empty() && plan.problems().len() == 1);
     assert!(plan.apply(None).unwrap().undo_dir.is_none());
     assert!(files_of(&disk) == files);
-    assert_eq!(see(&open(&disk)), seen);
+    assert_eq!(contents(&open(&disk)), seen);
 }
 
 #[test]
-fn what_cannot_be_told_to_be_one_groups_is_refused() {
+fn unattributable_corruption_is_refused() {
     let refused = |files: &Files| match plan(&disk_of(files)) {
         Err(Error::Log(seawall::Error::Repair { problem, .. })) => problem,
         other => panic!("{other:?}"),
@@ -149,11 +149,11 @@ fn what_cannot_be_told_to_be_one_groups_is_refused() {
     let (whole, _) = sample();
     // The newest segment has no footer.
     let mut files = whole.clone();
-    spoil(&mut files, 3, 23);
+    corrupt_entry(&mut files, 3, 23);
     assert_eq!(refused(&files), RepairProblem::NewestSegment);
-    // Without the footer it is unknown what was there.
+    // Without the footer, the corrupt record's group is unknown.
     let mut files = whole.clone();
-    let name = spoil(&mut files, 3, 1);
+    let name = corrupt_entry(&mut files, 3, 1);
     let bytes = files.get_mut(&name).unwrap();
     let footer = bytes.len() - 4096;
     bytes[footer..].fill(0);
@@ -166,9 +166,9 @@ fn what_cannot_be_told_to_be_one_groups_is_refused() {
 }
 
 #[test]
-fn a_plan_is_not_applied_to_a_log_that_changed_since_nor_to_another_owners() {
+fn stale_plan_and_wrong_owner_are_refused() {
     let (mut files, _) = sample();
-    spoil(&mut files, 2, 7);
+    corrupt_entry(&mut files, 2, 7);
     let disk = disk_of(&files);
     let plan = plan(&disk).unwrap();
     let log = open(&disk);

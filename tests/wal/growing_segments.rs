@@ -1,4 +1,5 @@
-//! A log begins small and grows with what is written; a batch of any size that is allowed has room at once.
+//! Segments start small and grow with the write volume. A batch of any allowed size is accepted
+//! right away.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ fn sizes(dir: &Path) -> Vec<u64> {
     files.iter().filter_map(|file| Some(file.metadata().ok()?.len().div_ceil(MIB))).collect()
 }
 
-/// Waits until the segment after the one in use is there.
+/// Waits until the segment sizes, including the preallocated segment, equal `expected`.
 fn until_ready(dir: &Path, expected: &[u64]) {
     let begun = Instant::now();
     while sizes(dir) != expected {
@@ -29,7 +30,7 @@ fn until_ready(dir: &Path, expected: &[u64]) {
 }
 
 #[test]
-fn a_log_with_few_records_is_a_few_mebibytes() {
+fn small_log_uses_little_space() {
     let dir = tempfile::tempdir().unwrap();
     // Each open begins a new segment.
     for run in 0..3 {
@@ -42,7 +43,7 @@ fn a_log_with_few_records_is_a_few_mebibytes() {
 }
 
 #[test]
-fn a_busy_log_that_keeps_little_stays_small() {
+fn busy_log_with_releases_stays_small() {
     let disk = SimDisk::new();
     let wal = Options::new().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     for n in 1..=4000 {
@@ -57,7 +58,7 @@ fn a_busy_log_that_keeps_little_stays_small() {
 }
 
 #[test]
-fn the_first_append_of_a_new_log_waits_for_no_segment() {
+fn first_append_does_not_wait_for_preallocation() {
     for _ in 0..10 {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(dir.path()).unwrap();
@@ -69,7 +70,7 @@ fn the_first_append_of_a_new_log_waits_for_no_segment() {
 }
 
 #[test]
-fn segments_grow_while_much_is_written() {
+fn segments_grow_under_load() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(8 * MIB).open(dir.path()).unwrap();
     for _ in 0..400 {
@@ -79,9 +80,10 @@ fn segments_grow_while_much_is_written() {
     assert!(largest > Some(1) && largest <= Some(8), "{:?}", sizes(dir.path()));
 }
 
-/// The segment that is ready is too small for it, and another one is made. The small one is used for nothing, and removed.
+/// The preallocated segment is too small for the batch, so a larger one is allocated and the unused
+/// one is deleted.
 #[test]
-fn a_large_batch_comes_first() {
+fn large_first_batch() {
     for how in ["append", "try", "task"] {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(dir.path()).unwrap();
@@ -115,9 +117,9 @@ fn a_large_batch_comes_first() {
     }
 }
 
-/// Small batches and ones that the segment at hand is too small for, in turn; after each run, all of them are there.
+/// Mixes small batches with batches that exceed the active segment. Each reopen finds all of them.
 #[test]
-fn batches_of_all_sizes_follow_each_other() {
+fn mixed_batch_sizes() {
     for seed in 0..30_u64 {
         let disk = SimDisk::new();
         let options =
@@ -133,7 +135,8 @@ fn batches_of_all_sizes_follow_each_other() {
                 let mut batch = wal.batch();
                 batch.push(vec![7; len as usize]);
                 if rng.below(3) == 0 {
-                    // Refused when it has its place nearly: it leaves a segment without a block.
+                    // A batch refused just before its LSN is assigned can leave a segment without a
+                    // block.
                     let refuse = || Err(seawall::Error::Closed);
                     assert!(wal.submit_with(&batch, SubmitOptions::new(), refuse, |_| {}).is_err());
                 } else {
@@ -148,9 +151,10 @@ fn batches_of_all_sizes_follow_each_other() {
     }
 }
 
-/// On a disk with room for small segments only, a large batch is refused, and small ones go on.
+/// On a disk with space for small segments only, a large batch is refused and small ones still
+/// succeed.
 #[test]
-fn a_batch_without_room_leaves_room_for_others() {
+fn refused_large_batch_does_not_block_small_ones() {
     for threads in [false, true] {
         let disk = SimDisk::new();
         disk.set_space(Some(6 * MIB));
@@ -167,9 +171,10 @@ fn a_batch_without_room_leaves_room_for_others() {
     }
 }
 
-/// The same on a disk that is full now and then: what was accepted is there, and the log opens.
+/// Mixed batch sizes on a disk that is intermittently full: the log reopens with all accepted
+/// batches.
 #[test]
-fn a_disk_that_is_full_now_and_then_leaves_no_gap() {
+fn intermittently_full_disk_leaves_no_gap() {
     let seeds = std::env::var("SEAWALL_SEEDS").map_or(60, |seeds| seeds.parse().unwrap());
     let mut refused = 0;
     for seed in 0..seeds {

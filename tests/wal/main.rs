@@ -1,4 +1,4 @@
-//! The log and its groups, without raft. Each file says what it shows.
+//! Tests of `Wal` and `GroupLog`, without Raft.
 
 mod backup;
 mod basics;

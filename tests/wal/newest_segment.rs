@@ -1,4 +1,5 @@
-//! W4: whatever happens to the newest file at any moment, nothing acknowledged in it is lost silently.
+//! W4: no corruption of the newest segment file, at any point in time, silently loses acknowledged
+//! data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,10 +17,10 @@ fn open(disk: &SimDisk) -> Result<Wal, Error> {
     options().open_on(Arc::new(disk.clone()))
 }
 
-/// What happens to a file that was taken away, given its bytes.
-type Harm = fn(&SimDisk, &str, Vec<u8>);
+/// Puts back a corrupted version of a removed file, given its original bytes.
+type Corrupt = fn(&SimDisk, &str, Vec<u8>);
 
-const HARMS: &[(&str, Harm)] = &[
+const CORRUPTIONS: &[(&str, Corrupt)] = &[
     ("is gone", |_, _, _| {}),
     ("is empty", |disk, name, _| disk.put(name, [])),
     ("lost its first two pages", |disk, name, mut bytes| {
@@ -42,7 +43,8 @@ const HARMS: &[(&str, Harm)] = &[
     }),
 ];
 
-/// A log that appends and releases, and what was acknowledged before each call.
+/// Appends and releases. Returns the disk, and each acknowledged LSN with the I/O call count at
+/// that time.
 fn run() -> (SimDisk, Vec<(u64, Lsn)>) {
     let disk = SimDisk::new();
     disk.keep_history();
@@ -51,7 +53,7 @@ fn run() -> (SimDisk, Vec<(u64, Lsn)>) {
     for n in 0..40u8 {
         let mut batch = wal.batch();
         batch.push([n; 3000]);
-        // A wait only flushes: the work for the rotation is done later.
+        // Waiting on a ticket only flushes, so the rotation work happens later.
         let lsn = wal.submit(&batch).unwrap().wait().unwrap();
         acknowledged.push((disk.calls(), lsn));
         if n == 20 {
@@ -62,27 +64,27 @@ fn run() -> (SimDisk, Vec<(u64, Lsn)>) {
 }
 
 #[test]
-fn w4_a_newest_file_that_is_gone_blank_or_short_is_noticed_at_every_moment() {
+fn w4_lost_zeroed_or_short_file_is_detected() {
     let (disk, acknowledged) = run();
-    let (mut refused, mut unharmed) = (0, 0);
+    let (mut refused, mut opened) = (0, 0);
     for call in disk.history() {
         let state = disk.before(call).unwrap().kill();
         let held: BTreeSet<Lsn> =
             acknowledged.iter().filter(|(at, _)| *at <= call).map(|(_, lsn)| *lsn).collect();
         let first = open(&state.kill()).map_or(Lsn::MAX, |wal| wal.first_lsn());
         for name in state.files().into_iter().filter(|name| name.ends_with(".seg")) {
-            for (what, harm) in HARMS {
-                let harmed = state.kill();
-                let bytes = harmed.take(&name).unwrap();
+            for (what, corrupt) in CORRUPTIONS {
+                let corrupted = state.kill();
+                let bytes = corrupted.take(&name).unwrap();
                 if bytes.len() < 2 * PAGE {
                     continue;
                 }
-                harm(&harmed, &name, bytes);
-                match open(&harmed) {
+                corrupt(&corrupted, &name, bytes);
+                match open(&corrupted) {
                     Err(Error::Corruption(_)) => refused += 1,
                     Err(e) => panic!("before call {call} {name} {what}: {e}"),
                     Ok(wal) => {
-                        unharmed += 1;
+                        opened += 1;
                         let lost = held.iter().find(|lsn| **lsn >= first && wal.read(**lsn).is_err());
                         assert_eq!(
                             lost,
@@ -95,12 +97,12 @@ fn w4_a_newest_file_that_is_gone_blank_or_short_is_noticed_at_every_moment() {
             }
         }
     }
-    assert!(refused > 1000 && unharmed > 100, "{refused} refused, {unharmed} without harm");
+    assert!(refused > 1000 && opened > 100, "{refused} refused, {opened} without harm");
 }
 
-/// The newest segment's first block was durable when the superblock named the segment as one that has a block.
+/// The superblock records a segment as non-empty only after its first block is durable.
 #[test]
-fn w4_a_first_block_that_the_superblock_knows_of_is_missed() {
+fn w4_lost_first_block_is_detected() {
     let disk = SimDisk::new();
     let wal = open(&disk).unwrap();
     let lsn = wal.append([1; 3000]).unwrap();
@@ -115,11 +117,11 @@ fn w4_a_first_block_that_the_superblock_knows_of_is_missed() {
     assert!(!verify_on(&disk).unwrap().is_ok());
 }
 
-/// The one undecidable case: the newest block entirely zeroed, right after it was acknowledged, in a file that was
-/// filled with zeros. It looks like a place that was never written, under either policy; a marker block ends the
-/// uncertainty.
+/// The one undecidable case: the newest block of a zero-filled file is zeroed right after it was
+/// acknowledged. Under either tail policy it looks like unwritten space. A marker block closes this
+/// window.
 #[test]
-fn a_newest_block_that_is_zeroed_whole_looks_as_if_it_had_never_been() {
+fn zeroed_newest_block_looks_unwritten() {
     let disk = SimDisk::new();
     let wal = open(&disk).unwrap();
     wal.append([1; 3000]).unwrap();

@@ -1,5 +1,4 @@
-//! A program can learn what its log does: all sources of information agree, and an observer that panics leaves no one
-//! waiting.
+//! Observer events and statistics agree, and an observer that panics leaves no caller waiting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +10,7 @@ use seawall::{Batch, Error, Flushed, Observer, Options, Recovery, SegmentId, Wal
 
 /// Records everything.
 #[derive(Default)]
-struct Diary {
+struct Recorder {
     opened: Mutex<Vec<String>>,
     flushed: Mutex<Vec<Flushed>>,
     slow: Mutex<Vec<Duration>>,
@@ -23,7 +22,7 @@ struct Diary {
     closed: AtomicBool,
 }
 
-impl Observer for Diary {
+impl Observer for Recorder {
     fn opened(&self, found: &Recovery) {
         self.opened.lock().push(found.to_string());
     }
@@ -52,7 +51,7 @@ impl Observer for Diary {
         self.errors.lock().push(("background", error.to_string()));
     }
     fn closed(&self) {
-        assert!(!self.closed.swap(true, Ordering::Relaxed), "told twice");
+        assert!(!self.closed.swap(true, Ordering::Relaxed), "reported twice");
     }
 }
 
@@ -67,7 +66,7 @@ fn one(payload: &[u8]) -> Batch {
 }
 
 /// Threads append, wait for tickets, and release, over many segments.
-fn use_it(wal: &Wal) {
+fn run_workload(wal: &Wal) {
     std::thread::scope(|scope| {
         for n in 0..4u8 {
             scope.spawn(move || {
@@ -86,18 +85,18 @@ fn use_it(wal: &Wal) {
 }
 
 #[test]
-fn the_observer_and_the_statistics_agree() {
+fn observer_matches_stats() {
     let dir = tempfile::tempdir().unwrap();
-    let diary = Arc::new(Diary::default());
-    let wal = options().observer(diary.clone()).open(dir.path()).unwrap();
-    assert_eq!(*diary.opened.lock(), ["new log"]);
-    use_it(&wal);
-    assert!(!diary.closed.load(Ordering::Relaxed));
+    let recorder = Arc::new(Recorder::default());
+    let wal = options().observer(recorder.clone()).open(dir.path()).unwrap();
+    assert_eq!(*recorder.opened.lock(), ["new log"]);
+    run_workload(&wal);
+    assert!(!recorder.closed.load(Ordering::Relaxed));
     wal.close().unwrap();
-    assert!(diary.closed.load(Ordering::Relaxed));
+    assert!(recorder.closed.load(Ordering::Relaxed));
     let stats = wal.stats();
 
-    let flushed = diary.flushed.lock();
+    let flushed = recorder.flushed.lock();
     let (markers, blocks): (Vec<&Flushed>, Vec<&Flushed>) = flushed.iter().partition(|f| f.records == 0);
     assert_eq!((blocks.len() as u64, markers.len() as u64), (stats.blocks, stats.markers));
     assert_eq!(flushed.len() as u64, stats.syncs);
@@ -112,25 +111,25 @@ fn the_observer_and_the_statistics_agree() {
     assert!(ends.windows(2).all(|w| w[0].1 <= w[1].0), "blocks overlap: {ends:?}");
     assert_eq!(ends.last().unwrap().1, wal.durable_lsn());
 
-    assert_eq!(diary.slow.lock().len() as u64, stats.slow_syncs);
+    assert_eq!(recorder.slow.lock().len() as u64, stats.slow_syncs);
     assert_eq!(stats.slow_syncs, stats.syncs, "every sync takes zero nanoseconds or longer");
-    assert_eq!(diary.rotated.lock().len() as u64, stats.rotations);
+    assert_eq!(recorder.rotated.lock().len() as u64, stats.rotations);
     assert!(stats.rotations > 2);
-    let prepared = diary.prepared.lock();
+    let prepared = recorder.prepared.lock();
     assert_eq!(prepared.len() as u64, stats.segments_prepared);
     assert_eq!(prepared.iter().filter(|(_, recycled)| *recycled).count() as u64, stats.segments_recycled);
     assert!(stats.segments_recycled > 0);
-    assert_eq!(diary.sealed.lock().len() as u64, stats.segments_sealed);
-    assert_eq!(diary.released.lock().len() as u64, stats.segments_released);
+    assert_eq!(recorder.sealed.lock().len() as u64, stats.segments_sealed);
+    assert_eq!(recorder.released.lock().len() as u64, stats.segments_released);
     assert!(stats.segments_released > 0);
-    assert!(diary.errors.lock().is_empty());
+    assert!(recorder.errors.lock().is_empty());
 }
 
 #[test]
-fn histograms_hold_each_block_once() {
+fn histograms_count_each_block_once() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
-    use_it(&wal);
+    run_workload(&wal);
     let stats = wal.stats();
     for of_blocks in [&stats.block_bytes, &stats.block_records, &stats.commit_times] {
         assert_eq!(of_blocks.count(), stats.blocks);
@@ -145,22 +144,22 @@ fn histograms_hold_each_block_once() {
 }
 
 #[test]
-fn what_an_open_cut_is_told_and_counted() {
+fn truncation_at_open_is_reported() {
     let disk = SimDisk::new();
-    // No marker block meets the failing sync first.
+    // Keep a marker block from hitting the failing sync first.
     let wal = options().idle_marker(Duration::from_secs(3600)).open_on(Arc::new(disk.clone())).unwrap();
     wal.append([1; 100]).unwrap();
     assert_eq!((wal.stats().recoveries, wal.stats().cuts), (0, 0), "a new log recovers nothing");
-    // The power fails between the write and the sync: of the block anything may be there.
+    // The power fails between the write and the sync, so any subset of the block may survive.
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::KeepsDirty)));
     drop(wal.append([2; 9000]));
     let mut torn = false;
     for seed in 0..50 {
-        let diary = Arc::new(Diary::default());
+        let recorder = Arc::new(Recorder::default());
         let crashed = Arc::new(disk.crash(CrashStyle::Chaos(seed)));
-        let wal = options().observer(diary.clone()).open_on(crashed).unwrap();
+        let wal = options().observer(recorder.clone()).open_on(crashed).unwrap();
         let (stats, found) = (wal.stats(), wal.recovery().clone());
-        assert_eq!(*diary.opened.lock(), [found.to_string()]);
+        assert_eq!(*recorder.opened.lock(), [found.to_string()]);
         assert_eq!(stats.recoveries, u64::from(!found.clean));
         assert_eq!(stats.cuts, found.cut.len() as u64);
         assert_eq!(stats.cut_bytes, found.cut.iter().map(|c| c.bytes).sum::<u64>());
@@ -170,26 +169,26 @@ fn what_an_open_cut_is_told_and_counted() {
 }
 
 #[test]
-fn failures_are_told_where_they_happen() {
+fn failures_are_reported() {
     let disk = SimDisk::new();
-    let diary = Arc::new(Diary::default());
-    let wal = options().observer(diary.clone()).threads(false).open_on(Arc::new(disk.clone())).unwrap();
+    let recorder = Arc::new(Recorder::default());
+    let wal = options().observer(recorder.clone()).threads(false).open_on(Arc::new(disk.clone())).unwrap();
     wal.append([0; 100]).unwrap();
     disk.set_space(Some(0));
     let full = (0..200).find_map(|_| wal.append([0; 3000]).err()).unwrap();
     assert!(full.is_full());
-    let told = std::mem::take(&mut *diary.errors.lock());
-    assert_eq!(told.len() as u64, wal.stats().background_errors);
-    assert!(told.iter().all(|(what, _)| *what == "background") && !told.is_empty(), "{told:?}");
+    let reported = std::mem::take(&mut *recorder.errors.lock());
+    assert_eq!(reported.len() as u64, wal.stats().background_errors);
+    assert!(reported.iter().all(|(what, _)| *what == "background") && !reported.is_empty(), "{reported:?}");
 
     disk.set_space(None);
     wal.append([0; 3000]).unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::DropsPages)));
     wal.append([0; 100]).unwrap_err();
     wal.append([0; 100]).unwrap_err();
-    let told = diary.errors.lock();
-    let poisoned: Vec<_> = told.iter().filter(|(what, _)| *what == "poisoned").collect();
-    assert_eq!(poisoned.len(), 1, "told once: {told:?}");
+    let reported = recorder.errors.lock();
+    let poisoned: Vec<_> = reported.iter().filter(|(what, _)| *what == "poisoned").collect();
+    assert_eq!(poisoned.len(), 1, "expected one report: {reported:?}");
     assert!(poisoned[0].1.contains("fdatasync"), "{poisoned:?}");
 }
 
@@ -198,7 +197,7 @@ fn failures_are_told_where_they_happen() {
 struct Panics {
     armed: AtomicBool,
     poisoned: AtomicUsize,
-    /// On the thread with this name, or on any thread other than the log's own.
+    /// The name of the thread to panic on. `None` means any thread that is not the log's.
     on: Option<&'static str>,
 }
 
@@ -235,21 +234,21 @@ fn panicking(on: Option<&'static str>, options: Options) -> (tempfile::TempDir, 
     (dir, observer, wal)
 }
 
-/// What `f` returns, unless it hangs.
-fn in_time<T: Send + 'static>(f: impl FnOnce() -> T + Send + 'static) -> T {
+/// Returns the result of `f`, and panics if it hangs.
+fn with_timeout<T: Send + 'static>(f: impl FnOnce() -> T + Send + 'static) -> T {
     let (send, receive) = std::sync::mpsc::channel();
     std::thread::spawn(move || send.send(f()));
     receive.recv_timeout(Duration::from_secs(20)).unwrap()
 }
 
 #[test]
-fn a_panic_in_a_call_of_the_program_harms_nobody_else() {
+fn panic_on_caller_thread_spares_other_callers() {
     let (dir, observer, wal) = panicking(None, options());
     let append = || std::thread::scope(|scope| scope.spawn(|| wal.append(b"durable all the same")).join());
     // Occasionally the log's own thread flushes, and then nothing panics.
     let appended = (1..=100).find(|_| append().is_err()).unwrap();
     observer.armed.store(false, Ordering::Relaxed);
-    in_time(move || {
+    with_timeout(move || {
         wal.append(b"after").unwrap();
         wal.close().unwrap();
     });
@@ -261,12 +260,13 @@ fn a_panic_in_a_call_of_the_program_harms_nobody_else() {
 }
 
 #[test]
-fn a_panic_on_the_log_s_own_thread_is_an_error_for_all_who_wait() {
+fn panic_on_background_thread_poisons_log() {
     for thread in ["seawall-commit", "seawall-manager"] {
         let (_dir, observer, wal) = panicking(Some(thread), options());
         let log = wal.clone();
-        // No caller waits, so the thread flushes; and segments are used up, so the next one is requested.
-        let error = in_time(move || (0..).find_map(|_| log.submit(one(&[0; 8000])).err())).unwrap();
+        // No caller waits, so the commit thread flushes. Segments fill up, so the segment manager
+        // preallocates.
+        let error = with_timeout(move || (0..).find_map(|_| log.submit(one(&[0; 8000])).err())).unwrap();
         assert!(matches!(&error, Error::Poisoned { .. }), "{error}");
         assert!(error.to_string().contains(thread), "{error}");
         assert!(matches!(wal.append(b"x"), Err(Error::Poisoned { .. })));
@@ -276,7 +276,7 @@ fn a_panic_on_the_log_s_own_thread_is_an_error_for_all_who_wait() {
 }
 
 #[test]
-fn a_panic_while_closing_comes_out_of_close_and_the_log_is_closed() {
+fn panic_during_close_propagates_and_closes() {
     let (dir, observer, wal) = panicking(None, options().threads(false));
     drop(wal.submit(one(b"staged")).unwrap());
     let closed = std::thread::scope(|scope| scope.spawn(|| wal.close().is_ok()).join());
@@ -288,27 +288,27 @@ fn a_panic_while_closing_comes_out_of_close_and_the_log_is_closed() {
 
 /// An observer may query the log.
 #[test]
-fn an_observer_may_look_at_the_log() {
+fn observer_may_query_log() {
     #[derive(Default)]
-    struct Looks {
+    struct Querying {
         wal: Mutex<Option<Wal>>,
-        looked: AtomicBool,
+        queried: AtomicBool,
     }
-    impl Observer for Looks {
+    impl Observer for Querying {
         fn flushed(&self, flushed: &Flushed) {
             if let Some(wal) = &*self.wal.lock() {
                 assert!(wal.durable_lsn() >= flushed.end);
                 assert!(wal.stats().blocks > 0);
-                self.looked.store(true, Ordering::Relaxed);
+                self.queried.store(true, Ordering::Relaxed);
             }
         }
     }
     let dir = tempfile::tempdir().unwrap();
-    let looks = Arc::new(Looks::default());
-    let wal = options().observer(looks.clone()).open(dir.path()).unwrap();
-    *looks.wal.lock() = Some(wal.clone());
-    use_it(&wal);
-    assert!(looks.looked.load(Ordering::Relaxed));
-    *looks.wal.lock() = None;
+    let observer_impl = Arc::new(Querying::default());
+    let wal = options().observer(observer_impl.clone()).open(dir.path()).unwrap();
+    *observer_impl.wal.lock() = Some(wal.clone());
+    run_workload(&wal);
+    assert!(observer_impl.queried.load(Ordering::Relaxed));
+    *observer_impl.wal.lock() = None;
     wal.close().unwrap();
 }

@@ -1,18 +1,18 @@
-//! Bytes that the log handed out never change, whatever happens to the file they came from.
+//! Buffers returned by the log never change, even if their file is recycled or deleted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seawall::{Options, Result, SegmentId, SegmentReader, Summarizer, Summary, Wal};
 
-/// Summaries that tell their segment.
-struct Telling;
+/// A summarizer whose summaries encode the segment id.
+struct IdSummarizer;
 
 fn body_of(id: SegmentId) -> Vec<u8> {
     id.get().to_le_bytes().repeat(4096)
 }
 
-impl Summarizer for Telling {
+impl Summarizer for IdSummarizer {
     fn summarize(&self, segment: &SegmentReader, _: u64) -> Result<Summary> {
         Ok(Summary { head: b"head".to_vec().into(), body: body_of(segment.id()).into() })
     }
@@ -36,11 +36,11 @@ fn await_footers(wal: &Wal) {
 }
 
 #[test]
-fn a_summary_outlives_the_segment_and_the_next_lives_of_its_file() {
+fn summary_survives_recycling() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new().segment_size(32 << 10).spare_segments(2);
     let disk = options.disk(dir.path()).unwrap();
-    let wal = options.open_with_summarizer(disk, Arc::new(Telling)).unwrap();
+    let wal = options.open_with_summarizer(disk, Arc::new(IdSummarizer)).unwrap();
     let mut held = Vec::new();
     for _ in 0..20 {
         fill(&wal, 6);
@@ -64,7 +64,7 @@ fn a_summary_outlives_the_segment_and_the_next_lives_of_its_file() {
 
 #[test]
 #[cfg_attr(windows, ignore = "files are not mapped on Windows, so that a record holds no space")]
-fn space_that_held_records_keep_is_counted_and_named() {
+fn space_pinned_by_buffers_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).spare_segments(0).open(dir.path()).unwrap();
     fill(&wal, 9);

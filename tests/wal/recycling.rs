@@ -1,6 +1,5 @@
-//! Recycled files: only the configured number is kept, a crash anywhere leaves neither an orphan nor a leak, and no
-//! byte of an earlier generation is ever read, although all blocks have the same size and lie where others were
-//! before.
+//! Segment recycling: at most the configured number of files is kept, a crash leaks no file, and
+//! stale blocks are never read, even though they have the same size and offsets as new ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +40,8 @@ fn numbers(wal: &Wal) -> Vec<u64> {
     held
 }
 
-/// Appends from `from` to `to`, keeping the newest ten or so.
-fn go_on(wal: &Wal, from: u64, to: u64) {
+/// Appends records `from..to`, releasing all but the newest ten or so.
+fn append_and_release(wal: &Wal, from: u64, to: u64) {
     let mut recent = std::collections::VecDeque::new();
     for n in from..to {
         recent.push_back(wal.append(payload(n)).unwrap());
@@ -60,24 +59,24 @@ fn segment_files(disk: &SimDisk) -> usize {
 }
 
 #[test]
-fn no_more_files_are_kept_than_the_options_say() {
+fn spare_count_is_bounded() {
     let disk = SimDisk::new();
     let wal = open(&disk);
     let mut most = 0;
     for round in 0..20 {
-        go_on(&wal, round * 20, round * 20 + 20);
+        append_and_release(&wal, round * 20, round * 20 + 20);
         let stats = wal.stats();
         most = most.max(stats.spare_segments);
         assert!(stats.spare_segments <= SPARES as u64);
-        // The log's own, the spares, and the one that is ready.
+        // Live segments, spares, and the preallocated segment.
         assert!(segment_files(&disk) as u64 <= stats.segments + stats.spare_segments + 1);
     }
     assert!(most > 0 && wal.stats().segments_recycled > 10, "{:?}", wal.stats());
 }
 
-/// Files kept for speed must not be why a snapshot or another program's file finds no room.
+/// Spare files must not use space that a snapshot or another application needs.
 #[test]
-fn on_a_tight_disk_the_room_of_released_files_is_left_to_others() {
+fn fewer_spares_on_nearly_full_disk() {
     const SEGMENT: u64 = 24 << 10;
     let spares_with = |space: Option<u64>| {
         let disk = SimDisk::new();
@@ -94,19 +93,19 @@ fn on_a_tight_disk_the_room_of_released_files_is_left_to_others() {
         wal.stats().spare_segments
     };
     assert!(spares_with(None) > 6);
-    // The log itself takes about 57 segments' room at most.
+    // The log itself peaks at about 57 segments.
     assert_eq!(spares_with(Some(72 * SEGMENT)), 4);
     assert_eq!(spares_with(Some(60 * SEGMENT)), 2);
 }
 
 #[test]
-fn a_crash_at_any_call_leaves_no_orphan_and_brings_no_stale_byte_back() {
+fn crash_leaks_no_file_and_exposes_no_stale_data() {
     let disk = SimDisk::new();
     let wal = open(&disk);
-    go_on(&wal, 0, 40);
+    append_and_release(&wal, 0, 40);
     assert!(wal.stats().segments_recycled > 2);
     disk.keep_history();
-    go_on(&wal, 40, 60);
+    append_and_release(&wal, 40, 60);
     let (mut states, mut cut) = (0, 0);
     for call in disk.history() {
         let Some(before) = disk.before(call) else { continue };
@@ -115,12 +114,12 @@ fn a_crash_at_any_call_leaves_no_orphan_and_brings_no_stale_byte_back() {
             let left = before.crash(style.unwrap_or(CrashStyle::Chaos(call * 16 + seed as u64)));
             let after = open(&left);
             let held = numbers(&after);
-            // Released up to ten before the newest, a segment at a time.
+            // All but the newest ten records were released, in whole segments.
             assert!(held.len() >= 10 && held[0] <= 49, "call {call}: {held:?}");
             states += 1;
             cut += u64::from(!after.recovery().cut.is_empty());
             let next = held.last().unwrap() + 1;
-            go_on(&after, next, next + 30);
+            append_and_release(&after, next, next + 30);
             assert_eq!(numbers(&after).last(), Some(&(next + 29)));
             let stats = after.stats();
             let files = segment_files(&left) as u64;

@@ -1,5 +1,6 @@
-//! A repair gives up only what is damaged and what follows it; it says so first and can be undone bit for bit; and a
-//! crash at any of its calls leaves the old log, the new one, or something that an undo turns into the old one.
+//! A repair discards only the corrupt data and the data after it, reports the loss first, and can
+//! be undone bit for bit. A crash during a repair leaves the old log, the new log, or a state from
+//! which an undo restores the old log.
 
 use std::sync::Arc;
 
@@ -81,7 +82,7 @@ fn undo_first(disk: &SimDisk) -> Result<(), Error> {
     undo(&disk, &disk.subdir("repair-1").unwrap()).map(|_| ())
 }
 
-/// After a cut: exactly what is before `cut`, and it can be written to.
+/// Checks that the log holds exactly the records before `cut` and accepts appends.
 fn check_cut(disk: &SimDisk, records: &Records, cut: Lsn) {
     let before: Records = records.iter().filter(|(lsn, _)| *lsn < cut).cloned().collect();
     assert!(verify_on(&on(disk)).unwrap().is_ok());
@@ -97,9 +98,10 @@ fn check_cut(disk: &SimDisk, records: &Records, cut: Lsn) {
     assert!(verify_on(&on(disk)).unwrap().is_ok());
 }
 
-/// Damages a log in one place in each of many ways; everything refused can be cut, used further, and restored.
+/// Corrupts a log at one random place. Each refused log can be truncated, appended to, and
+/// restored.
 #[test]
-fn a_cut_keeps_what_is_before_the_damage_and_can_be_undone() {
+fn cut_keeps_prefix_and_can_be_undone() {
     let (files, records) = build();
     let mut rng = Rng::new(1);
     let (mut cuts, mut lost, mut footers) = (0, 0, 0);
@@ -151,20 +153,20 @@ fn a_cut_keeps_what_is_before_the_damage_and_can_be_undone() {
         check_cut(&disk, &records, loss.lsns.start);
         undo_first(&disk).unwrap();
         let (mut back, mut was) = (own(&disk), own(&disk_of(&damaged)));
-        // The reserve holds nothing.
+        // The reserve file holds no data.
         for files in [&mut back, &mut was] {
             files.remove("reserve");
         }
-        assert!(back == was, "undo does not give back what was there: {:?} {:?}", back.keys(), was.keys());
+        assert!(back == was, "undo did not restore the files: {:?} {:?}", back.keys(), was.keys());
     }
     assert!(cuts > 60 && lost > 60, "{cuts} {lost} {footers}");
 }
 
-/// Every way in which the other tests damage a log: truncated, overwritten, moved, rolled back. A refused log is cut
-/// to what precedes the damage, or there is a reason why not. Only a sample: verifying waits a little each time it
-/// finds something.
+/// Applies the corruption sweep's cases: truncation, overwrites, moves and rollbacks. Each refused
+/// log is cut before the corruption, or the plan says why it cannot be. Only a sample runs, because
+/// verification pauses at each finding.
 #[test]
-fn every_way_of_damage_can_be_cut_or_is_said_not_to_be() {
+fn any_corruption_is_cut_or_refused() {
     let (mut cut, mut nothing, mut superblock) = (0, 0, 0);
     for left in [Left::Closed, Left::Killed] {
         let sample = Sample::new(left);
@@ -195,12 +197,13 @@ fn every_way_of_damage_can_be_cut_or_is_said_not_to_be() {
     assert!(cut > 20 && nothing > 2 && superblock > 0, "{cut} {nothing} {superblock}");
 }
 
-/// A log with damage in the second to last ended segment, which has no footer: refused.
+/// Builds a log that fails to open: its second newest segment has a corrupt block and no valid
+/// footer.
 fn refused() -> (Files, Records, Lsn) {
     let (mut files, records) = build();
     let name = members(&files).into_iter().nth_back(1).unwrap();
     let bytes = files.get_mut(&name).unwrap();
-    // The second block; and the footer, so that an open must read the blocks.
+    // Corrupt the second block, and the footer so that an open must scan the blocks.
     let footer = (8192..bytes.len()).step_by(512).find(|at| bytes[at + 4..at + 8] == *b"SWFT");
     footer.into_iter().for_each(|at| bytes[at] ^= 1);
     let second = (8192 + 512..bytes.len()).step_by(512).find(|at| bytes[at + 4..at + 6] == *b"SB").unwrap();
@@ -212,7 +215,7 @@ fn refused() -> (Files, Records, Lsn) {
 }
 
 #[test]
-fn a_crash_at_any_call_leaves_the_old_log_the_new_one_or_one_that_can_be_undone() {
+fn crash_during_repair_is_recoverable() {
     let (files, records, cut) = refused();
     let disk = disk_of(&files);
     disk.keep_history();
@@ -247,7 +250,7 @@ fn a_crash_at_any_call_leaves_the_old_log_the_new_one_or_one_that_can_be_undone(
 }
 
 #[test]
-fn an_interrupted_undo_is_finished_by_undoing_again() {
+fn interrupted_undo_can_be_rerun() {
     let (files, ..) = refused();
     let before = own(&disk_of(&files));
     let disk = disk_of(&files);
@@ -277,7 +280,7 @@ fn an_interrupted_undo_is_finished_by_undoing_again() {
     assert!(again > 10, "{again}");
 }
 
-/// Damages the body of a footer, which an open does not read.
+/// Corrupts a footer in a way that an open does not notice.
 fn with_a_bad_footer() -> (Files, Records, String) {
     let (mut files, records) = build();
     let footer_at =
@@ -285,7 +288,7 @@ fn with_a_bad_footer() -> (Files, Records, String) {
     let name = members(&files).into_iter().find(|n| footer_at(&files[n]).is_some()).unwrap();
     let bytes = files.get_mut(&name).unwrap();
     let at = footer_at(bytes).unwrap();
-    // A plain log's summary is empty; only the footer's counts can disagree. Its checksum is adapted.
+    // A plain log's summary is empty, so change the footer's counts and fix up its checksum.
     bytes[at + 48] ^= 1;
     let before = seawall::format::crc32(&files[&name][at + 4..at + 72]);
     let bytes = files.get_mut(&name).unwrap();
@@ -298,7 +301,7 @@ fn with_a_bad_footer() -> (Files, Records, String) {
 }
 
 #[test]
-fn a_damaged_footer_is_taken_away_and_written_anew() {
+fn corrupt_footer_is_rebuilt() {
     for choice in [Choice::RebuildFooters, Choice::Cut] {
         let (files, records, name) = with_a_bad_footer();
         let disk = disk_of(&files);
@@ -321,7 +324,7 @@ fn a_damaged_footer_is_taken_away_and_written_anew() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said_and_changes_nothing() {
+fn refused_repair_changes_nothing() {
     let (files, ..) = refused();
     let disk = disk_of(&files);
     let problem = |e: Error| match e {
@@ -330,16 +333,16 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
     };
     // Nothing to undo.
     assert_eq!(problem(undo_first(&disk).unwrap_err()), RepairProblem::NoManifest);
-    // A directory that is in use.
+    // The undo directory is not empty.
     let plan = Plan::of(&on(&disk), Choice::Cut).unwrap();
     assert_eq!(problem(plan.apply(Some(&on(&disk))).unwrap_err()), RepairProblem::UndoDirInUse);
-    // A writer; a refused log has none, but a tool may hold its lock.
+    // The log is locked. A corrupt log has no writer, but a tool may hold the lock.
     let lock = disk.lock("lock").unwrap();
     let e = plan.apply(None).unwrap_err();
     assert!(matches!(e, Error::Locked { .. }), "{e}");
     assert!(matches!(undo_first(&disk).unwrap_err(), Error::Locked { .. }));
     drop(lock);
-    // A log that changed in between.
+    // The log changed after the plan was made.
     let name = members(&files).pop().unwrap();
     let bytes = disk.take(&name).unwrap();
     assert_eq!(problem(plan.apply(None).unwrap_err()), RepairProblem::Changed);
@@ -364,13 +367,14 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
     assert!(own(&disk) == after);
 }
 
-/// Ended segments are not copied; once the repaired log has released one, the earlier state cannot be restored.
+/// A repair does not copy sealed segments, so it cannot be undone once the repaired log has
+/// released one.
 #[test]
-fn an_undo_that_would_not_give_the_log_back_is_refused() {
+fn undo_after_release_is_refused() {
     let (files, records, _) = refused();
     let disk = disk_of(&files);
     repair(&disk, Choice::Cut).unwrap();
-    // A released file that is kept unchanged would still be there for the undo.
+    // Disable spares: a released file that is kept unchanged would still allow the undo.
     let wal = open(&options().spare_segments(0), &disk).unwrap();
     (0..40).for_each(|n| append(&wal, n, &mut Records::new()));
     assert!(records[0].0 < wal.durable_lsn());
@@ -383,7 +387,7 @@ fn an_undo_that_would_not_give_the_log_back_is_refused() {
     }
 }
 
-const ANEW: Choice = Choice::RebuildSuperblock { owner: None, oldest: None };
+const REBUILD: Choice = Choice::RebuildSuperblock { owner: None, oldest: None };
 
 /// The ways to lose a superblock.
 fn without_superblock(files: &Files) -> Vec<Files> {
@@ -398,13 +402,14 @@ fn without_superblock(files: &Files) -> Vec<Files> {
     vec![with(None), with(Some(vec![0; 8192])), with(Some(vec![0x5a; 8192])), with(Some(Vec::new()))]
 }
 
-/// All read-only commands report the same for a log without its superblock, and one choice repairs it.
+/// All read-only operations report a lost superblock alike, and only `RebuildSuperblock` repairs
+/// it.
 #[test]
-fn a_superblock_is_made_anew_from_the_segments() {
+fn superblock_is_rebuilt_from_segments() {
     let (files, records) = build();
     for damaged in without_superblock(&files) {
         let disk = disk_of(&damaged);
-        let Err(Error::Corruption(c)) = open(&options(), &disk) else { panic!("it opens") };
+        let Err(Error::Corruption(c)) = open(&options(), &disk) else { panic!("the open must fail") };
         assert!(c.reason == CorruptionReason::Superblock && c.file.ends_with("superblock"), "{c}");
         let report = verify_on(&on(&disk)).unwrap();
         assert_eq!((report.verdict(), report.problems.len()), (Verdict::Damaged, 1), "{report}");
@@ -414,7 +419,7 @@ fn a_superblock_is_made_anew_from_the_segments() {
             let refused = Plan::of(&on(&disk), choice).unwrap_err();
             assert_eq!(refused.to_string(), c.to_string());
         }
-        let plan = Plan::of(&on(&disk), ANEW).unwrap();
+        let plan = Plan::of(&on(&disk), REBUILD).unwrap();
         assert!(plan.problems_left().is_empty() && plan.loss().is_none());
         assert_eq!(own(&disk), own(&disk_of(&damaged)), "a plan changes nothing");
         let new = plan.superblock().unwrap();
@@ -423,7 +428,7 @@ fn a_superblock_is_made_anew_from_the_segments() {
         assert!(verify_on(&on(&disk)).unwrap().is_ok());
         let wal = open(&options(), &disk).unwrap();
         let all = found(&wal);
-        // What was released and not removed yet comes back before the rest.
+        // Segments that were released but not yet deleted reappear at the start of the log.
         assert!(all.ends_with(&records), "{} of {}", all.len(), records.len());
         wal.append(b"continues").unwrap();
         drop(wal);
@@ -436,21 +441,21 @@ fn a_superblock_is_made_anew_from_the_segments() {
     }
     // An intact superblock is left alone.
     let disk = disk_of(&files);
-    assert!(Plan::of(&on(&disk), ANEW).unwrap().is_empty());
+    assert!(Plan::of(&on(&disk), REBUILD).unwrap().is_empty());
 }
 
-/// What an older superblock knew and the segments do not reveal is not guessed.
+/// The rebuild does not guess facts that only the lost superblock recorded.
 #[test]
-fn a_superblock_is_not_made_of_a_chain_with_a_gap() {
+fn superblock_rebuild_refuses_gap() {
     let (mut files, records) = build();
     files.remove("superblock");
     let names = segments(&files);
     let id = |name: &String| parse_file_name(name).unwrap().0;
-    // One in the middle is gone: was it released?
+    // A segment in the middle is missing. It may have been released or lost.
     let gone = names[1].clone();
     files.remove(&gone);
     let disk = disk_of(&files);
-    match Plan::of(&on(&disk), ANEW).unwrap_err() {
+    match Plan::of(&on(&disk), REBUILD).unwrap_err() {
         Error::Repair { path, problem } => {
             assert_eq!(problem, RepairProblem::OlderSegments);
             assert!(path.ends_with(&names[0]), "{}", path.display());
@@ -458,7 +463,7 @@ fn a_superblock_is_not_made_of_a_chain_with_a_gap() {
         e => panic!("{e}"),
     }
     assert_eq!(own(&disk), own(&disk_of(&files)));
-    // An operator who knows can say so.
+    // The operator can specify the oldest segment.
     let oldest = id(&names[2]);
     let plan =
         Plan::of(&on(&disk), Choice::RebuildSuperblock { owner: Some(7), oldest: Some(oldest) }).unwrap();
@@ -468,24 +473,26 @@ fn a_superblock_is_not_made_of_a_chain_with_a_gap() {
     let wal = open(&options(), &disk).unwrap();
     assert_eq!((wal.owner(), records.ends_with(&found(&wal))), (Some(7), true));
 
-    // A first page or a header in the middle, and a chosen oldest segment that does not exist.
+    // Corrupt the first page or the header of a middle segment. The last case names an oldest
+    // segment that does not exist.
     let (mut files, _) = build();
     files.remove("superblock");
     for at in [40, 4096 + 40] {
         let mut damaged = files.clone();
         damaged.get_mut(&names[1]).unwrap()[at] ^= 1;
-        let Err(Error::Repair { problem, .. }) = Plan::of(&on(&disk_of(&damaged)), ANEW) else {
+        let Err(Error::Repair { problem, .. }) = Plan::of(&on(&disk_of(&damaged)), REBUILD) else {
             panic!("{at}")
         };
         assert_eq!(problem, RepairProblem::UnknownBefore);
         assert_eq!(verify_on(&on(&disk_of(&damaged))).unwrap().problems.len(), 2);
     }
-    // The newest segment's header is not needed for that; its damage is reported, as an open will do.
+    // The rebuild does not need the newest segment's header. The plan reports that corruption, and
+    // the open still refuses it.
     let mut damaged = files.clone();
     let newest = names.iter().rfind(|name| files[*name][4096..4100] != [0; 4]).unwrap();
     damaged.get_mut(newest).unwrap()[4096 + 40] ^= 1;
     let disk = disk_of(&damaged);
-    let plan = Plan::of(&on(&disk), ANEW).unwrap();
+    let plan = Plan::of(&on(&disk), REBUILD).unwrap();
     assert!(!plan.problems_left().is_empty());
     plan.apply(None).unwrap();
     assert!(is_refused(&disk));
@@ -493,28 +500,28 @@ fn a_superblock_is_not_made_of_a_chain_with_a_gap() {
     assert!(matches!(Plan::of(&on(&disk_of(&files)), wrong), Err(Error::Repair { .. })));
 }
 
-/// A crash at any call leaves the log refused as before, or with its superblock; running it again completes it. A third of the calls has all
-/// kinds of them.
+/// After a crash the log is either refused as before or has its superblock, and rerunning the
+/// repair completes it. Every third call is enough to cover all kinds of call.
 #[test]
-fn a_superblock_that_was_half_made_is_made_again() {
+fn interrupted_superblock_rebuild_can_be_rerun() {
     let (files, records) = build();
     let damaged = without_superblock(&files).swap_remove(2);
     let whole = disk_of(&damaged);
-    let plan = Plan::of(&on(&whole), ANEW).unwrap();
+    let plan = Plan::of(&on(&whole), REBUILD).unwrap();
     whole.plan(FaultPlan::none());
     plan.apply(None).unwrap();
     let calls = whole.calls();
     let (mut refused, mut made) = (0, 0);
     for call in (0..calls).step_by(3).chain(calls - 2..calls) {
         let disk = disk_of(&damaged);
-        let plan = Plan::of(&on(&disk), ANEW).unwrap();
+        let plan = Plan::of(&on(&disk), REBUILD).unwrap();
         disk.plan(FaultPlan::none().with(Trigger::At(call), Fault::PowerOff));
         drop(plan.apply(None));
         let disk = disk.crash(CrashStyle::LoseAll);
         match is_refused(&disk) {
             true => {
                 refused += 1;
-                repair(&disk, ANEW).unwrap_or_else(|e| panic!("call {call}: {e}"));
+                repair(&disk, REBUILD).unwrap_or_else(|e| panic!("call {call}: {e}"));
             }
             false => made += 1,
         }
@@ -525,13 +532,13 @@ fn a_superblock_that_was_half_made_is_made_again() {
 
 /// Foreign files stay where they are, whatever their names and places.
 #[test]
-fn an_undo_leaves_the_files_of_others_alone() {
+fn undo_keeps_foreign_files() {
     let (files, _) = build();
     let mut damaged = files.clone();
     damaged.remove("superblock");
     let disk = disk_of(&damaged);
     disk.put("snapshots/theirs.snap", b"kept by the layer above");
-    let plan = || Plan::of(&on(&disk), ANEW).unwrap().with_directory("snapshots", ".snap");
+    let plan = || Plan::of(&on(&disk), REBUILD).unwrap().with_directory("snapshots", ".snap");
     plan().apply(None).unwrap();
     let segment = seawall::format::segment::file_name(SegmentId::new(77), seawall::Lsn::new(1 << 40));
     let foreign = [segment.as_str(), "notes.tmp", "snapshots/notes.txt", "snapshots/notes.tmp"];

@@ -1,4 +1,5 @@
-//! Statistics and reports as `serde` writes them: names of fields, and the forms of what has none of its own.
+//! The `serde` output of statistics and reports: field names, and the encoding of durations, ids
+//! and paths.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ fn log(dir: &std::path::Path) -> Wal {
 }
 
 #[test]
-fn statistics_are_numbers_and_times_are_nanoseconds() {
+fn stats_and_health() {
     let dir = tempfile::tempdir().unwrap();
     let wal = log(dir.path());
     let stats = wal.stats();
@@ -42,7 +43,7 @@ fn statistics_are_numbers_and_times_are_nanoseconds() {
 }
 
 #[test]
-fn reports_name_the_damage() {
+fn verify_report() {
     let dir = tempfile::tempdir().unwrap();
     let wal = log(dir.path());
     wal.close().unwrap();

@@ -1,5 +1,5 @@
-//! Several users of one log: each keeps its own index in log order, holds what it needs, and leaves the records of
-//! the others alone.
+//! Several layers share one log. Each keeps its own index in log order, holds the records that it
+//! needs, and leaves the other layers' records alone.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ impl From<Error> for Refused {
 }
 
 #[test]
-fn an_index_changes_in_the_order_of_the_log() {
+fn index_updates_follow_log_order() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     let index: Arc<Mutex<Vec<(Lsn, u64)>>> = Arc::default();
@@ -60,10 +60,10 @@ fn an_index_changes_in_the_order_of_the_log() {
     assert_eq!(*index.lock().unwrap(), read);
 }
 
-/// A batch refused as the first one of a block, or of a segment, leaves no block without records: an open would take
-/// it for damage.
+/// Refusing the first batch of a block or segment must not leave an empty block, which an open
+/// would treat as corruption.
 #[test]
-fn what_is_not_admitted_leaves_the_log_whole() {
+fn refused_batch_leaves_no_empty_block() {
     let refuse = |wal: &Wal| {
         let mut batch = Batch::new();
         batch.push([7; 3000]);
@@ -94,10 +94,10 @@ fn what_is_not_admitted_leaves_the_log_whole() {
     }
 }
 
-/// The same with concurrent writers: the refused batch may come first in a block that another thread is about to
-/// flush.
+/// The same with concurrent writers: the refused batch may come first in a block that another
+/// thread is about to flush.
 #[test]
-fn what_is_not_admitted_beside_writers_leaves_the_log_whole() {
+fn refused_batch_with_concurrent_writers() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     std::thread::scope(|scope| {
@@ -122,13 +122,18 @@ fn what_is_not_admitted_beside_writers_leaves_the_log_whole() {
 }
 
 #[test]
-fn what_is_not_admitted_was_never_there() {
+fn refused_batch_leaves_no_record() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     let mut batch = Batch::new();
     batch.push(b"refused");
     let refused = wal
-        .submit_with(&batch, SubmitOptions::new(), || Err(Refused::Stale), |_| panic!("it has no place"))
+        .submit_with(
+            &batch,
+            SubmitOptions::new(),
+            || Err(Refused::Stale),
+            |_| panic!("a refused batch was assigned an LSN"),
+        )
         .unwrap_err();
     assert_eq!(refused, Refused::Stale);
     wal.append(b"next").unwrap();
@@ -136,7 +141,7 @@ fn what_is_not_admitted_was_never_there() {
 
     wal.close().unwrap();
     let closed = wal.submit_with(&batch, SubmitOptions::new(), || Err(Refused::Stale), |_| {}).unwrap_err();
-    assert!(matches!(closed, Refused::Log(_)), "the log has the first word: {closed:?}");
+    assert!(matches!(closed, Refused::Log(_)), "the log's own error takes precedence: {closed:?}");
 }
 
 fn lazily(wal: &Wal, payload: &[u8]) -> seawall::Ticket {
@@ -147,29 +152,29 @@ fn lazily(wal: &Wal, payload: &[u8]) -> seawall::Ticket {
 }
 
 #[test]
-fn what_needs_no_sync_of_its_own_shares_the_next_one() {
+fn deferred_flush_shares_next_sync() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
     let before = wal.stats().syncs;
     let tickets: Vec<_> = (0..50).map(|n: u8| lazily(&wal, &[n])).collect();
     std::thread::sleep(Duration::from_millis(30));
-    assert!(tickets.iter().all(|ticket| !ticket.is_durable()), "somebody made it durable by itself");
+    assert!(tickets.iter().all(|ticket| !ticket.is_durable()), "a deferred batch triggered a sync");
     assert_eq!(wal.stats().syncs, before);
     wal.append(b"one that does").unwrap();
     assert!(tickets.iter().all(seawall::Ticket::is_durable));
     assert_eq!(wal.stats().syncs, before + 1);
 
-    // Who wants it durable gets it: by waiting,
+    // Waiting on the ticket triggers the flush.
     lazily(&wal, b"waited for").wait().unwrap();
-    // by awaiting, even if the log's own thread has gone to sleep,
+    // So does awaiting it, even after the commit thread has gone to sleep.
     std::thread::sleep(Duration::from_secs(2));
     let awaited =
         tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
             tokio::time::timeout(Duration::from_secs(60), lazily(&wal, b"awaited")).await
         });
     awaited.expect("it is never flushed").unwrap();
-    // and by closing.
+    // So does closing the log.
     drop(lazily(&wal, b"closed"));
     wal.close().unwrap();
     drop(wal);
@@ -185,7 +190,7 @@ fn fill(wal: &Wal, bytes: usize) {
 }
 
 #[test]
-fn what_is_held_is_not_released() {
+fn hold_prevents_release() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     fill(&wal, 200_000);
@@ -198,7 +203,7 @@ fn what_is_held_is_not_released() {
     let released = wal.hold(Lsn::ZERO).unwrap_err();
     assert!(matches!(released, Error::Released { .. }), "{released}");
 
-    // A hold only moves up; without it, the rest is released.
+    // A hold only moves forward. Dropping it allows the release.
     low.advance(Lsn::ZERO);
     assert_eq!(low.lsn(), middle);
     drop(low);
@@ -208,9 +213,10 @@ fn what_is_held_is_not_released() {
     assert!(wal.segments().len() < segments);
 }
 
-/// Records of another user of the log, with and without labels, live beside groups, and outlast their purges when held.
+/// Another layer's records, labelled or not, share the log with groups and survive purges while
+/// they are held.
 #[test]
-fn groups_leave_the_records_of_others_alone() {
+fn purge_keeps_held_foreign_records() {
     let dir = tempfile::tempdir().unwrap();
     let open = || GroupOptions::new().wal(options()).open(dir.path()).unwrap();
     let log = open();
@@ -246,7 +252,7 @@ fn groups_leave_the_records_of_others_alone() {
     drop(log);
     let log = open();
     check(&log);
-    // The control: what is not held is released.
+    // Control: without the hold, the records are released.
     assert!(log.purge().unwrap().segments_freed > 0);
     assert!(log.wal().first_lsn() > *theirs.keys().next().unwrap());
 }
@@ -261,7 +267,7 @@ fn plain_log(dir: &std::path::Path) -> Vec<Lsn> {
 
 /// The first purge would free all of its records.
 #[test]
-fn groups_refuse_another_programs_log_and_leave_it_as_it_was() {
+fn group_log_refuses_plain_log() {
     let dir = tempfile::tempdir().unwrap();
     let records = plain_log(dir.path());
     let groups = GroupOptions::new().wal(options().owner(3)).purge_in_background(64 << 10);
@@ -273,14 +279,14 @@ fn groups_refuse_another_programs_log_and_leave_it_as_it_was() {
     assert_eq!(wal.iter().map(|record| record.unwrap().lsn()).collect::<Vec<_>>(), records);
     wal.close().unwrap();
 
-    // The control, and the way to add groups to a log of one's own.
+    // Control: `allow_other_records` adds groups to an existing log.
     let log = groups.allow_other_records(true).open(dir.path()).unwrap();
     assert_eq!(log.wal().owner(), Some(3));
     assert!(log.purge().unwrap().segments_freed > 0);
 }
 
 #[test]
-fn a_log_that_lost_its_last_group_opens() {
+fn log_opens_after_last_group_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let open = || GroupOptions::new().wal(options()).open(dir.path()).unwrap();
     let log = open();
@@ -292,7 +298,7 @@ fn a_log_that_lost_its_last_group_opens() {
 }
 
 #[test]
-fn an_owner_is_pinned_once() {
+fn owner_is_set_once() {
     let dir = tempfile::tempdir().unwrap();
     options().open(dir.path()).unwrap().close().unwrap();
     for _ in 0..2 {

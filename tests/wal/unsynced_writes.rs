@@ -1,5 +1,5 @@
-//! `Wal::write`: a killed process loses nothing that was written, at whichever call it dies; a power failure leaves whole batches in
-//! order, and all that was durable; and the sync comes by itself.
+//! `Wal::write`: written batches survive a process kill at any I/O call. A power failure leaves
+//! whole batches in order, including all durable ones. The log syncs in the background.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,14 +32,14 @@ fn numbers(wal: &Wal) -> Vec<u64> {
     pairs.iter().map(|[n, _]| *n).collect()
 }
 
-/// What was promised before a call, in numbers of batches.
+/// How many batches had been reported as written and as durable before an I/O call.
 #[derive(Clone, Copy, Debug, Default)]
 struct Promised {
     written: u64,
     durable: u64,
 }
 
-/// Writes a log, most batches without a sync. Returns what had been promised before each call.
+/// Writes a log, most batches without a sync. Returns the acknowledged counts at each I/O call.
 fn fill(options: &Options, disk: &SimDisk, seed: u64) -> Vec<(u64, Promised)> {
     let mut rng = Rng::new(seed);
     let wal = open(options, disk).unwrap();
@@ -67,7 +67,8 @@ fn at(history: &[(u64, Promised)], call: u64) -> Promised {
     history.iter().rev().find(|(from, _)| *from <= call).map_or_else(Promised::default, |(_, p)| *p)
 }
 
-/// What a process leaves that is killed at `call`: the disk before it, and, if it writes over several pages, with the first ones written.
+/// Returns the states that a kill at `call` can leave: the disk before the call and, for a
+/// multi-page write, after each prefix of its pages.
 fn killed_at(disk: &SimDisk, call: u64, next: Option<u64>) -> Vec<SimDisk> {
     const PAGE: usize = 4096;
     let before = disk.before(call).unwrap();
@@ -89,18 +90,19 @@ fn killed_at(disk: &SimDisk, call: u64, next: Option<u64>) -> Vec<SimDisk> {
     states
 }
 
-/// Alignments of blocks: the default, that of a sector, and one with which headers may cross a page.
+/// Alignments of blocks: the default, that of a sector, and one with which headers may cross a
+/// page.
 const ALIGNMENTS: [u32; 3] = [4096, 512, 8];
 
 #[test]
-fn a_process_killed_at_any_call_loses_nothing_that_was_written() {
+fn kill_at_any_call_keeps_written_batches() {
     let (mut kills, mut beyond_durable) = (0, 0);
     for seed in 0..6 {
         let options = options().segment_size(64 << 10).block_align(ALIGNMENTS[seed as usize % 3]);
         let disk = SimDisk::new();
         disk.keep_history();
         let history = fill(&options, &disk, seed);
-        // Before that, there is no log to look at.
+        // Skip the calls that create the log.
         let created = history[0].0;
         let calls: Vec<u64> = disk.history().into_iter().filter(|call| *call >= created).collect();
         let states = calls.iter().enumerate().flat_map(|(n, call)| {
@@ -117,11 +119,11 @@ fn a_process_killed_at_any_call_loses_nothing_that_was_written() {
                 "seed {seed}, call {call}: {promised:?}, {found:?}"
             );
             let seen: usize = seen.segments().iter().map(|segment| segment.heads().count()).sum();
-            assert_eq!(seen, 2 * found.len(), "seed {seed}, call {call}: a look shows what an open keeps");
+            assert_eq!(seen, 2 * found.len(), "seed {seed}, call {call}: the view and the open disagree");
             kills += 1;
             beyond_durable += u64::from(promised.written > promised.durable);
             if call % 16 == 0 {
-                // What was recovered is on the device, and the log goes on.
+                // The recovered data is durable, and the log accepts writes.
                 wal.write(batch(found.len() as u64, &mut Rng::new(call))).unwrap().wait().unwrap();
                 drop(wal);
                 let wal = open(&options, &killed.crash(CrashStyle::LoseAll)).unwrap();
@@ -136,7 +138,7 @@ fn a_process_killed_at_any_call_loses_nothing_that_was_written() {
 }
 
 #[test]
-fn a_power_failure_leaves_whole_batches_in_order_and_all_that_was_durable() {
+fn power_failure_keeps_durable_prefix() {
     let mut lost = 0;
     for seed in 100..106 {
         let options = options().segment_size(64 << 10);
@@ -157,13 +159,13 @@ fn a_power_failure_leaves_whole_batches_in_order_and_all_that_was_durable() {
             }
         }
     }
-    assert!(lost > 600, "only {lost} power failures lost what was written and not synced");
+    assert!(lost > 600, "only {lost} power failures lost unsynced writes");
 }
 
-/// A write that fails before its sync is not the last word: the batch is written again by the flush, or the log says that it is lost.
+/// After a failed unsynced write, the flush rewrites the batch, or the log is poisoned.
 #[test]
-fn a_failed_write_is_made_again_or_poisons_the_log() {
-    // All in one segment, so that nothing is written for a flush.
+fn failed_write_is_retried_or_poisons() {
+    // Use one segment, so that no rotation triggers a flush.
     let options = options().segment_size(256 << 10);
     for fault in [Fault::Error(std::io::ErrorKind::StorageFull), Fault::Os(5), Fault::Nothing, Fault::Short] {
         for nth in 0..6 {
@@ -187,7 +189,7 @@ fn a_failed_write_is_made_again_or_poisons_the_log() {
 }
 
 #[test]
-fn entries_of_streams_survive_the_process_too() {
+fn group_entries_survive_kill() {
     let disk = SimDisk::new();
     let open = |disk: &SimDisk| GroupOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
     let log = open(&disk);
@@ -200,9 +202,10 @@ fn entries_of_streams_survive_the_process_too() {
     assert_eq!(indexes(&disk.crash(CrashStyle::LoseAll)), 0..1);
 }
 
-/// Beside a writer: what a look saw stays there for it, and is no damage, though the last block goes on.
+/// A view keeps seeing the same records, and no corruption, while a writer extends the partial
+/// block.
 #[test]
-fn a_view_keeps_what_it_saw_while_the_block_grows() {
+fn view_is_stable_while_block_grows() {
     let disk = SimDisk::new();
     let wal = open(&options().segment_size(1 << 20), &disk).unwrap();
     wal.append(b"durable").unwrap();
@@ -222,9 +225,9 @@ fn a_view_keeps_what_it_saw_while_the_block_grows() {
     assert_eq!(lsns(&mut segment.salvage()), seen);
 }
 
-/// Not even of a batch that begins where the view still has room.
+/// This includes a batch that starts inside the extent that the view covers.
 #[test]
-fn a_view_shows_nothing_of_a_batch_that_came_later() {
+fn view_hides_later_batches() {
     let disk = SimDisk::new();
     let log =
         GroupOptions::new().wal(options().segment_size(1 << 20)).open_on(Arc::new(disk.clone())).unwrap();
@@ -242,9 +245,9 @@ fn a_view_shows_nothing_of_a_batch_that_came_later() {
     }
 }
 
-/// A file has room for much more than was written.
+/// The segment is much larger than the data written to it.
 #[test]
-fn a_growing_block_is_read_only_as_far_as_it_goes() {
+fn partial_block_reads_are_bounded() {
     let bytes_read = |disk: &SimDisk, since: usize| -> Vec<usize> {
         let of = |line: &String| line.split_once(": read ")?.1.split_once(" bytes")?.0.parse().ok();
         disk.trace().iter().skip(since).filter_map(of).collect()
@@ -265,7 +268,7 @@ fn a_growing_block_is_read_only_as_far_as_it_goes() {
     let most = bytes_read(&killed, before).into_iter().max();
     assert!(most < Some(2 << 20), "{most:?}");
 
-    // Whoever needs only its header does not read its records, however long they are.
+    // Counting records reads only the block header, however long the records are.
     (0..8).for_each(|_| write(1 << 20));
     let view = LogView::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>)).unwrap();
     let before = disk.trace().len();
@@ -274,9 +277,9 @@ fn a_growing_block_is_read_only_as_far_as_it_goes() {
     assert!(all < 2 << 20, "{all}");
 }
 
-/// The next process has put the last block into another file, and a footer in its place.
+/// The next open moves the last block to a new file and writes a footer at its old offset.
 #[test]
-fn a_view_knows_that_what_it_saw_last_is_elsewhere_now() {
+fn view_detects_rewritten_tail() {
     let disk = SimDisk::new();
     let wal = open(&options(), &disk).unwrap();
     let [first, last] = [1, 2].map(|n| wal.append([n; 100]).unwrap());
@@ -293,12 +296,13 @@ fn a_view_knows_that_what_it_saw_last_is_elsewhere_now() {
     assert!(view.has_released(segment.id()).unwrap() && view.has_changed().unwrap());
 }
 
-/// Nothing proves that its first block is durable: the next process moves the whole segment, and no later one names it.
+/// The segment's first block is unconfirmed, so the next open rewrites the whole segment, and no
+/// later segment refers to the old one.
 #[test]
-fn a_view_knows_that_its_newest_segment_was_replaced() {
+fn view_detects_replaced_newest_segment() {
     let view_of = |disk: &SimDisk| LogView::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>)).unwrap();
     let disk = SimDisk::new();
-    // The first segment of a log, then one that follows others.
+    // First for a log's only segment, then with earlier segments.
     for earlier in 0..3 {
         let wal = open(&options(), &disk).unwrap();
         assert!(!wal.write(batch(0, &mut Rng::new(0))).unwrap().is_durable());
@@ -315,7 +319,7 @@ fn a_view_knows_that_its_newest_segment_was_replaced() {
         assert!(view_of(&killed).segments().iter().all(|segment| segment.id() != newest));
         let only_newest = [vec![false; earlier], vec![true]].concat();
         assert_eq!(changed(), (only_newest.clone(), true));
-        // Also when others follow.
+        // The result stays the same after more segments are added.
         for _ in 0..9 {
             wal.append([1; 9_000]).unwrap();
         }
@@ -323,9 +327,9 @@ fn a_view_knows_that_its_newest_segment_was_replaced() {
     }
 }
 
-/// Damage elsewhere, and the end of the log is looked for from behind.
+/// With corruption earlier in the segment, the end of the log is found by scanning backwards.
 #[test]
-fn a_damaged_log_has_all_that_was_written_in_its_last_block() {
+fn corrupt_log_exposes_partial_block() {
     let disk = SimDisk::new();
     let wal = open(&options().segment_size(1 << 20), &disk).unwrap();
     let damaged = wal.append([1; 500]).unwrap();
@@ -354,7 +358,7 @@ fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 #[test]
-fn the_sync_comes_by_itself_and_not_for_each_batch() {
+fn background_sync_covers_many_batches() {
     let dir = tempfile::tempdir().unwrap();
     let every = Duration::from_millis(200);
     let wal = Options::new().sync_every(every).open(dir.path()).unwrap();
@@ -374,7 +378,7 @@ fn the_sync_comes_by_itself_and_not_for_each_batch() {
 }
 
 #[test]
-fn whoever_waits_has_it_synced_at_once() {
+fn waiting_triggers_immediate_sync() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().sync_every(Duration::from_secs(3600)).open(dir.path()).unwrap();
     let ticket = wal.write(batch(0, &mut Rng::new(0))).unwrap();
@@ -382,35 +386,35 @@ fn whoever_waits_has_it_synced_at_once() {
     let ticket = wal.write(batch(1, &mut Rng::new(1))).unwrap();
     wal.commit(Batch::new()).unwrap();
     assert!(ticket.is_durable());
-    let (done, told) = std::sync::mpsc::channel();
+    let (done, completed) = std::sync::mpsc::channel();
     wal.write(batch(2, &mut Rng::new(2))).unwrap().on_done(move |lsn| done.send(lsn).unwrap());
-    told.recv_timeout(Duration::from_secs(30)).unwrap().unwrap();
+    completed.recv_timeout(Duration::from_secs(30)).unwrap().unwrap();
     let last = wal.write(batch(3, &mut Rng::new(3))).unwrap();
     wal.close().unwrap();
     assert!(last.is_durable());
     assert_eq!(numbers(&Options::new().open(dir.path()).unwrap()), [0, 1, 2, 3]);
 }
 
-/// Nobody comes after it but the log's own thread.
+/// No later caller triggers a flush, so the commit thread must.
 #[test]
-fn it_is_synced_also_behind_a_batch_that_waits_for_the_next_one() {
+fn sync_happens_after_deferred_batch() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().sync_every(Duration::from_millis(20)).open(dir.path()).unwrap();
     for n in 0..5 {
-        let patient = SubmitOptions::new().flush(Flush::WithNext);
-        let patient =
-            wal.submit_with(batch(n, &mut Rng::new(n)), patient, || Ok::<_, Error>(()), |_| {}).unwrap();
+        let deferred = SubmitOptions::new().flush(Flush::WithNext);
+        let deferred =
+            wal.submit_with(batch(n, &mut Rng::new(n)), deferred, || Ok::<_, Error>(()), |_| {}).unwrap();
         let written = wal.write(batch(n, &mut Rng::new(n))).unwrap();
-        until("both are durable", || patient.is_durable() && written.is_durable());
+        until("both are durable", || deferred.is_durable() && written.is_durable());
     }
 }
 
-/// A callback may write, and does not wait for a sync, not even where a segment begins.
+/// A callback may write without waiting for a sync, even at the start of a segment.
 #[test]
-fn a_callback_may_write() {
+fn callback_may_write() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).open(dir.path()).unwrap();
-    let (done, told) = std::sync::mpsc::channel();
+    let (done, completed) = std::sync::mpsc::channel();
     for n in 0..60 {
         let (again, done) = (wal.clone(), done.clone());
         wal.write(batch(n, &mut Rng::new(n))).unwrap().on_done(move |_| {
@@ -418,12 +422,12 @@ fn a_callback_may_write() {
             drop(again);
             done.send(ticket.map(drop)).unwrap();
         });
-        told.recv_timeout(Duration::from_secs(30)).unwrap().unwrap();
+        completed.recv_timeout(Duration::from_secs(30)).unwrap().unwrap();
     }
 }
 
 #[test]
-fn many_threads_write_beside_commits() {
+fn concurrent_writes_and_commits() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new().segment_size(1 << 20).sync_every(Duration::from_millis(5));
     let wal = options.open(dir.path()).unwrap();
@@ -442,10 +446,10 @@ fn many_threads_write_beside_commits() {
             });
         }
     });
-    // As a killed process leaves it: a copy of the files, without a close.
+    // Verify the files of the open log, which is the state that a kill would leave.
     let found = seawall::verify(dir.path()).unwrap();
     assert!(found.is_ok(), "{found:?}");
-    // What was written last may still await its sync.
+    // The last writes may not be synced yet.
     wal.commit(Batch::new()).unwrap();
     let mut found = numbers(&wal);
     assert_eq!(found.len(), 6 * 300);

@@ -15,55 +15,55 @@ fn log(dir: &Path) {
 }
 
 /// The reported progress, and the result.
-fn watched(dir: &Path) -> (Vec<VerifyProgress>, VerifyReport) {
-    let mut told = Vec::new();
-    let report = verify_with(dir, |at| told.push(at)).unwrap();
-    (told, report)
+fn verify_with_progress(dir: &Path) -> (Vec<VerifyProgress>, VerifyReport) {
+    let mut progress = Vec::new();
+    let report = verify_with(dir, |at| progress.push(at)).unwrap();
+    (progress, report)
 }
 
-fn goes_forward_to_the_end(told: &[VerifyProgress]) {
-    assert!(told.windows(2).all(|w| w[0].done <= w[1].done && w[0].total <= w[1].total), "{told:?}");
-    assert!(told.iter().all(|at| at.done <= at.total), "{told:?}");
-    let last = told.last().unwrap();
-    assert_eq!(last.done, last.total, "{told:?}");
+fn assert_monotonic_and_complete(progress: &[VerifyProgress]) {
+    assert!(progress.windows(2).all(|w| w[0].done <= w[1].done && w[0].total <= w[1].total), "{progress:?}");
+    assert!(progress.iter().all(|at| at.done <= at.total), "{progress:?}");
+    let last = progress.last().unwrap();
+    assert_eq!(last.done, last.total, "{progress:?}");
 }
 
 #[test]
-fn a_verification_tells_of_each_segment_and_ends_at_the_total() {
+fn progress_is_reported_per_segment() {
     let dir = tempfile::tempdir().unwrap();
     log(dir.path());
-    let (told, report) = watched(dir.path());
+    let (progress, report) = verify_with_progress(dir.path());
     assert!(report.is_ok() && report.segments.len() > 3, "{report}");
-    goes_forward_to_the_end(&told);
-    // The beginning, and each segment by its length; for the newest one its full capacity.
-    assert_eq!(told.len(), report.segments.len() + 1);
-    assert_eq!(told[0].done, 0);
+    assert_monotonic_and_complete(&progress);
+    // One report at the start and one per segment. The newest segment may count up to its capacity.
+    assert_eq!(progress.len(), report.segments.len() + 1);
+    assert_eq!(progress[0].done, 0);
     let extent = |from: Lsn, to: Lsn| to.distance_from(from).unwrap();
     let (newest, sealed) = report.segments.split_last().unwrap();
-    for (segment, at) in sealed.iter().zip(told.windows(2)) {
-        assert_eq!(at[1].done - at[0].done, extent(segment.first_lsn, segment.end_lsn), "{told:?}");
+    for (segment, at) in sealed.iter().zip(progress.windows(2)) {
+        assert_eq!(at[1].done - at[0].done, extent(segment.first_lsn, segment.end_lsn), "{progress:?}");
     }
     let used = extent(newest.first_lsn, newest.end_lsn);
-    let read = told[told.len() - 1].done - told[told.len() - 2].done;
-    assert!((used..=SEGMENT).contains(&read), "{used} {told:?}");
+    let read = progress[progress.len() - 1].done - progress[progress.len() - 2].done;
+    assert!((used..=SEGMENT).contains(&read), "{used} {progress:?}");
 }
 
-/// What does not verify is read again, which increases the total but never moves progress backwards.
+/// A corrupt log is read twice, which raises the total but never moves progress backwards.
 #[test]
-fn a_damaged_log_is_read_more_than_once_and_that_is_told() {
+fn second_pass_raises_total() {
     let dir = tempfile::tempdir().unwrap();
     log(dir.path());
-    let (whole, report) = watched(dir.path());
+    let (whole, report) = verify_with_progress(dir.path());
     for damaged in [report.segments.first().unwrap(), report.segments.last().unwrap()] {
         let path = dir.path().join(&damaged.file);
         let good = std::fs::read(&path).unwrap();
         let mut bytes = good.clone();
         bytes[8192 + 4096 + 100] ^= 1;
         std::fs::write(&path, bytes).unwrap();
-        let (told, report) = watched(dir.path());
+        let (progress, report) = verify_with_progress(dir.path());
         assert_eq!(report.problems.len(), 1, "{report}");
-        goes_forward_to_the_end(&told);
-        assert_eq!(told.last().unwrap().total, 2 * whole.last().unwrap().total, "{told:?}");
+        assert_monotonic_and_complete(&progress);
+        assert_eq!(progress.last().unwrap().total, 2 * whole.last().unwrap().total, "{progress:?}");
         std::fs::write(&path, good).unwrap();
     }
 }

@@ -1,8 +1,9 @@
-//! Reading a log beside its writer never reports durable bytes as damaged, nor that an open would cut something.
+//! Reading a log while its writer runs never reports false corruption or a false torn tail.
 //!
-//! The writer rotates every few commits and releases at once, so that nearly every look encounters files that are
-//! appearing, disappearing or being reused. The short form takes a few seconds; `SEAWALL_LOOKS=200000 cargo test
-//! --release --test wal view_races:: -- --nocapture` is the long one.
+//! The writer rotates every few commits and releases immediately, so nearly every read pass races
+//! with files being created, deleted or recycled. The default run takes a few seconds. For a long
+//! run, set `SEAWALL_LOOKS=200000` and run `cargo test --release --test wal view_races:: --
+//! --nocapture`.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,11 +16,11 @@ use seawall_test_support::process::process_for;
 const DIR: &str = "SEAWALL_TEST_LOOKS_DIR";
 const SPARES: &str = "SEAWALL_TEST_LOOKS_SPARES";
 
-fn looks() -> u64 {
+fn passes() -> u64 {
     std::env::var("SEAWALL_LOOKS").ok().and_then(|n| n.parse().ok()).unwrap_or(2000)
 }
 
-/// A place where a sync takes no time, so that the writer is as fast as possible.
+/// Uses tmpfs if available, so that syncs are free and the writer is as fast as possible.
 fn directory() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
@@ -29,7 +30,7 @@ fn open(dir: &Path, spares: usize) -> Wal {
     Options::new().segment_size(16 << 10).block_align(512).spare_segments(spares).open(dir).unwrap()
 }
 
-/// Appends, rotates every few commits and releases at once, until told otherwise.
+/// Appends, rotates and releases until `done` is set.
 fn write(wal: &Wal, done: &AtomicBool, commits: &AtomicU64) {
     let mut n = 0u64;
     while !done.load(Ordering::Relaxed) {
@@ -44,55 +45,56 @@ fn write(wal: &Wal, done: &AtomicBool, commits: &AtomicU64) {
     }
 }
 
-/// Every look that reports something wrong, in words.
-fn false_words(dir: &Path, looks: u64) -> Vec<String> {
+/// Runs read passes, and returns a message for each one that reports a problem.
+fn false_reports(dir: &Path, passes: u64) -> Vec<String> {
     let mut wrong = Vec::new();
-    for n in 0..looks {
-        let said = match n % 4 {
+    for n in 0..passes {
+        let problem = match n % 4 {
             0 => verify(dir).map(|report| (report.verdict() != Verdict::Whole).then(|| report.to_string())),
             1 => LogView::open_damaged(dir).map(|view| view.damage().map(ToString::to_string)),
             _ => LogView::open(dir).map(|_| None),
         };
-        wrong.extend(said.unwrap_or_else(|e| Some(e.to_string())).map(|word| format!("look {n}: {word}")));
+        wrong.extend(problem.unwrap_or_else(|e| Some(e.to_string())).map(|word| format!("look {n}: {word}")));
     }
     wrong
 }
 
 #[test]
-fn a_fast_writer_is_never_taken_for_damage() {
+fn no_false_corruption_with_fast_writer() {
     for spares in [0, 2] {
         let dir = directory();
         let wal = open(dir.path(), spares);
         wal.append(b"first").unwrap();
         let (done, commits) = (AtomicBool::new(false), AtomicU64::new(0));
         let start = Instant::now();
-        let (wrong, looked) = std::thread::scope(|scope| {
+        let (wrong, completed) = std::thread::scope(|scope| {
             let writer = scope.spawn(|| write(&wal, &done, &commits));
-            let (mut wrong, mut looked) = (Vec::new(), 0);
-            // On a busy machine the writer may hardly have begun after that many looks.
-            let is_enough = |looked| looked >= looks() / 2 && wal.stats().segments_released > 50;
-            while !is_enough(looked) && !writer.is_finished() {
-                wrong.extend(false_words(dir.path(), 100));
-                looked += 100;
+            let (mut wrong, mut completed) = (Vec::new(), 0);
+            // On a busy machine the writer may barely have started, so also wait for enough
+            // releases.
+            let is_enough = |completed| completed >= passes() / 2 && wal.stats().segments_released > 50;
+            while !is_enough(completed) && !writer.is_finished() {
+                wrong.extend(false_reports(dir.path(), 100));
+                completed += 100;
             }
             done.store(true, Ordering::Relaxed);
-            (wrong, looked)
+            (wrong, completed)
         });
         let stats = wal.stats();
         println!(
             "{} spares: {} looks beside {} commits and {} releases in {:.1?}: {} false",
             spares,
-            looked,
+            completed,
             commits.load(Ordering::Relaxed),
             stats.segments_released,
             start.elapsed(),
             wrong.len()
         );
-        assert!(wrong.is_empty(), "{} of {looked} looks, e.g. {}", wrong.len(), wrong[0]);
+        assert!(wrong.is_empty(), "{} of {completed} looks, e.g. {}", wrong.len(), wrong[0]);
     }
 }
 
-/// Not a test: the writer that is stopped.
+/// Not a test: the writer process that the next test suspends.
 #[test]
 fn child() {
     let (Ok(dir), Ok(spares)) = (std::env::var(DIR), std::env::var(SPARES)) else { return };
@@ -105,10 +107,10 @@ fn signal(child: &Child, which: &str) {
     assert!(sent.success());
 }
 
-/// A writer may be stopped anywhere, for longer than any look and any pause takes.
+/// A writer can be suspended at any point, for longer than a read pass and its retries take.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no signal that stops a process")]
-fn a_writer_that_is_stopped_in_between_is_never_taken_for_damage() {
+fn no_false_corruption_with_suspended_writer() {
     for spares in ["0", "2"] {
         let dir = directory();
         open(dir.path(), 2).append(b"first").unwrap();
@@ -120,24 +122,24 @@ fn a_writer_that_is_stopped_in_between_is_never_taken_for_damage() {
             .spawn()
             .unwrap();
         let mut wrong = Vec::new();
-        for stop in 0..looks() / 100 {
+        for stop in 0..passes() / 100 {
             signal(&child, "-CONT");
             std::thread::sleep(Duration::from_micros(300 + stop % 17 * 100));
-            wrong.extend(false_words(dir.path(), 4));
+            wrong.extend(false_reports(dir.path(), 4));
             signal(&child, "-STOP");
-            // What a stopped writer has half written would be cut if it were killed now.
-            wrong.extend(false_words(dir.path(), 4).into_iter().filter(|w| !w.contains("would be cut")));
+            // A suspended writer's half-written block is correctly reported as a torn tail.
+            wrong.extend(false_reports(dir.path(), 4).into_iter().filter(|w| !w.contains("would be cut")));
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        println!("{spares} spares: {} stops, {} false", looks() / 100, wrong.len());
+        println!("{spares} spares: {} stops, {} false", passes() / 100, wrong.len());
         assert!(wrong.is_empty(), "{} e.g. {}", wrong.len(), wrong[0]);
     }
 }
 
 /// The converse: damage is found, however busy the writer is.
 #[test]
-fn damage_is_found_beside_a_fast_writer() {
+fn real_corruption_is_found_with_fast_writer() {
     let dir = directory();
     let wal = open(dir.path(), 2);
     let kept = wal.append(vec![7; 3000]).unwrap();
@@ -155,7 +157,7 @@ fn damage_is_found_beside_a_fast_writer() {
                 wal.append(vec![7; 3000]).unwrap();
             }
         });
-        let reports = (0..(looks() / 50).min(200)).map(|_| verify(dir.path()).unwrap()).collect();
+        let reports = (0..(passes() / 50).min(200)).map(|_| verify(dir.path()).unwrap()).collect();
         done.store(true, Ordering::Relaxed);
         reports
     });
@@ -166,18 +168,19 @@ fn damage_is_found_beside_a_fast_writer() {
     }
 }
 
-/// The same for a Raft log whose groups constantly save snapshots, compact and purge: no group is reported as
-/// incomplete, and no replaced snapshot as missing.
+/// The same for a Raft log whose groups constantly save snapshots, compact and purge: no group is
+/// reported as incomplete, and no replaced snapshot as missing.
 #[cfg(feature = "raft")]
 #[test]
-fn a_fast_raft_log_is_never_taken_for_damage() {
-    look_beside_raft(looks() / 10);
-    // At first the superblock says little, so that a look overtaken by the writer could find an empty log.
-    (0..looks() / 40).for_each(|_| look_beside_raft(2));
+fn no_false_corruption_with_fast_raft_writer() {
+    verify_during_raft_writes(passes() / 10);
+    // A new log's superblock records little, so a read pass that the writer overtakes could see an
+    // empty log.
+    (0..passes() / 40).for_each(|_| verify_during_raft_writes(2));
 }
 
 #[cfg(feature = "raft")]
-fn look_beside_raft(looks: u64) {
+fn verify_during_raft_writes(passes: u64) {
     use raft::eraftpb::{ConfState, Entry, HardState};
     use seawall::raft::RaftOptions;
 
@@ -218,25 +221,25 @@ fn look_beside_raft(looks: u64) {
             }
         }
     };
-    let (wrong, looked) = std::thread::scope(|scope| {
+    let (wrong, completed) = std::thread::scope(|scope| {
         let writer = scope.spawn(write);
-        let (mut wrong, mut looked) = (Vec::new(), 0);
+        let (mut wrong, mut completed) = (Vec::new(), 0);
         // As above: the writer must have done something.
         let has_worked = || log.wal().stats().segments_released > 5 && snapshots.load(Ordering::Relaxed) > 10;
-        while (looked < looks || !has_worked()) && !writer.is_finished() {
+        while (completed < passes || !has_worked()) && !writer.is_finished() {
             match seawall::raft::verify(dir.path()) {
                 Ok(report) if report.verdict() == Verdict::Whole && report.groups == 3 => {}
-                Ok(report) => wrong.push(format!("look {looked}: {report}")),
-                Err(e) => wrong.push(format!("look {looked}: {e}")),
+                Ok(report) => wrong.push(format!("look {completed}: {report}")),
+                Err(e) => wrong.push(format!("look {completed}: {e}")),
             }
-            looked += 1;
+            completed += 1;
         }
         done.store(true, Ordering::Relaxed);
-        (wrong, looked)
+        (wrong, completed)
     });
     let released = log.wal().stats().segments_released;
     println!(
-        "{looked} looks at groups beside {} snapshots and {released} releases: {} false",
+        "{completed} looks at groups beside {} snapshots and {released} releases: {} false",
         snapshots.load(Ordering::Relaxed),
         wrong.len()
     );

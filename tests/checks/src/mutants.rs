@@ -29,10 +29,10 @@ const fn at(program: &'static str, filters: &'static [&'static str]) -> Suite {
     Suite { program, filters }
 }
 
-const POWER: Suite = at("wal", &["crash_states::w1_to_w6_a_crash_or_a_failure_at_every_call_in_other"]);
+const POWER: Suite = at("wal", &["crash_states::w1_to_w6_other_segment_layouts"]);
 const SWEEP: Suite = at("wal", &["crash_states::w1_to_w6"]);
 const TWO_DISKS: Suite = at("wal", &["crash_states::w19"]);
-const KILLED: Suite = at("wal", &["crash_states::w5_what"]);
+const KILLED: Suite = at("wal", &["crash_states::w5_recovered_data_is_durable"]);
 const FAILED: Suite = at("wal", &["failed_writes::"]);
 const CALLS: Suite = at("wal", &["failed_calls::"]);
 const DAMAGE: Suite = at("wal", &["corruption_sweep::"]);
@@ -40,7 +40,7 @@ const GROUPS: Suite = at("raft_log", &["crash_states::groups_are_whole"]);
 const FOOTER: Suite = at("raft_log", &["crashes::a_footer_that_a_crash_tore"]);
 const BITS: Suite = at("lib", &["format::"]);
 const GOLDEN: Suite = at("wal", &["golden_files::"]);
-const WRITTEN: Suite = at("wal", &["unsynced_writes::a_process_killed"]);
+const WRITTEN: Suite = at("wal", &["unsynced_writes::kill_at_any_call_keeps_written_batches"]);
 const MODEL: Suite = at("model", &["commit::model"]);
 
 /// Faults that a disk can make: name, description, and the suite that detects it.
@@ -73,11 +73,11 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("Marker", "no marker block is written when the log falls idle or is closed", at("wal", &["basics::"])),
     ("Salt", "each generation of a file has the same salt", at("wal", &["basics::each_generation"])),
     ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is taken for safe", SWEEP),
-    ("ReadyName", "a segment is used before the superblock names it", at("wal", &["newest_segment::w4_a_newest"])),
+    ("ReadyName", "a segment is used before the superblock names it", at("wal", &["newest_segment::w4_lost_zeroed_or_short_file_is_detected"])),
     ("LockedFile", "the lock is on its file alone, which may be removed", at("process", &["one_writer::w8_the_lock"])),
-    ("InPlace", "prepared files are copied on write where the file system does that", at("wal", &["copy_on_write::prepared"])),
-    ("MakeRoom", "a block that finds the disk full poisons the log", at("wal", &["copy_on_write::where"])),
-    ("ReserveHole", "a reserve is believed to hold as much space as it is long", at("wal", &["copy_on_write::a_reserve"])),
+    ("InPlace", "prepared files are copied on write where the file system does that", at("wal", &["copy_on_write::preallocated_space_stays_writable"])),
+    ("MakeRoom", "a block that finds the disk full poisons the log", at("wal", &["copy_on_write::shared_extents_make_log_free_space"])),
+    ("ReserveHole", "a reserve is believed to hold as much space as it is long", at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])),
     ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::a_standby"])),
     ("LateBlock", "a block that a disk finished after the log had left it is overlooked, and comes back later", TWO_DISKS),
     ("CountedTwice", "what a disk wrote after the log had left it counts, and so does the copy", TWO_DISKS),
@@ -91,12 +91,12 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("HeaderFirst", "a growing block gets its last header before its last records", WRITTEN),
     ("Uncovered", "what counts in a growing block is written over by what may be half done", WRITTEN),
     ("GrowEarly", "a segment's first block is written before its predecessor is durable", MODEL),
-    ("TimeFalls", "a clock that was set back makes blocks older than those before them", at("wal", &["timestamps::a_clock"])),
+    ("TimeFalls", "a clock that was set back makes blocks older than those before them", at("wal", &["timestamps::clock_set_back_keeps_times_monotonic"])),
     ("CopyUndated", "what a purge writes again counts as new", at("wal", &["streams::offsets"])),
     ("CodecUnchecked", "a log is opened without its codec", at("wal", &["codec::without"])),
     ("Payload", "a payload's checksum is not compared", DAMAGE),
-    ("Piece", "the checksum of compressed records is not compared", at("wal", &["compression::damage"])),
-    ("Gap", "a copy has what a file held before, behind compressed records", at("wal", &["compression::a_copy"])),
+    ("Piece", "the checksum of compressed records is not compared", at("wal", &["compression::corruption_is_"])),
+    ("Gap", "a copy has what a file held before, behind compressed records", at("wal", &["compression::backup_omits_stale_bytes"])),
     ("SnapshotChunk", "a chunk's checksum is not compared", at("lib", &["raft::snapshot"])),
     ("Suffix", "the old suffix stays in a footer's index", at("raft_log", &["model::"])),
     ("RelocationOrder", "segments go before what was relocated out of them is durable", GROUPS),
