@@ -1,5 +1,4 @@
-//! A log that purges in the background frees what can be freed, keeps the space bound, and ends its thread before it
-//! closes.
+//! Background purging frees space and keeps the space bound. Its thread ends before the log closes.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +9,7 @@ fn purging() -> RaftOptions {
     options().purge_in_background(SEGMENT)
 }
 
-/// Waits for something that happens in the background.
+/// Polls until `holds` returns true, and panics after a minute.
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
@@ -19,7 +18,7 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// One more kilobyte or so of group `id`, committed.
+/// Appends and commits about one kilobyte to group `id`.
 fn grow(node: &Node, id: u64) {
     let next = node.group(id).recovered().last_index + 1;
     node.append_committed(id, next, next + 5, 1);
@@ -31,7 +30,7 @@ fn disk_and_live(log: &RaftLog) -> (u64, u64) {
 }
 
 #[test]
-fn the_bound_holds_and_nobody_calls_purge() {
+fn space_bound_holds_without_explicit_purge() {
     let mut node = Node::with(purging());
     (1..=3).for_each(|id| node.create(id));
     grow(&node, 1);
@@ -45,7 +44,7 @@ fn the_bound_holds_and_nobody_calls_purge() {
             }
         }
     }
-    // Three segments, and one that is appended from purge to purge.
+    // The bound allows three segments, plus the one that is written between two purges.
     eventually("the bound", || {
         let (disk, live) = disk_and_live(node.log());
         disk <= 2 * live + 4 * SEGMENT
@@ -64,7 +63,7 @@ fn the_bound_holds_and_nobody_calls_purge() {
 }
 
 #[test]
-fn a_compaction_frees_space_though_nothing_is_appended_after_it() {
+fn compaction_alone_triggers_purge() {
     let node = Node::with(purging());
     node.create(1);
     for _ in 0..200 {
@@ -79,7 +78,7 @@ fn a_compaction_frees_space_though_nothing_is_appended_after_it() {
 
 /// The negative control: without the option, nothing is freed.
 #[test]
-fn without_the_option_nobody_purges() {
+fn disabled_by_default() {
     let node = Node::new();
     node.create(1);
     for _ in 0..200 {
@@ -93,7 +92,7 @@ fn without_the_option_nobody_purges() {
 }
 
 #[test]
-fn the_last_handle_ends_the_thread_and_the_log_can_be_opened_at_once() {
+fn dropping_last_handle_stops_thread() {
     let mut node = Node::with(purging());
     node.create(1);
     for round in 0..40 {
@@ -113,7 +112,7 @@ fn the_last_handle_ends_the_thread_and_the_log_can_be_opened_at_once() {
 }
 
 #[test]
-fn what_goes_wrong_is_told_and_appends_go_on() {
+fn errors_are_reported_and_appends_continue() {
     let mut node = Node::new();
     (1..=2).for_each(|id| node.create(id));
     grow(&node, 1);
@@ -135,7 +134,7 @@ fn what_goes_wrong_is_told_and_appends_go_on() {
     let mut batch = log.batch();
     batch.compact(2, last).unwrap();
     log.commit(batch).unwrap();
-    // Group 1's records there cannot be relocated, and are not given up either.
+    // Group 1's corrupt records cannot be relocated, and the purge must not discard them.
     eventually("an error", || log.background_purge_error().is_some());
     let error = log.background_purge_error().unwrap();
     assert!(matches!(error, Error::Log(seawall::Error::Corruption(_))), "{error}");
@@ -144,7 +143,7 @@ fn what_goes_wrong_is_told_and_appends_go_on() {
     log.commit(batch).unwrap();
 }
 
-/// Changes a byte of the record that holds this.
+/// Corrupts a byte of the record that contains `content`.
 fn damage(node: &Node, content: &[u8]) {
     let mut damaged = 0;
     for file in std::fs::read_dir(node.dir.path()).unwrap() {
@@ -159,9 +158,10 @@ fn damage(node: &Node, content: &[u8]) {
     assert_eq!(damaged, 1);
 }
 
-/// A commit during a purge waits for at most one relocated batch at the device, not for everything that is relocated.
+/// Relocation is written in small batches, so that a concurrent commit waits for at most one of
+/// them.
 #[test]
-fn no_more_than_a_batch_is_relocated_ahead_of_commits() {
+fn relocation_uses_small_batches() {
     let wal = seawall::Options::new().segment_size(256 << 10).threads(false);
     let node = Node::with(RaftOptions::new().node_id(1).wal(wal));
     (1..=2).for_each(|id| node.create(id));

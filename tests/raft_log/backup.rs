@@ -1,5 +1,5 @@
-//! A backup of a Raft log opens with all groups as they were at one moment, including their snapshots, although
-//! batches, snapshots, compactions and purges continued.
+//! A backup of a Raft log is a consistent point-in-time copy of all groups and their snapshots,
+//! even during writes, snapshots, compactions and purges.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,7 +46,7 @@ fn write(log: &RaftLog, id: u64, stop: &AtomicBool, acknowledged: &AtomicU64) {
     }
 }
 
-/// A group of the copy: complete, at least up to what was acknowledged before, and with the right content.
+/// Checks that a group in the backup has the right entries, up to at least `acknowledged`.
 fn check(group: &GroupStorage, acknowledged: u64) {
     let (first, last, _) = shape(group);
     let commit = group.recovered().commit;
@@ -62,7 +62,7 @@ fn check(group: &GroupStorage, acknowledged: u64) {
 }
 
 #[test]
-fn a_backup_under_load_has_every_group_as_it_was_at_one_moment() {
+fn backup_under_load_is_consistent() {
     let dir = tempfile::tempdir().unwrap();
     let log = options().purge_in_background(SEGMENT).open(dir.path().join("log")).unwrap();
     (1..=GROUPS).for_each(|id| drop(log.create_group(id, conf(&[1, 2, 3])).unwrap()));
@@ -90,7 +90,7 @@ fn a_backup_under_load_has_every_group_as_it_was_at_one_moment() {
 }
 
 #[test]
-fn a_snapshot_that_is_replaced_while_it_is_copied_is_in_the_backup() {
+fn snapshot_replaced_during_backup() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 40, 1);
@@ -132,7 +132,7 @@ fn with_snapshots() -> RaftLog {
     log
 }
 
-/// The copy has all groups, and nothing else.
+/// Checks that the backup has all three groups and no stray snapshot files.
 fn check_copy(disk: &SimDisk) {
     let files = disk.files().into_iter().filter(|name| name.starts_with("snapshots/")).count();
     assert_eq!(files, 3);
@@ -146,7 +146,7 @@ fn check_copy(disk: &SimDisk) {
 
 /// The process is killed, or the power fails, before each call on the target's disk.
 #[test]
-fn a_backup_that_was_interrupted_is_replaced_by_the_next() {
+fn interrupted_backup_can_be_overwritten() {
     let (log, target) = (with_snapshots(), SimDisk::new());
     target.keep_history();
     log.backup_on(Arc::new(target.clone())).unwrap();
@@ -168,7 +168,7 @@ fn a_backup_that_was_interrupted_is_replaced_by_the_next() {
 }
 
 #[test]
-fn a_backup_that_finds_no_room_leaves_nothing() {
+fn full_target_is_cleaned_up() {
     let (log, target) = (with_snapshots(), SimDisk::new());
     let mut failed = 0;
     for space in (0..).step_by(5000) {
@@ -186,7 +186,7 @@ fn a_backup_that_finds_no_room_leaves_nothing() {
 }
 
 #[test]
-fn a_restored_member_waits_for_others_also_if_it_was_about_to_join_them() {
+fn declare_restored_includes_joining_members() {
     let options = RaftOptions::new().node_id(1).wal(Options::new().threads(false));
     let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     for (group, voters) in [(1, &[1][..]), (2, &[1, 2, 3]), (3, &[])] {

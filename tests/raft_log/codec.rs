@@ -1,5 +1,5 @@
-//! Groups in a log with a codec: encoded data cannot be read from the log's files, an open without the codec is
-//! refused, and raft gets the same entries as without it.
+//! Raft groups with a codec: the files contain no plaintext, an open without the codec is refused,
+//! and raft reads the same entries as without a codec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
@@ -25,7 +25,7 @@ fn secret_entry(index: u64, term: u64) -> Entry {
     e
 }
 
-/// Two groups with entries and States; one of them lags, so that its entries are relocated.
+/// Writes entries and state for two groups. Group 8 lags, so its entries are relocated.
 fn fill(log: &RaftLog) {
     for id in [7, 8] {
         log.create_group(id, conf(&[1, 2])).unwrap();
@@ -74,7 +74,7 @@ fn contains(dir: &Path, what: &[u8]) -> bool {
 }
 
 #[test]
-fn relocated_reopened_and_viewed_groups_are_whole() {
+fn groups_survive_relocation_and_reopen() {
     for codec in all() {
         let mut node = Node::with(with(Arc::clone(&codec)));
         fill(node.log());
@@ -90,12 +90,12 @@ fn relocated_reopened_and_viewed_groups_are_whole() {
 }
 
 #[test]
-fn no_payload_can_be_read_without_the_codec() {
+fn files_contain_no_plaintext() {
     let mut node = Node::with(with(xor(0x77)));
     fill(node.log());
     node.close();
     assert!(!contains(node.dir.path(), SECRET));
-    // The control: without a codec it can.
+    // Control: without a codec, the plaintext is in the files.
     let mut plain = Node::with(RaftOptions::new().node_id(1).wal(Options::new().segment_size(64 << 10)));
     fill(plain.log());
     plain.close();
@@ -108,9 +108,10 @@ fn no_payload_can_be_read_without_the_codec() {
     check(&with(xor(0x77)).open(node.dir.path()).unwrap());
 }
 
-/// At open, only records in segments without a footer are decoded. Here these are entries, of which the header says enough.
+/// An open decodes only records in segments without a footer. Here those are all entries, whose
+/// headers are enough for the index.
 #[test]
-fn a_log_is_refused_without_its_codec_even_if_all_states_are_in_footers() {
+fn codec_is_required_even_if_open_decodes_nothing() {
     let options = |codec| {
         let wal = Options::new().segment_size(64 << 10).threads(false);
         RaftOptions::new().node_id(1).wal(match codec {
@@ -135,9 +136,9 @@ fn a_log_is_refused_without_its_codec_even_if_all_states_are_in_footers() {
     options(Some(0x77)).open(dir.path()).unwrap();
 }
 
-/// The limit of `Storage::entries` is on the sizes that raft knows, whatever is stored.
+/// The size limit of `Storage::entries` applies to decoded sizes, not stored ones.
 #[test]
-fn raft_is_given_as_much_as_it_asks_for() {
+fn entries_limit_uses_decoded_size() {
     let plain = Node::new();
     let list: Vec<Entry> = (1..=50)
         .map(|i| {
@@ -159,8 +160,8 @@ fn raft_is_given_as_much_as_it_asks_for() {
     }
 }
 
-/// Group 7 continues with `each` entries from `first` on, and compacts what it has.
-fn turn(log: &RaftLog, first: u64, each: u64) {
+/// Appends `each` entries to group 7 from `first` on, then saves a snapshot and compacts.
+fn append_and_compact(log: &RaftLog, first: u64, each: u64) {
     let last = first + each - 1;
     let mut batch = log.batch();
     batch.append(7, &(first..=last).map(|i| secret_entry(i, 1)).collect::<Vec<_>>()).unwrap();
@@ -173,18 +174,19 @@ fn turn(log: &RaftLog, first: u64, each: u64) {
     log.commit(batch).unwrap();
 }
 
-/// This many turns from `first` on, each followed by a purge, so that what others have in the oldest segments is
-/// relocated.
+/// Runs `turns` rounds of appends and purges, so that other groups' entries in the oldest segments
+/// are relocated.
 fn churn(log: &RaftLog, first: u64, turns: u64, each: u64) {
     for first in (first..).step_by(each as usize).take(turns as usize) {
-        turn(log, first, each);
+        append_and_compact(log, first, each);
         log.purge().unwrap();
     }
 }
 
-/// Relocated entries are encoded with the present codec, so an old codec is needed only as long as entries use it.
+/// Relocation re-encodes entries with the current codec, so the old codec eventually becomes
+/// unnecessary.
 #[test]
-fn relocation_moves_a_log_to_the_present_codec() {
+fn relocation_reencodes_with_current_codec() {
     let second: Arc<dyn Codec> = Arc::new(Xor { id: 301, key: 9 });
     let dir = tempfile::tempdir().unwrap();
     fill(&with(xor(4)).open(dir.path()).unwrap());
@@ -205,24 +207,24 @@ fn relocation_moves_a_log_to_the_present_codec() {
 }
 
 /// A codec that makes every record longer than its payload.
-struct Wordy;
+struct Expanding;
 
-const WORDY: u16 = 302;
-const WORDS: usize = 200;
+const EXPANDING: u16 = 302;
+const OVERHEAD: usize = 200;
 
-impl Codec for Wordy {
+impl Codec for Expanding {
     fn id(&self) -> NonZeroU16 {
-        NonZeroU16::new(WORDY).unwrap()
+        NonZeroU16::new(EXPANDING).unwrap()
     }
 
     fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool {
-        out.extend([b'w'; WORDS]);
+        out.extend([b'w'; OVERHEAD]);
         out.extend(payload.concat());
         true
     }
 
     fn decode(&self, stored: &[u8], _: usize, out: &mut Vec<u8>) -> Result<(), DecodeError> {
-        out.extend(&stored[WORDS..]);
+        out.extend(&stored[OVERHEAD..]);
         Ok(())
     }
 }
@@ -231,10 +233,9 @@ fn sized(segment: u64) -> Options {
     Options::new().segment_size(segment)
 }
 
-/// A log with an active group 7 and a lagging group 8 with these entries, opened with one set of options, then with
-/// another, under which group 7 continues until the first segment is freed. The result stays the same after another
-/// reopen.
-fn goes_on_with(before: Options, entries_of_8: &[Entry], after: Options) -> (tempfile::TempDir, RaftLog) {
+/// Writes the entries of a lagging group 8 with the options `before`. Reopens with `after` and
+/// writes to group 7 until the first segment is freed. Checks group 8, also after another reopen.
+fn relocate_under(before: Options, entries_of_8: &[Entry], after: Options) -> (tempfile::TempDir, RaftLog) {
     let dir = tempfile::tempdir().unwrap();
     let open = |wal: &Options| RaftOptions::new().node_id(1).wal(wal.clone()).open(dir.path()).unwrap();
     let log = open(&before);
@@ -253,7 +254,7 @@ fn goes_on_with(before: Options, entries_of_8: &[Entry], after: Options) -> (tem
     assert!(log.wal().segments()[0].id > first, "nothing was freed");
     let check = |log: &RaftLog| {
         let read = entries(&log.group(8).unwrap(), 1, entries_of_8.len() as u64 + 1, None).unwrap();
-        assert!(read == entries_of_8, "not as they were given");
+        assert!(read == entries_of_8, "the entries changed");
         check_recount(log);
     };
     check(&log);
@@ -269,7 +270,7 @@ fn entry_of(index: u64, size: usize) -> Entry {
     e
 }
 
-/// The codecs of the records of group 8's entries, each once.
+/// Returns the set of codec ids used by the newest records of group 8's entries.
 fn codecs_of_8(log: &RaftLog) -> BTreeSet<Option<u16>> {
     let mut newest = BTreeMap::new();
     for segment in log.wal().segments() {
@@ -286,36 +287,36 @@ fn codecs_of_8(log: &RaftLog) -> BTreeSet<Option<u16>> {
 }
 
 /// Maximum size of a record in a 64 KiB segment.
-const MOST: usize = 57_264;
+const MAX_RECORD: usize = 57_264;
 
 #[test]
-fn an_entry_that_the_codec_of_the_day_makes_too_long_is_relocated_as_it_is_stored() {
-    let large = [entry_of(1, MOST), entry_of(2, 100)];
+fn entry_too_large_to_reencode_is_relocated_raw() {
+    let large = [entry_of(1, MAX_RECORD), entry_of(2, 100)];
     let plain = sized(64 << 10);
-    let (_dir, log) = goes_on_with(plain.clone(), &large, plain.clone().codec(xor(3)));
-    assert_eq!(codecs_of_8(&log), [None, Some(300)].into(), "what fits goes through the codec");
-    // From one codec to a longer one.
-    let large = [entry_of(1, MOST - 5), entry_of(2, 100)];
-    let both = plain.clone().codec(Arc::new(Wordy)).decode_with(xor(3));
-    let (_dir, log) = goes_on_with(plain.codec(xor(3)), &large, both);
-    assert_eq!(codecs_of_8(&log), [Some(300), Some(WORDY)].into());
+    let (_dir, log) = relocate_under(plain.clone(), &large, plain.clone().codec(xor(3)));
+    assert_eq!(codecs_of_8(&log), [None, Some(300)].into(), "entries that fit must be re-encoded");
+    // Switch to a codec with more overhead.
+    let large = [entry_of(1, MAX_RECORD - 5), entry_of(2, 100)];
+    let both = plain.clone().codec(Arc::new(Expanding)).decode_with(xor(3));
+    let (_dir, log) = relocate_under(plain.codec(xor(3)), &large, both);
+    assert_eq!(codecs_of_8(&log), [Some(300), Some(EXPANDING)].into());
 }
 
 #[test]
-fn many_small_entries_and_states_that_the_codec_of_the_day_makes_long_are_relocated() {
+fn relocation_with_expanding_codec() {
     let small: Vec<Entry> = (1..=200).map(|index| entry_of(index, 1)).collect();
     let plain = sized(16 << 10);
-    let (_dir, log) = goes_on_with(plain.clone(), &small, plain.codec(Arc::new(Wordy)));
-    assert_eq!(codecs_of_8(&log), [Some(WORDY)].into());
+    let (_dir, log) = relocate_under(plain.clone(), &small, plain.codec(Arc::new(Expanding)));
+    assert_eq!(codecs_of_8(&log), [Some(EXPANDING)].into());
 }
 
 #[test]
-fn an_entry_over_a_limit_that_was_lowered_is_relocated() {
+fn entry_above_lowered_limit_is_relocated() {
     let large = [entry_of(1, 50_000), entry_of(2, 100)];
     let plain = sized(64 << 10);
     let lowered = plain.clone().max_record_size(5000);
-    goes_on_with(plain.clone(), &large, lowered.clone());
-    let (_dir, log) = goes_on_with(plain.clone().codec(xor(3)), &large, lowered.codec(xor(3)));
+    relocate_under(plain.clone(), &large, lowered.clone());
+    let (_dir, log) = relocate_under(plain.clone().codec(xor(3)), &large, lowered.codec(xor(3)));
     assert_eq!(codecs_of_8(&log), [Some(300)].into());
     let e = log.commit({
         let mut batch = log.batch();
@@ -325,10 +326,11 @@ fn an_entry_over_a_limit_that_was_lowered_is_relocated() {
     assert!(matches!(e, Err(Error::Log(seawall::Error::RecordTooLarge { size: 5001, max: 5000 }))), "{e:?}");
 }
 
-/// It is short as it is stored. With the limit of today it cannot be decoded, and pins no segment.
+/// The entry is small when stored, but exceeds the current size limit when decoded. It must not pin
+/// its segment.
 #[cfg(feature = "lz4")]
 #[test]
-fn an_entry_too_long_to_be_decoded_is_relocated_as_it_is_stored() {
+fn undecodable_oversized_entry_is_relocated_raw() {
     let (dir, codec) = (tempfile::tempdir().unwrap(), Arc::new(seawall::Lz4));
     let open =
         |wal: Options| RaftOptions::new().node_id(1).wal(wal.codec(codec.clone())).open(dir.path()).unwrap();
@@ -352,9 +354,10 @@ fn an_entry_too_long_to_be_decoded_is_relocated_as_it_is_stored() {
     assert!(entries(&open(raised()).group(8).unwrap(), 1, 2, None).unwrap() == [large]);
 }
 
-/// What fits into no segment of the present size stays where it is, and purge reports it.
+/// An entry that fits in no segment of the current size stays in place, and the purge reports an
+/// error.
 #[test]
-fn segments_that_were_made_smaller_have_no_room_and_larger_ones_have_it_again() {
+fn entry_larger_than_segment_blocks_purge() {
     let dir = tempfile::tempdir().unwrap();
     let open = |segment: u64| RaftOptions::new().node_id(1).wal(sized(segment)).open(dir.path()).unwrap();
     let log = open(64 << 10);
@@ -368,7 +371,7 @@ fn segments_that_were_made_smaller_have_no_room_and_larger_ones_have_it_again() 
     let log = open(16 << 10);
     let mut refused = None;
     for round in 0..80 {
-        turn(&log, 1 + 4 * round, 4);
+        append_and_compact(&log, 1 + 4 * round, 4);
         refused = refused.or(log.purge().err());
     }
     let refused = refused.unwrap();

@@ -1,7 +1,9 @@
-//! W4, W7, W9 for the groups' own files: a damaged snapshot is detected no later than it is read, and named; a
-//! damaged footer costs a scan or an error, and never gives a wrong answer.
+//! W4, W7, W9 for snapshots and footers. A corrupt snapshot is detected at the latest when it is
+//! read, and the error names its file. A corrupt footer causes a scan or an error, never a wrong
+//! result.
 //!
-//! `cargo test --test raft_log corruption:: -- --nocapture` prints the results for each kind of damage.
+//! `cargo test --test raft_log corruption:: -- --nocapture` prints the results for each kind of
+//! corruption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +46,8 @@ fn append(log: &RaftLog, group: u64, from: u64, to: u64, term: u64) {
     log.commit(batch).unwrap();
 }
 
-/// A closed log of four segments, three of them with footers; two groups, each with a snapshot of three chunks.
+/// A closed log of four segments, three of them with footers; two groups, each with a snapshot of
+/// three chunks.
 fn sample() -> (Files, Models) {
     let mut disk = SimDisk::new();
     let mut models = Models::new();
@@ -73,8 +76,9 @@ fn sample() -> (Files, Models) {
     (files_of(&disk), models)
 }
 
-/// Whole, refused by name with nothing changed, or an error on reading; and `verify` agrees. Anything else is wrong.
-fn judge(disk: &SimDisk, models: &Models, named: &str) -> Result<Outcome, String> {
+/// Accepts three outcomes: the groups are intact, the open is refused without changing a file, or a
+/// read fails. An error must contain `named`, and `verify` must agree.
+fn classify(disk: &SimDisk, models: &Models, named: &str) -> Result<Outcome, String> {
     let damaged = disk.kill();
     let outcome = opened(disk, models, named)?;
     let report = match verify_on(&(Arc::new(damaged) as Arc<dyn Disk>), &RaftOptions::new(), |_| {}) {
@@ -84,8 +88,8 @@ fn judge(disk: &SimDisk, models: &Models, named: &str) -> Result<Outcome, String
         }
         Err(e) => return Err(format!("{outcome:?}, and verify fails: {e}")),
     };
-    // A verification is stricter: it reads ended segments in full, while an open reads the footer, and a read of the
-    // groups what is live.
+    // `verify` is stricter: it reads sealed segments in full, whereas an open reads only their
+    // footers and the groups read only live records.
     let newest = segments(&files_of(disk)).pop().unwrap_or_default();
     let unread = || {
         let ended =
@@ -119,7 +123,7 @@ fn opened(disk: &SimDisk, models: &Models, named: &str) -> Result<Outcome, Strin
     };
     match see(&log) {
         Ok(seen) if seen == *models => Ok(Outcome::Whole),
-        Ok(_) => Err("it shows something else".into()),
+        Ok(_) => Err("the groups differ from the model".into()),
         Err(e) if e.to_string().contains(named) => Ok(Outcome::Found),
         Err(e) => Err(format!("it does not name {named}: {e}")),
     }
@@ -136,13 +140,13 @@ fn bits(files: &Files, name: &str, from: usize) -> Vec<Damage> {
     (from * 8..files[name].len() * 8).step_by(one_in()).map(flip).collect()
 }
 
-/// A file without its name's hexadecimal padding is not what an error names, so the file's own name is looked for.
+/// Returns the file name without its directory, for matching against error messages.
 fn bare(name: &str) -> String {
     name.rsplit('/').next().unwrap().to_owned()
 }
 
 #[test]
-fn w4_a_damaged_snapshot_is_found_and_named() {
+fn w4_corrupt_snapshot_is_detected() {
     let (files, models) = sample();
     let base = seawall_test_support::damage::disk_of(&files);
     let names: Vec<String> = files.keys().filter(|n| n.ends_with(".snap")).cloned().collect();
@@ -174,9 +178,9 @@ fn w4_a_damaged_snapshot_is_found_and_named() {
         for (what, damages) in
             [("every bit of a snapshot", bits(&files, name, 0)), ("a snapshot cut", cuts), ("pieces", pieces)]
         {
-            let counts = tally(&base, &damages, |disk| judge(disk, &models, &bare(name)));
+            let counts = tally(&base, &damages, |disk| classify(disk, &models, &bare(name)));
             print_row(what, "Closed", counts);
-            // Every byte of a snapshot's file counts.
+            // Corruption of any byte of a snapshot file is detected.
             assert!(counts.whole == 0 && counts.cut == 0, "{what}: {counts:?}");
             assert_eq!(counts.refused + counts.found, damages.len() as u64);
         }
@@ -184,7 +188,7 @@ fn w4_a_damaged_snapshot_is_found_and_named() {
 }
 
 #[test]
-fn w7_w9_a_damaged_footer_gives_no_wrong_answer() {
+fn w7_w9_corrupt_footer_gives_no_wrong_result() {
     let (files, models) = sample();
     let base = seawall_test_support::damage::disk_of(&files);
     print_head();
@@ -197,9 +201,10 @@ fn w7_w9_a_damaged_footer_gives_no_wrong_answer() {
             continue;
         }
         sealed += 1;
-        let counts = tally(&base, &bits(&files, &name, start), |disk| judge(disk, &models, &bare(&name)));
+        let counts = tally(&base, &bits(&files, &name, start), |disk| classify(disk, &models, &bare(&name)));
         print_row("every bit of a footer", "Closed", counts);
-        // The fixed part and the summary's head cost a scan; the body is used in place, and what it leads to is checked.
+        // Corruption in the fixed part or the summary's head causes a scan. The body is used in
+        // place, and the records that it points to are verified.
         assert!(counts.refused == 0 && counts.cut == 0 && counts.whole > counts.found, "{counts:?}");
         assert!(counts.whole >= 72 * 8 / one_in() as u64, "{counts:?}");
 
@@ -217,16 +222,16 @@ fn w7_w9_a_damaged_footer_gives_no_wrong_answer() {
                 b.extend(&theirs);
             }));
         }
-        let counts = tally(&base, &others, |disk| judge(disk, &models, &bare(&name)));
+        let counts = tally(&base, &others, |disk| classify(disk, &models, &bare(&name)));
         print_row("a footer cut, zeroed, of another segment", "Closed", counts);
         assert!(counts.cut == 0, "{counts:?}");
     }
     assert_eq!(sealed, 3);
 }
 
-/// The log below is cut, or has lost segments or records; a verification of the groups agrees with their open.
+/// With segments, blocks or the superblock lost, `verify` agrees with the result of an open.
 #[test]
-fn w4_what_a_damaged_log_leaves_of_groups_is_verified_as_it_opens() {
+fn w4_verify_agrees_with_open() {
     let (files, models) = sample();
     let base = seawall_test_support::damage::disk_of(&files);
     let names = segments(&files);
@@ -239,16 +244,16 @@ fn w4_what_a_damaged_log_leaves_of_groups_is_verified_as_it_opens() {
         }
     }
     damages.push(Damage { what: "no superblock".into(), changes: vec![("superblock".into(), None)] });
-    let counts = tally(&base, &damages, |disk| judge(disk, &models, ""));
+    let counts = tally(&base, &damages, |disk| classify(disk, &models, ""));
     print_head();
     print_row("segments and blocks below the groups", "Closed", counts);
     assert!(counts.refused > 0 && counts.found > 0 && counts.cut == 0, "{counts:?}");
 }
 
-/// A cut of the log gives up the record of a newer snapshot, whose older file is already gone: the log is whole, but
-/// its groups are not.
+/// The snapshot files are gone and the log is cut by a repair. The log verifies, but its groups
+/// refer to missing snapshots.
 #[test]
-fn w4_a_snapshot_that_a_cut_lost_is_missed() {
+fn w4_missing_snapshots_are_reported_after_cut() {
     use seawall::repair::{Choice, Plan};
     let (mut files, _) = sample();
     let name = segments(&files).into_iter().nth(2).unwrap();
@@ -268,11 +273,11 @@ fn w4_a_snapshot_that_a_cut_lost_is_missed() {
         let missed = log.group(id).unwrap().snapshot_data().unwrap_err().to_string();
         assert!(report.problems.iter().any(|p| p.to_string() == missed), "{missed}");
     }
-    assert!(disk.files().iter().all(|name| !name.starts_with("snapshots/")), "verify made something");
+    assert!(disk.files().iter().all(|name| !name.starts_with("snapshots/")), "verify created files");
 }
 
 #[test]
-fn verify_names_what_is_not_the_logs() {
+fn verify_lists_foreign_files() {
     let (mut files, _) = sample();
     let theirs = ["notes.txt", "snapshots/notes.tmp", "superblock.bak"];
     for name in theirs {

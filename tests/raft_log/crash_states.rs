@@ -1,5 +1,6 @@
-//! Random histories of groups, with a crash or a failure at every call: what is found is what the last acknowledged operation
-//! left, or what the one under way would have left. `crashes` has a history of its own for each sync.
+//! Random group histories with a crash or an I/O error at every call. Recovery yields the state
+//! after the last acknowledged operation, or after the one in progress. `crashes` has a fixed
+//! history that exercises each sync.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +14,11 @@ use seawall_test_support::crash::standby::OnTwoDisks;
 use seawall_test_support::crash::sweep::{Finding, Form, sweep_seed};
 use seawall_test_support::crash::{Step, Subject};
 
-/// More steps than for the log below, so that groups make progress.
+/// More steps than the plain log's sweep, so that the groups make progress.
 const FORM: Form = Form { steps: 30, faults: 4, ..Form::QUICK };
 
 #[test]
-fn groups_are_whole_after_a_crash_or_a_failure_at_every_call() {
+fn fault_at_every_call() {
     let groups = Groups::new();
     let (tally, finding) = run(&groups, &FORM, 1, |states| states >= 6000);
     assert!(finding.is_none(), "{}", report(&groups, &finding.unwrap()));
@@ -29,7 +30,7 @@ fn groups_are_whole_after_a_crash_or_a_failure_at_every_call() {
 }
 
 #[test]
-fn w19_groups_are_whole_after_a_crash_while_either_of_two_disks_hangs_or_fails() {
+fn w19_crash_during_disk_stall_or_failure() {
     let groups = OnTwoDisks(Groups::new());
     let (tally, finding) = run(&groups, &FORM, 1, |states| states >= 1000);
     assert!(finding.is_none(), "{}", report(&groups, &finding.unwrap()));
@@ -37,17 +38,18 @@ fn w19_groups_are_whole_after_a_crash_while_either_of_two_disks_hangs_or_fails()
 }
 
 #[test]
-fn a_seed_says_what_happens() {
+fn sweep_is_deterministic() {
     let groups = Groups::new();
     let form = Form { steps: 10, ..FORM };
     let tallies = [(); 2].map(|()| sweep_seed(&groups, &form, 3));
     assert_eq!(tallies[0].0, tallies[1].0);
 }
 
-/// The runs of the sweep cover what they should: conflicts, snapshots of both kinds, compaction, rotation, recycling,
-/// relocation, removal and re-creation of groups, also after an entry.
+/// The sweep's runs cover conflicts, saved and installed snapshots, compaction, rotation,
+/// recycling, relocation, and the removal and re-creation of groups, including at a non-zero start
+/// index.
 #[test]
-fn the_sweep_goes_where_it_is_meant_to_go() {
+fn sweep_covers_all_operations() {
     let groups = Groups::new();
     let mut seen: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 1..60 {
@@ -114,13 +116,13 @@ fn differences(before: &Known, after: &Known) -> Vec<(&'static str, u64)> {
 
 fn finding<S: Subject>(subject: &S) -> Finding {
     let found = (1..20).find_map(|seed| sweep_seed(subject, &FORM, seed).1);
-    found.unwrap_or_else(|| panic!("what is broken goes unnoticed"))
+    found.unwrap_or_else(|| panic!("the sweep did not detect the fault"))
 }
 
-/// The negative control: without a sync, the sweep finds that groups are lost, and it is minimised to a run of at
-/// most two operations.
+/// Negative control: the sweep detects a skipped sync and shrinks the case to at most two
+/// operations.
 #[test]
-fn a_sync_that_is_left_out_is_found_and_made_small() {
+fn skipped_sync_is_detected_and_shrunk() {
     for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
         let forgetful = Forgetful(Groups::new(), forgotten);
         let finding = finding(&forgetful);
@@ -130,7 +132,7 @@ fn a_sync_that_is_left_out_is_found_and_made_small() {
 
 /// The absence of the syncs that only snapshots need is detected too.
 #[test]
-fn every_sync_of_a_snapshot_counts() {
+fn skipped_snapshot_sync_is_detected() {
     for forgotten in [Forgotten::SnapshotSync, Forgotten::SnapshotName] {
         let finding = finding(&Forgetful(Groups::new(), forgotten));
         println!("{forgotten:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);

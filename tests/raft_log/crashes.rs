@@ -1,5 +1,6 @@
-//! One history of groups, step by step, in which entries, HardState, snapshot and its data change together: crashed at each call,
-//! and with each sync left out in turn, which must be noticed. `crash_states` tries random histories.
+//! One fixed history in which entries, HardState and snapshots change together. It is crashed at
+//! each I/O call, and run with each sync skipped, which must be detected. `crash_states` has random
+//! histories.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -28,14 +29,14 @@ fn open_forgetful(disk: &SimDisk, forgets: Forgotten) -> RaftLog {
     options().open_on(ForgetfulDisk::on(Arc::new(disk.clone()), forgets)).unwrap()
 }
 
-/// Everything visible of a group.
+/// The observable state of a group.
 type Seen = (u64, Recovered, Vec<Entry>, Option<Snapshot>);
 
 fn see(log: &RaftLog) -> Vec<Seen> {
-    try_see(log).unwrap()
+    try_observe(log).unwrap()
 }
 
-fn try_see(log: &RaftLog) -> Result<Vec<Seen>> {
+fn try_observe(log: &RaftLog) -> Result<Vec<Seen>> {
     let group = |id: u64| {
         let group = log.group(id).unwrap();
         let recovered = group.recovered();
@@ -71,7 +72,8 @@ fn compact(log: &RaftLog, id: u64, index: u64) -> Result<()> {
     log.commit(batch).map(|_| ())
 }
 
-/// A snapshot, the entries after it and the HardState with them, in one batch with another group's entries.
+/// Writes a snapshot, the following entries and the HardState in one batch, together with another
+/// group's entry.
 fn install(log: &RaftLog, id: u64, index: u64, other: u64) -> Result<()> {
     let mut batch = log.batch();
     batch.install_snapshot(id, &snapshot(index, 5, &[1, 2]))?;
@@ -84,10 +86,10 @@ fn install(log: &RaftLog, id: u64, index: u64, other: u64) -> Result<()> {
 
 const STEPS: usize = 35;
 
-/// The purges that find entries of lagging groups in segments whose other groups have moved on.
+/// The steps whose purges relocate the entries of lagging groups.
 const RELOCATING: [usize; 2] = [26, 32];
 
-/// One acknowledged operation after another.
+/// Runs step `n` of the history.
 fn step(log: &RaftLog, n: usize) -> Result<()> {
     match n {
         0..=2 => log.create_group(n as u64 + 1, conf(&[1, 2])).map(|_| ()),
@@ -106,11 +108,11 @@ fn step(log: &RaftLog, n: usize) -> Result<()> {
         15 => log.create_group(2, conf(&[7])).map(|_| ()),
         17 => log.create_group(4, conf(&[1, 2])).map(|_| ()),
         18 => append_uncommitted(log, 4, 1..=30, 1),
-        // Group 1 fills segments and leaves them; 3 and 4 lag.
+        // Group 1 fills several segments while groups 3 and 4 lag.
         19..=23 => append(log, 1, 141 + 50 * (n as u64 - 19), 190 + 50 * (n as u64 - 19), 9),
         24 => save(log, 1, 390),
         25 => compact(log, 1, 390),
-        // Some of what was relocated is overwritten.
+        // Overwrite some of the relocated entries.
         27 => append_uncommitted(log, 4, 21..=25, 3),
         28..=29 => append(log, 1, 391 + 90 * (n as u64 - 28), 480 + 90 * (n as u64 - 28), 9),
         30 => save(log, 1, 570),
@@ -120,8 +122,8 @@ fn step(log: &RaftLog, n: usize) -> Result<()> {
     }
 }
 
-/// A log on which the first steps were taken, and whose background work is done, so that the next calls are the next
-/// step's.
+/// Runs the first `steps` steps and waits for background work, so that the next I/O calls belong to
+/// the next step.
 fn after_steps(disk: &SimDisk, steps: usize) -> RaftLog {
     take_steps(open(disk).unwrap(), steps)
 }
@@ -154,7 +156,7 @@ fn run(disk: &SimDisk) -> usize {
 /// The state after a crash is that of the last acknowledged step, or of the one after it.
 fn check(found: &SimDisk, acknowledged: usize, states: &[Vec<Seen>]) -> std::result::Result<(), String> {
     let log = open(found).map_err(|e| format!("open: {e}"))?;
-    let seen = try_see(&log).map_err(|e| format!("after {acknowledged} steps: {e}"))?;
+    let seen = try_observe(&log).map_err(|e| format!("after {acknowledged} steps: {e}"))?;
     let allowed = states.iter().skip(acknowledged).take(2);
     if allowed.clone().any(|state| *state == seen) {
         return Ok(());
@@ -169,9 +171,9 @@ fn styles(rng: &mut Rng) -> Vec<CrashStyle> {
     all
 }
 
-/// The sweeps below also cover relocation.
+/// Confirms that the history includes relocation, so that the sweeps below cover it.
 #[test]
-fn entries_are_relocated_and_some_of_them_again() {
+fn history_includes_relocation() {
     for n in RELOCATING {
         let log = after_steps(&SimDisk::new(), n);
         let report = log.purge().unwrap();
@@ -180,12 +182,12 @@ fn entries_are_relocated_and_some_of_them_again() {
 }
 
 #[test]
-fn a_power_failure_at_any_call_leaves_the_groups_whole() {
+fn power_failure_at_every_call() {
     let states = states();
     let disk = SimDisk::new();
     disk.keep_history();
     let log = open(&disk).unwrap();
-    // The call before which each step was acknowledged.
+    // The I/O call count at which each step was acknowledged.
     let done: Vec<u64> = (0..STEPS)
         .map(|n| {
             step(&log, n).unwrap();
@@ -211,13 +213,14 @@ fn a_power_failure_at_any_call_leaves_the_groups_whole() {
             }
         }
     }
-    // Background work interleaves, so which call belongs to which step differs a little from run to run.
+    // Background work interleaves, so which call belongs to which step differs a little from run to
+    // run.
     let interrupted = reached[..STEPS].iter().filter(|n| **n > 0).count();
     assert!(interrupted >= STEPS - 2, "{reached:?}");
 }
 
 #[test]
-fn a_failed_call_leaves_the_groups_whole() {
+fn io_error_at_every_call() {
     let states = states();
     let faults = [
         (Call::Sync, Fault::Sync(SyncFailure::DropsPages)),
@@ -242,10 +245,10 @@ fn a_failed_call_leaves_the_groups_whole() {
     }
 }
 
-/// The negative control: without the syncs of blocks or of segment names, what was acknowledged is lost, and these
-/// checks detect it.
+/// Negative control: skipping the sync of blocks or of segment directory entries loses acknowledged
+/// data, and `check` detects it.
 #[test]
-fn a_sync_that_is_left_out_is_found_out() {
+fn skipped_sync_is_detected() {
     let states = states();
     for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
         let disk = SimDisk::new();
@@ -253,16 +256,17 @@ fn a_sync_that_is_left_out_is_found_out() {
         for n in 0..12 {
             step(&log, n).unwrap();
         }
-        // Before the handle is closed, so that closing cannot make up for anything.
+        // Crash before the handle closes, because closing could sync the missing data.
         let found = disk.crash(CrashStyle::LoseAll);
         assert!(check(&found, 12, &states).is_err(), "{forgotten:?} goes unnoticed");
         drop(log);
     }
 }
 
-/// The same for each sync of saving a snapshot: without it, the snapshot is lost or its file is incomplete.
+/// The same for each sync of saving a snapshot: without it, the snapshot is lost or its file is
+/// incomplete.
 #[test]
-fn every_sync_of_a_snapshot_counts() {
+fn skipped_snapshot_sync_is_detected() {
     let states = states();
     for forgotten in [None, Some(Forgotten::SnapshotSync), Some(Forgotten::SnapshotName)] {
         let disk = SimDisk::new();
@@ -279,7 +283,7 @@ fn every_sync_of_a_snapshot_counts() {
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_written_changes_nothing_and_can_be_tried_again() {
+fn failed_snapshot_write_can_be_retried() {
     let faults = [Call::Create, Call::Write, Call::Sync, Call::Rename, Call::SyncDir];
     for call in faults {
         let disk = SimDisk::new();
@@ -302,7 +306,7 @@ fn a_snapshot_that_cannot_be_written_changes_nothing_and_can_be_tried_again() {
 }
 
 #[test]
-fn a_log_that_failed_acknowledges_nothing_more_and_shows_what_it_had_when_reopened() {
+fn poisoned_log_refuses_writes_and_reopens() {
     let disk = SimDisk::new();
     let log = after_steps(&disk, 5);
     let before = see(&log);
@@ -318,10 +322,11 @@ fn a_log_that_failed_acknowledges_nothing_more_and_shows_what_it_had_when_reopen
     append(&log, 1, 41, 50, 2).unwrap();
 }
 
-/// A footer's body is the index of its segment and is used without verifying its checksum. A crash that keeps the
-/// sector with the footer's fixed part and loses the next must not leave an index of zeros.
+/// A footer's body is its segment's index, and is used without verifying its checksum. A crash that
+/// keeps the footer's first sector and loses the next must not leave a valid footer with an index
+/// of zeros.
 #[test]
-fn a_footer_that_a_crash_tore_is_no_footer() {
+fn torn_footer_is_ignored() {
     let (crashes, wrong) = tear_a_footer(forgetful::disk);
     assert!(crashes >= 40, "{crashes}");
     assert_eq!(wrong, Vec::<String>::new());
@@ -330,12 +335,14 @@ fn a_footer_that_a_crash_tore_is_no_footer() {
     assert!(!wrong.is_empty());
 }
 
-/// Crashes a log at each call that seals its first segment; returns the number of crashes, and the errors.
-fn tear_a_footer(behind: impl Fn(&SimDisk) -> Arc<dyn Disk>) -> (usize, Vec<String>) {
-    // More than a sector of positions. Returns the call at which the commit began that seals the segment.
+/// Crashes a log at each I/O call that writes its first footer. Returns the number of crashes and
+/// the violations found.
+fn tear_a_footer(wrap_disk: impl Fn(&SimDisk) -> Arc<dyn Disk>) -> (usize, Vec<String>) {
+    // Writes enough entries for an index of more than one sector. Returns the call count at the
+    // start of the commit that writes the footer.
     let fill = |disk: &SimDisk| -> Result<u64> {
         let wal = Options::new().segment_size(64 << 10).mmap(false).threads(false);
-        let log = RaftOptions::new().node_id(1).wal(wal).open_on(behind(disk))?;
+        let log = RaftOptions::new().node_id(1).wal(wal).open_on(wrap_disk(disk))?;
         log.create_group(1, conf(&[1]))?;
         let (mut next, mut before) = (1, 0);
         while log.wal().segments().first().is_some_and(|s| log.wal().summary(s.id).unwrap().is_none()) {

@@ -1,5 +1,5 @@
-//! Errors of the Raft layer as its user encounters them: each says what happened, to which group, index or file, and
-//! what to do next. Every variant of `raft::Error` occurs here.
+//! Errors of the Raft layer as its user encounters them: each says what happened, to which group,
+//! index or file, and what to do next. Every variant of `raft::Error` occurs here.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -14,40 +14,40 @@ use seawall_test_support::errors::{Met, check, met, met_in, variants, words};
 use seawall_test_support::raft::*;
 
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
-    entries_that_do_not_fit,
-    hard_states_that_fall_or_run_ahead,
-    states_of_the_state_machine_out_of_order,
-    compaction_of_what_is_needed,
-    the_other_kind_of_state_machine,
+    invalid_entries,
+    invalid_hard_states,
+    invalid_applied_and_conf_states,
+    invalid_compactions,
+    wrong_snapshot_policy,
     snapshots_to_install,
     snapshots_to_save,
     groups_and_batches,
-    a_wrong_directory,
-    a_damaged_snapshot,
-    a_snapshot_of_a_newer_release,
-    a_missing_snapshot,
-    a_failing_disk,
-    a_codec_that_is_not_given,
-    records_that_mean_nothing,
-    groups_that_are_not_whole,
-    starts_of_what_does_not_belong_together,
+    wrong_directory,
+    corrupt_snapshot,
+    newer_snapshot_format,
+    missing_snapshot,
+    failing_disk,
+    missing_codec,
+    malformed_records,
+    incomplete_groups,
+    mismatched_starts,
 ];
 
 #[test]
-fn each_error_says_what_happened_where_and_what_to_do() {
+fn every_error_is_actionable() {
     let all: Vec<Met> = SITUATIONS.iter().flat_map(|situation| situation()).collect();
     check(include_str!("../../src/raft/error.rs"), "Error", &all, &[]);
 }
 
-/// The reasons that two of the variants carry.
+/// Covers every reason that `Error::Content` and `Error::Incomplete` can carry.
 #[test]
-fn each_reason_why_a_group_cannot_be_replayed_is_met() {
+fn every_replay_failure_reason_is_covered() {
     let source = include_str!("../../src/raft/error.rs");
     let reasons =
         |all: Vec<(Error, String)>| all.into_iter().filter_map(|(e, _)| reason(&e)).collect::<BTreeSet<_>>();
     let below = include_str!("../../src/groups/error.rs");
-    assert_eq!(reasons(meaningless()), variants(below, "ContentProblem").into_iter().collect());
-    assert_eq!(reasons(lacking()), variants(source, "Missing").into_iter().collect());
+    assert_eq!(reasons(malformed_record_errors()), variants(below, "ContentProblem").into_iter().collect());
+    assert_eq!(reasons(incomplete_group_errors()), variants(source, "Missing").into_iter().collect());
 }
 
 fn reason(e: &Error) -> Option<String> {
@@ -59,13 +59,13 @@ fn reason(e: &Error) -> Option<String> {
     Some(said.chars().take_while(char::is_ascii_alphanumeric).collect())
 }
 
-/// The error of a new batch for group 7 of [`seasoned`] for this operation.
+/// Returns the error of `call` on a new batch of the standard test log.
 fn refused(call: impl Fn(&mut WriteBatch) -> Result<()>) -> Error {
     let node = seasoned();
     call(&mut node.log().batch()).unwrap_err()
 }
 
-fn entries_that_do_not_fit() -> Vec<Met> {
+fn invalid_entries() -> Vec<Met> {
     vec![
         met(refused(|b| b.append(7, &[entry(42, 3)])), "group 7: entry 42 would leave a gap: append from 41"),
         met(
@@ -96,7 +96,7 @@ fn entries_that_do_not_fit() -> Vec<Met> {
     ]
 }
 
-fn hard_states_that_fall_or_run_ahead() -> Vec<Met> {
+fn invalid_hard_states() -> Vec<Met> {
     vec![
         met(
             refused(|b| b.set_hard_state(7, &hard(2, 2, 25))),
@@ -120,7 +120,7 @@ fn hard_states_that_fall_or_run_ahead() -> Vec<Met> {
     ]
 }
 
-fn states_of_the_state_machine_out_of_order() -> Vec<Met> {
+fn invalid_applied_and_conf_states() -> Vec<Met> {
     vec![
         met(
             refused(|b| b.set_applied(7, 26, 3)),
@@ -147,7 +147,7 @@ fn states_of_the_state_machine_out_of_order() -> Vec<Met> {
     ]
 }
 
-fn compaction_of_what_is_needed() -> Vec<Met> {
+fn invalid_compactions() -> Vec<Met> {
     vec![
         met(
             refused(|b| b.compact(7, 21)),
@@ -160,7 +160,7 @@ fn compaction_of_what_is_needed() -> Vec<Met> {
     ]
 }
 
-fn the_other_kind_of_state_machine() -> Vec<Met> {
+fn wrong_snapshot_policy() -> Vec<Met> {
     let node = seasoned();
     let kept = node.log().batch().set_durably_applied(7, 18, 2).unwrap_err();
     node.commit(|batch| batch.snapshots_on_demand(7, 18, 2));
@@ -189,7 +189,7 @@ fn the_other_kind_of_state_machine() -> Vec<Met> {
     ]
 }
 
-fn starts_of_what_does_not_belong_together() -> Vec<Met> {
+fn mismatched_starts() -> Vec<Met> {
     let node = seasoned();
     let start = |index, term| node.group(7).start_from(index, term).unwrap_err();
     let mut all = vec![
@@ -232,14 +232,14 @@ fn snapshots_to_install() -> Vec<Met> {
              create it with the members at that index",
         ),
         met(
-            another_snapshot_than_raft_s(),
+            mismatched_received_snapshot(),
             "group 7: the snapshot to be installed is at 0; the one received at 50 differs in index, \
              term or members, or belongs to another group: receive the right one",
         ),
     ]
 }
 
-fn another_snapshot_than_raft_s() -> Error {
+fn mismatched_received_snapshot() -> Error {
     let node = seasoned();
     let metadata = snapshot(50, 3, &[1]).get_metadata().clone();
     let mut receiver = node.group(7).snapshot_receiver(&metadata).unwrap();
@@ -291,7 +291,7 @@ fn groups_and_batches() -> Vec<Met> {
     all
 }
 
-fn a_wrong_directory() -> Vec<Met> {
+fn wrong_directory() -> Vec<Met> {
     let mut node = seasoned();
     let dir = node.dir.path().to_owned();
     let locked = RaftOptions::new().open(&dir).unwrap_err();
@@ -324,7 +324,7 @@ fn a_wrong_directory() -> Vec<Met> {
     ]
 }
 
-/// The one snapshot that a log has, and its name with the directory in front.
+/// Returns the path of the log's only snapshot, and its name as it appears in messages.
 fn snapshot_file(dir: &Path) -> (PathBuf, String) {
     let files: Vec<_> =
         std::fs::read_dir(dir.join("snapshots")).unwrap().map(|f| f.unwrap().path()).collect();
@@ -336,7 +336,7 @@ fn snapshot_file(dir: &Path) -> (PathBuf, String) {
 const DAMAGED: &str = "it affects stream 7 [15..=15]. Nothing was changed: keep the directory as it is, \
                        and restore this node from a replica or a backup";
 
-fn a_damaged_snapshot() -> Vec<Met> {
+fn corrupt_snapshot() -> Vec<Met> {
     let mut node = seasoned();
     let (path, name) = snapshot_file(node.dir.path());
     let mut bytes = std::fs::read(&path).unwrap();
@@ -345,7 +345,7 @@ fn a_damaged_snapshot() -> Vec<Met> {
     let expected = format!("{name} at offset 89: a payload does not match its checksum; {DAMAGED}");
     let group = node.group(7);
     let whole = met_in(node.dir.path(), group.snapshot_data().unwrap_err(), expected.as_str());
-    // The same, read as a stream: the system's error kind, with this error inside.
+    // A streaming read returns an `io::Error` that wraps the same error.
     let mut source = group.snapshot_source().unwrap().unwrap();
     let e = source.read_to_end(&mut Vec::new()).unwrap_err();
     assert_eq!(e.kind(), std::io::ErrorKind::InvalidData);
@@ -360,7 +360,7 @@ fn a_damaged_snapshot() -> Vec<Met> {
     vec![whole, streamed, met_in(node.dir.path(), cut, expected)]
 }
 
-fn a_snapshot_of_a_newer_release() -> Vec<Met> {
+fn newer_snapshot_format() -> Vec<Met> {
     let mut node = seasoned();
     node.close();
     let (path, name) = snapshot_file(node.dir.path());
@@ -379,7 +379,7 @@ fn a_snapshot_of_a_newer_release() -> Vec<Met> {
     )]
 }
 
-fn a_missing_snapshot() -> Vec<Met> {
+fn missing_snapshot() -> Vec<Met> {
     let mut node = seasoned();
     node.close();
     let (path, name) = snapshot_file(node.dir.path());
@@ -389,7 +389,7 @@ fn a_missing_snapshot() -> Vec<Met> {
     vec![met_in(node.dir.path(), missing, format!("{name} at offset 0: the file is missing; {DAMAGED}"))]
 }
 
-fn a_failing_disk() -> Vec<Met> {
+fn failing_disk() -> Vec<Met> {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(SEGMENT).threads(false);
     let log = RaftOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
@@ -407,7 +407,7 @@ fn a_failing_disk() -> Vec<Met> {
     vec![met_in(Path::new("sim"), log.commit(batch).unwrap_err(), expected)]
 }
 
-fn a_codec_that_is_not_given() -> Vec<Met> {
+fn missing_codec() -> Vec<Met> {
     let with = |wal: Options| RaftOptions::new().wal(wal.segment_size(SEGMENT));
     let mut node = Node::with(with(Options::new().codec(xor(1))));
     node.create(7);
@@ -422,12 +422,13 @@ fn a_codec_that_is_not_given() -> Vec<Met> {
     )]
 }
 
-/// A record of the Raft layer as another program might write it: kind, group, index, term.
+/// Adds a record in the Raft layer's format, labelled with kind, group, index and term.
 fn record(batch: &mut Batch, (kind, stream, sequence, extra): (u8, u64, u64, u64), payload: &[u8]) {
     batch.push_labelled(Label { kind, stream, sequence, extra }, &[payload]);
 }
 
-/// The error of an open for records placed after the beginning of group 7, and the address of the first of them.
+/// Appends raw records after the creation of group 7. Returns the error of the next open and the
+/// first record's LSN.
 fn opened_with(records: impl FnOnce(&mut Batch)) -> (Error, Lsn) {
     let mut node = Node::new();
     node.create(7);
@@ -438,20 +439,20 @@ fn opened_with(records: impl FnOnce(&mut Batch)) -> (Error, Lsn) {
     (options().open(node.dir.path()).unwrap_err(), lsn)
 }
 
-fn records_that_mean_nothing() -> Vec<Met> {
-    meaningless().into_iter().map(|(e, expected)| met(e, expected)).collect()
+fn malformed_records() -> Vec<Met> {
+    malformed_record_errors().into_iter().map(|(e, expected)| met(e, expected)).collect()
 }
 
 /// The kinds are those of `src/groups/codec/mod.rs`, the fields those of `src/raft/codec/mod.rs`.
-fn meaningless() -> Vec<(Error, String)> {
+fn malformed_record_errors() -> Vec<(Error, String)> {
     let content = |label: (u8, u64, u64, u64), payload: &[u8], problem: &str| {
         let (e, lsn) = opened_with(|batch| record(batch, label, payload));
-        (e, cannot_be_understood(lsn, label.2, problem))
+        (e, content_message(lsn, label.2, problem))
     };
-    // Fields are checked when the group is complete; by then they belong to the State, which is at the beginning.
+    // Fields are validated after replay, so the error points to the group's first State record.
     let field = |label: (u8, u64, u64, u64), payload: &[u8], problem: &str| {
         let (e, _) = opened_with(|batch| record(batch, label, payload));
-        (e, cannot_be_understood(Lsn::new(40), 0, problem))
+        (e, content_message(Lsn::new(40), 0, problem))
     };
     vec![
         content((0xef, 7, 5, 0), b"", "its kind 0xef is unknown; it may come from a newer release"),
@@ -471,10 +472,10 @@ fn contradiction() -> (Error, String) {
         record(batch, (0x80, 7, 3, 1), b"12345678");
     });
     let second = first.plus(Batch::record_size(8, true));
-    (e, cannot_be_understood(second, 3, "it contradicts the records before it"))
+    (e, content_message(second, 3, "it contradicts the records before it"))
 }
 
-fn cannot_be_understood(lsn: Lsn, index: u64, problem: &str) -> String {
+fn content_message(lsn: Lsn, index: u64, problem: &str) -> String {
     format!(
         "the record at LSN {lsn} (group 7, index {index}) cannot be interpreted: {problem}. Nothing was \
          changed: open it with the release that wrote it; if that also refuses, restore this node from a \
@@ -482,11 +483,11 @@ fn cannot_be_understood(lsn: Lsn, index: u64, problem: &str) -> String {
     )
 }
 
-fn groups_that_are_not_whole() -> Vec<Met> {
-    lacking().into_iter().map(|(e, expected)| met(e, expected)).collect()
+fn incomplete_groups() -> Vec<Met> {
+    incomplete_group_errors().into_iter().map(|(e, expected)| met(e, expected)).collect()
 }
 
-fn lacking() -> Vec<(Error, String)> {
+fn incomplete_group_errors() -> Vec<(Error, String)> {
     let whole = |label: (u8, u64, u64, u64), payload: &[u8], what: &str| {
         let (e, _) = opened_with(|batch| record(batch, label, payload));
         let expected = format!(

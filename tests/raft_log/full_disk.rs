@@ -1,5 +1,5 @@
-//! A full disk is an error on the write that needs space, without damage: the log can be opened, read and compacted
-//! on it, freed space can be used, and no reopening is needed.
+//! A full disk fails only the write that needs space. The log can still be opened, read and
+//! compacted, and it uses freed space without a reopen.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use seawall::verify_on;
 use seawall_test_support::full_disk::*;
 use seawall_test_support::raft::conf;
 
-/// A log that filled the disk, its groups' snapshots taken when it was half full.
+/// Returns a log that has filled the disk, with snapshots taken when the disk was half full.
 fn full_log(disk: &SimDisk, space: u64) -> (RaftLog, u64) {
     let log = open(disk).unwrap();
     create(&log);
@@ -29,16 +29,16 @@ fn full_log(disk: &SimDisk, space: u64) -> (RaftLog, u64) {
 }
 
 #[test]
-fn what_is_on_a_full_disk_stays_and_is_read_and_can_be_compacted_without_reopening() {
+fn read_and_compact_without_reopen() {
     for space in (500..1000).step_by(41) {
         let disk = SimDisk::new();
         let (log, count) = full_log(&disk, space << 10);
-        // The error concerns that write only: what was there stays, and nothing is poisoned.
+        // Only that write fails: existing entries stay readable, and the log is not poisoned.
         let seen = all_entries(&log);
         assert_eq!(seen.iter().map(|e| e.len() as u64).sum::<u64>(), count);
         assert!(is_full(&grow(&log, 1).unwrap_err()));
         assert!(compact_and_purge(&log) > 0, "{space} KiB");
-        // There is space for all again, and the next full disk can be freed in the same way.
+        // Appends work again, and the cycle can be repeated.
         for _ in 0..3 {
             let more = fill(&log);
             assert!(more > 5, "{space} KiB: {more}");
@@ -54,9 +54,9 @@ fn what_is_on_a_full_disk_stays_and_is_read_and_can_be_compacted_without_reopeni
     }
 }
 
-/// Each of the two has a reserve, however often the log went from one to the other.
+/// Each disk keeps a reserve, however often the log has failed over.
 #[test]
-fn a_log_whose_two_disks_are_full_can_be_compacted() {
+fn compact_with_both_disks_full() {
     for space in (400..800).step_by(41) {
         let disks = [SimDisk::new(), SimDisk::new()];
         let [first, second] = disks.each_ref().map(|disk| Arc::new(disk.clone()) as Arc<dyn Disk>);
@@ -77,7 +77,7 @@ fn a_log_whose_two_disks_are_full_can_be_compacted() {
 }
 
 #[test]
-fn a_full_disk_can_be_opened_read_and_compacted_after_a_kill_and_after_a_crash() {
+fn open_and_compact_after_kill_or_crash() {
     for space in (500..1000).step_by(29) {
         let disk = SimDisk::new();
         let (log, count) = full_log(&disk, space << 10);
@@ -100,9 +100,9 @@ fn a_full_disk_can_be_opened_read_and_compacted_after_a_kill_and_after_a_crash()
     }
 }
 
-/// `cp` has copied the log, and the file system lets both share their bytes; or it copies on write anyway.
+/// A reflink copy shares the log's extents, with and without copy-on-write.
 #[test]
-fn a_full_disk_can_be_compacted_and_opened_though_a_copy_shares_the_files() {
+fn compact_with_shared_extents() {
     for copies_on_write in [false, true] {
         for space in (500..1000).step_by(41) {
             let disk = SimDisk::new();
@@ -115,14 +115,15 @@ fn a_full_disk_can_be_compacted_and_opened_though_a_copy_shares_the_files() {
             let what = format!("{space} KiB, {copies_on_write}");
             let killed = disk.kill();
             assert!(is_full(&grow(&log, 1).unwrap_err()), "{what}");
-            // What is freed belongs to the copy, so there may be no room to relocate anything. But it is no error.
+            // The copy holds the freed extents, so there may be no space to relocate into. That is
+            // not an error.
             compact_and_purge(&log);
             assert!(log.wal().poisoned().is_none(), "{what}");
             drop(log);
             let log = open(&killed).unwrap_or_else(|e| panic!("{what}: {e}"));
             assert_eq!(all_entries(&log), seen, "{what}");
             log.purge().unwrap();
-            // The copy is deleted, or something else.
+            // Space becomes available, for example because the copy was deleted.
             killed.set_space(None);
             (0..200).for_each(|n| grow(&log, 1 + n % GROUPS).unwrap());
             save(&log);
@@ -133,7 +134,7 @@ fn a_full_disk_can_be_compacted_and_opened_though_a_copy_shares_the_files() {
 
 /// The negative control: without the reserve, the same disk can neither be opened nor compacted.
 #[test]
-fn without_the_reserve_there_is_no_way_on() {
+fn without_reserve_log_is_stuck() {
     let (mut unopened, mut stuck) = (0, 0);
     for space in (500..1000).step_by(41) {
         let disk = SimDisk::new();
@@ -155,7 +156,7 @@ fn without_the_reserve_there_is_no_way_on() {
 }
 
 #[test]
-fn a_snapshot_that_does_not_fit_is_an_error_and_leaves_nothing_behind() {
+fn oversized_snapshot_is_cleaned_up() {
     let disk = SimDisk::new();
     let (log, _) = full_log(&disk, 600 << 10);
     let before = disk.files();

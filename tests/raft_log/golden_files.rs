@@ -1,4 +1,5 @@
-//! A Raft log that a released version wrote opens whole: every entry, state and snapshot is what it was, and the groups go on.
+//! A Raft log written by a released version opens with every entry, state and snapshot intact, and
+//! accepts writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use seawall_test_support::codec;
 use seawall_test_support::golden::{self as golden, Files, files_in, quote};
 use seawall_test_support::raft::{Node, conf, entries, entry, hard, options, snapshot, state_at};
 
-/// What the log contains, in text.
+/// Renders the log's contents as text.
 fn see(log: &RaftLog) -> String {
     let mut text = format!("log {}, node {:?}\n", log.wal().uuid(), log.node_id());
     for id in log.groups() {
@@ -57,13 +58,13 @@ fn disk(dir: &Path) -> Arc<dyn Disk> {
     Arc::new(RealDisk::open(dir).unwrap())
 }
 
-/// Not the options that a log was written with; only its codecs must be known.
+/// Options that differ from those the log was written with. Only its codecs must be known.
 fn other_options() -> RaftOptions {
     let wal = Options::new().segment_size(32 << 10);
     RaftOptions::new().node_id(1).wal(codec::all().into_iter().fold(wal, Options::decode_with))
 }
 
-/// What an open of this directory finds, with what `verify` says before it.
+/// Verifies and opens the log, and renders the verdict and the contents.
 fn open(dir: &Path) -> (RaftLog, String) {
     let options = other_options();
     let verdict = verify_on(&disk(dir), &options, |_| {}).unwrap().verdict();
@@ -73,7 +74,7 @@ fn open(dir: &Path) -> (RaftLog, String) {
 }
 
 #[test]
-fn groups_of_released_versions_open_whole_and_go_on() {
+fn released_logs_open_and_accept_writes() {
     for name in golden::logs_of("raft") {
         let dir = golden::copy_of(&name);
         let (log, found) = open(dir.path());
@@ -98,9 +99,9 @@ fn groups_of_released_versions_open_whole_and_go_on() {
     }
 }
 
-/// The same history, written just now: a log of today has the content that it had then.
+/// Replaying the golden log's history with the current code gives the same contents.
 #[test]
-fn old_groups_are_what_the_same_history_makes_today() {
+fn same_history_gives_same_contents() {
     let old = golden::copy_of("v1-raft-compacted");
     let new = compacted();
     let [old, new] = [old.path(), new.dir.path()].map(|dir| small().open(dir).unwrap());
@@ -109,7 +110,8 @@ fn old_groups_are_what_the_same_history_makes_today() {
     assert_eq!(groups(&old), groups(&new));
 }
 
-/// Run by hand, once, when a version of the format is made: `cargo test --test raft_log golden_ -- --ignored`.
+/// Run manually, once for each new format version:
+/// `cargo test --test raft_log golden_ -- --ignored`.
 #[test]
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 fn write_golden_logs() {
@@ -130,13 +132,13 @@ fn small() -> RaftOptions {
     options().wal(Options::new().segment_size(16 << 10).spare_segments(0))
 }
 
-/// Something of everything that a log keeps of groups.
+/// Writes one example of each kind of group state.
 fn compacted() -> Node {
     let mut node = Node::with(small());
     for id in [1, 2, 3, 5] {
         node.create(id);
     }
-    // Committed, applied, compacted behind a snapshot, and a tail that is not committed.
+    // Entries that are committed, applied and compacted after a snapshot, with an uncommitted tail.
     for (from, term) in [(1, 2), (31, 2), (61, 3)] {
         node.append_committed(1, from, from + 29, term);
     }
@@ -147,7 +149,7 @@ fn compacted() -> Node {
     node.append(2, &(1..=9).map(|index| entry(index, 1)).collect::<Vec<_>>());
     node.append(2, &[entry(4, 3)]);
     node.commit(|batch| batch.install_snapshot(3, &snapshot(100, 3, &[1, 4])));
-    // A state machine that is durable by itself.
+    // A durable state machine with on-demand snapshots.
     node.log().create_group_with(4, conf(&[1]), SnapshotPolicy::OnDemand).unwrap();
     node.append_committed(4, 1, 20, 5);
     node.commit(|batch| {
@@ -161,8 +163,8 @@ fn compacted() -> Node {
     node
 }
 
-/// Members in all roles, entries of all types, with contexts; a snapshot that is announced; a member that has forgotten entries;
-/// and a group that was recovered from a lost quorum.
+/// Covers members in all roles, entries of all types with contexts, an announced snapshot, a member
+/// that lost acknowledged data, and a group recovered from a lost quorum.
 fn closed() -> Files {
     let wal = Options::new().segment_size(32 << 10).block_align(512).codec(codec::xor(0x5a));
     let mut node = Node::with(options().wal(wal));
@@ -212,8 +214,8 @@ fn closed() -> Files {
     files_in(dir.path())
 }
 
-/// What a killed process leaves is what its files contain while it runs: nothing proves its newest blocks, and a snapshot was being
-/// written.
+/// Copies the files of an open log, which simulates a kill: the newest blocks are unconfirmed, and
+/// a snapshot is half written.
 fn killed() -> Files {
     let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
     let node = Node::with(options().wal(wal));

@@ -1,4 +1,4 @@
-//! `RaftLog`, the groups of raft in one log. Each file says what it shows.
+//! Tests of `RaftLog`, which stores many Raft groups in one log.
 #![cfg(feature = "raft")]
 
 mod background_purge;

@@ -1,5 +1,5 @@
-//! After any operations on several groups, with reopens at any time, they match plain lists of entries; and an
-//! operation is refused exactly when the list says so.
+//! Model test: after any operations and reopens, the groups match plain lists of entries, and an
+//! operation is refused exactly when the model refuses it.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ fn compare(log: &RaftLog, models: &Models) {
 fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Arc<dyn Codec>>) {
     // Small segments, so that a purge finds something to relocate.
     let mut wal = seawall::Options::new().segment_size(64 << 10).block_align(512);
-    // Counting States by their known size works for States that are stored unchanged.
+    // The independent space check assumes the unencoded size of State records, so it only works
+    // without a codec.
     let check_space = if codec.is_some() { check_recount } else { check_space };
     if let Some(codec) = codec {
         wal = wal.codec(codec);
@@ -48,7 +49,7 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
     let mut node = Node::with(options().wal(wal).max_relocated_size(relocate));
     let mut models = Models::new();
     for chunk in steps.chunks(together) {
-        // The steps of a chunk go into one batch, as far as steps go into batches.
+        // All batchable steps of a chunk go into one batch.
         let mut batch = node.log().batch();
         for (id, step) in chunk {
             let known = models.contains_key(id);
@@ -80,7 +81,8 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
                         create_behind(node.log(), *id, models, (*index, *term), &[1, 2, 3]).unwrap()
                     };
                     create(&mut models);
-                    // Existing content is in its way, and nothing of it is left once it is removed.
+                    // Creation is refused for an existing group. After the removal, nothing of the
+                    // old group remains.
                     if known {
                         node.log().remove_group(*id).unwrap();
                         models.remove(id);
@@ -101,7 +103,7 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
 }
 
 #[test]
-fn a_process_killed_between_commits_leaves_what_was_committed() {
+fn kill_between_commits_keeps_committed_state() {
     let mut node = Node::new();
     let mut models = Models::new();
     for id in 1..=3 {
@@ -139,7 +141,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn groups_are_what_was_done_to_them(
+    fn groups_match_model(
         steps in proptest::collection::vec(step(), 20..120),
         together in 1usize..5,
         relocate in prop_oneof![Just(0u64), 500u64..5000, Just(1 << 20)],
@@ -148,7 +150,7 @@ proptest! {
     }
 
     #[test]
-    fn groups_are_what_was_done_to_them_also_through_a_codec(
+    fn groups_match_model_with_codec(
         steps in proptest::collection::vec(step(), 20..120),
         together in 1usize..5,
         relocate in prop_oneof![500u64..5000, Just(1 << 20)],

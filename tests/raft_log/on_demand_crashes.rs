@@ -1,6 +1,6 @@
-//! A snapshot on its way into a state machine that is durable by itself, with a crash at every call: log and state
-//! machine fit together at the next start, nothing acknowledged is missing, and in the end everything is as if nothing
-//! had happened. The state machine is on the simulated disk as well.
+//! Installs snapshots into a durable state machine, with a crash at every I/O call. After a
+//! restart, log and state machine are consistent, nothing acknowledged is missing, and the run
+//! reaches the same final state. The state machine is on the simulated disk too.
 
 use std::io;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 
 const GROUP: u64 = 7;
 
-struct Nobody;
+struct NoSnapshots;
 
-impl SnapshotProvider for Nobody {
+impl SnapshotProvider for NoSnapshots {
     fn provide(&self, _: &SnapshotRequest) -> Provided {
         Provided::BeingMade
     }
 }
 
-/// What the state machine has: a position, and the members there.
+/// The state machine: an applied position and the voters at that position.
 #[derive(Clone, Debug, PartialEq)]
 struct Machine {
     index: u64,
@@ -40,7 +40,7 @@ impl Machine {
         Machine { index: 0, term: 0, voters: vec![1, 2, 3] }
     }
 
-    /// What a new name refers to, once it is renamed, is whole.
+    /// Loads the state. `store` replaces the file atomically, so it is never partial.
     fn load(disk: &SimDisk) -> io::Result<Machine> {
         let directory = disk.subdir("machine")?;
         let file = match directory.open("state", Access::Read) {
@@ -101,14 +101,14 @@ enum Order {
 }
 
 impl Service {
-    /// Starts over what is on the disk, as a node would.
+    /// Starts from the state on the disk, as a node would.
     fn start(disk: &SimDisk, order: Order) -> Fallible<Service> {
         let wal = Options::new()
             .segment_size(24 << 10)
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        let options = RaftOptions::new().node_id(1).wal(wal).snapshots_on_demand(Arc::new(Nobody));
+        let options = RaftOptions::new().node_id(1).wal(wal).snapshots_on_demand(Arc::new(NoSnapshots));
         let log = options.open_on(forgetful::disk(disk))?;
         let machine = Machine::load(disk)?;
         if let Some(group) = log.group(GROUP) {
@@ -131,7 +131,7 @@ impl Service {
         self.log.group(GROUP).map(|group| group.recovered()).unwrap()
     }
 
-    /// Entries up to `to`, committed, in a term with a vote.
+    /// Appends and commits entries up to `to`, with this term and vote.
     fn append(&self, to: u64, term: u64, vote: u64) -> Fallible<()> {
         let now = self.at();
         if now.last_index >= to {
@@ -204,7 +204,7 @@ impl Service {
 
 const STEPS: usize = 13;
 
-/// Everything that can be seen of log and state machine.
+/// The observable state of the log and the state machine.
 type Seen = (Recovered, Vec<Entry>, Machine);
 
 fn see(service: &Service) -> Seen {
@@ -214,7 +214,7 @@ fn see(service: &Service) -> Seen {
     (now, all, service.machine.clone())
 }
 
-/// What was acknowledged after each step.
+/// Runs all steps. Returns the disk, and the I/O call count and the state after each step.
 fn whole_run(order: Order) -> (SimDisk, Vec<u64>, Vec<Seen>) {
     let disk = SimDisk::new();
     disk.keep_history();
@@ -228,8 +228,8 @@ fn whole_run(order: Order) -> (SimDisk, Vec<u64>, Vec<Seen>) {
     (disk, done, seen)
 }
 
-/// Log and state machine fit together, and hold what was acknowledged.
-fn fits(service: &Service, acknowledged: Option<&Seen>) -> Result<(), String> {
+/// Checks that log and state machine are consistent and hold all acknowledged state.
+fn check_consistent(service: &Service, acknowledged: Option<&Seen>) -> Result<(), String> {
     let Some(group) = service.log.group(GROUP) else {
         return if acknowledged.is_none() { Ok(()) } else { Err("the group is gone".to_owned()) };
     };
@@ -241,9 +241,9 @@ fn fits(service: &Service, acknowledged: Option<&Seen>) -> Result<(), String> {
         return Err(format!("the log is behind its state machine at {machine:?}: {now:?}"));
     }
     let Some((was, _, before)) = acknowledged else { return Ok(()) };
-    let kept_its_word =
+    let kept_term_and_vote =
         now.term > was.term || (now.term == was.term && (was.vote == 0 || now.vote == was.vote));
-    if !kept_its_word || now.last_index < was.last_index || machine.index < before.index {
+    if !kept_term_and_vote || now.last_index < was.last_index || machine.index < before.index {
         return Err(format!("acknowledged {was:?} {before:?}, found {now:?} {machine:?}"));
     }
     Ok(())
@@ -291,10 +291,10 @@ fn needs_completion(found: &SimDisk) -> bool {
     group.is_some_and(|group| group.recovered().last_index < machine.index)
 }
 
-/// Starts, starts again, and runs to the end.
+/// Starts twice, checking that the second start changes nothing, and runs the remaining steps.
 fn resume(found: &SimDisk, order: Order, acknowledged: Option<&Seen>, end: &Seen) -> Result<(), String> {
     let service = Service::start(found, order).map_err(|e| format!("start: {e}"))?;
-    fits(&service, acknowledged)?;
+    check_consistent(&service, acknowledged)?;
     let first = service.log.group(GROUP).map(|_| see(&service));
     service.log.close().map_err(|e| e.to_string())?;
     drop(service);
@@ -314,7 +314,7 @@ fn resume(found: &SimDisk, order: Order, acknowledged: Option<&Seen>, end: &Seen
 }
 
 #[test]
-fn a_snapshot_interrupted_anywhere_is_completed_or_never_happened() {
+fn interrupted_install_is_atomic() {
     let tally = sweep(Order::MachineFirst);
     println!("{} states, {} to be completed", tally.states, tally.completed);
     assert!(tally.wrong.is_empty(), "{} of {}: {}", tally.wrong.len(), tally.states, tally.wrong[0]);
@@ -323,7 +323,7 @@ fn a_snapshot_interrupted_anywhere_is_completed_or_never_happened() {
 
 /// The negative control.
 #[test]
-fn installing_the_log_first_is_found() {
+fn installing_in_log_first_is_detected() {
     let tally = sweep(Order::LogFirst);
     let mismatches = tally.wrong.iter().filter(|e| e.contains("the log does not know it"));
     assert!(mismatches.count() > 20, "{:?}", tally.wrong.first());

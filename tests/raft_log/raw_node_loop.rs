@@ -1,4 +1,4 @@
-//! The loop of the guide's chapter on `RawNode` that does not wait for the disk: what it says is true after a power failure.
+//! Tests the asynchronous `RawNode` loop from the guide, including across a power failure.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use seawall_test_support::raw_loop::Member;
 
 const GROUP: u64 = 7;
 
-/// Starts a member of a group of one voter, 1, and one learner, 2, from what is on this disk.
+/// Starts member `id` from this disk. The group has voter 1 and learner 2.
 fn start(id: u64, disk: Arc<dyn Disk>) -> Member {
     let log = RaftOptions::new().node_id(id).open_on(disk).unwrap();
     let members = ConfState::from((vec![1], vec![2]));
@@ -24,7 +24,7 @@ fn start(id: u64, disk: Arc<dyn Disk>) -> Member {
     Member { group: GROUP, log, raw, to_send: vec![], to_apply: vec![], in_flight: Default::default() }
 }
 
-/// Runs both until neither has anything more to say; one whose disk hangs is not waited for.
+/// Exchanges messages until both members are quiet. With `waits`, also waits for their writes.
 fn exchange(one: &mut Member, two: &mut Member, waits: bool) {
     loop {
         for member in [&mut *one, &mut *two] {
@@ -43,15 +43,16 @@ fn exchange(one: &mut Member, two: &mut Member, waits: bool) {
     }
 }
 
-/// What a state machine has: each command with its position.
+/// Returns the applied commands with their index and term.
 fn applied(member: &Member) -> Vec<(u64, u64, Vec<u8>)> {
     member.to_apply.iter().map(|e| (e.index, e.term, e.data.to_vec())).collect()
 }
 
-/// The only voter elects itself while its disk hangs. If it spoke in that term before the term is durable, it would speak in the
-/// same one again after the failure, with other entries, and the learner would keep the first ones.
+/// The only voter elects itself while its disk is stalled. If it sent messages before the term was
+/// durable, it would reuse the term with different entries after the power failure, and the learner
+/// would keep the old ones.
 #[test]
-fn voter_and_learner_are_equal_after_a_power_failure() {
+fn voter_and_learner_agree_after_power_failure() {
     let disk = SimDisk::new();
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
     let (mut voter, mut learner) = (start(1, hanging), start(2, Arc::new(SimDisk::new())));
@@ -77,9 +78,9 @@ fn voter_and_learner_are_equal_after_a_power_failure() {
     assert_eq!(applied(&learner), applied(&voter));
 }
 
-/// In a term that is durable, a leader's entries are on their way before its own disk has them.
+/// Once its term is durable, a leader sends entries before they are on its own disk.
 #[test]
-fn a_leader_does_not_wait_for_its_own_disk() {
+fn leader_replicates_before_own_sync() {
     let (hanging, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
     let (mut voter, mut learner) = (start(1, hanging), start(2, Arc::new(SimDisk::new())));
     voter.raw.campaign().unwrap();
@@ -92,7 +93,7 @@ fn a_leader_does_not_wait_for_its_own_disk() {
 }
 
 #[test]
-fn the_guide_shows_this_loop() {
+fn guide_matches_tested_loop() {
     let shown = include_str!("../../docs/guide/raw_node.md");
     assert!(shown.contains(include_str!("../support/src/raw_loop.rs").trim()));
 }

@@ -1,5 +1,5 @@
-//! Read-only use changes nothing: no file, no name, no directory, no lock, and not even what a disk's fingerprint
-//! does not show, such as a new empty directory.
+//! Read-only operations make no modifying I/O call. This also catches changes that a disk
+//! fingerprint misses, such as a new empty directory.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use std::sync::Arc;
@@ -18,7 +18,8 @@ fn options() -> RaftOptions {
     RaftOptions::new().node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))
 }
 
-/// A closed log of one group, with and without a snapshot; and how to read it and count.
+/// Returns closed logs of one group, with and without a snapshot. Each comes with a disk wrapper
+/// that counts modifying calls.
 fn logs() -> Vec<(SimDisk, Arc<dyn Disk>, Arc<AtomicUsize>)> {
     [false, true]
         .map(|with_snapshot| {
@@ -47,7 +48,7 @@ fn logs() -> Vec<(SimDisk, Arc<dyn Disk>, Arc<AtomicUsize>)> {
 }
 
 #[test]
-fn looks_and_plans_of_repairs_change_nothing() {
+fn views_and_repair_plans_change_nothing() {
     for (sim, disk, changes) in logs() {
         let whole = sim.contents("superblock").unwrap();
         for superblock in [whole.clone(), vec![0x55; whole.len()]] {
@@ -64,7 +65,7 @@ fn looks_and_plans_of_repairs_change_nothing() {
             assert_eq!(changes.load(Ordering::Relaxed), 0);
             assert_eq!(sim.fingerprint(), before);
         }
-        // The control: what is carried out is seen.
+        // Control: the counter does see an applied plan.
         Plan::of(&disk, Choice::RebuildSuperblock { owner: Some(3), oldest: None })
             .unwrap()
             .apply(None)

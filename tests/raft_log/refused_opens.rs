@@ -1,5 +1,5 @@
-//! An open that is refused leaves the directory as it was, whoever refuses it: the log, the groups or the Raft layer. What can
-//! refuse comes before what writes.
+//! A refused open leaves the directory unchanged, whether the log, the group layer or the Raft
+//! layer refuses it. All checks run before the first write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ fn shared(disk: &SimDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
-/// All files with their bytes, apart from the empty file of the lock.
+/// Returns all files with their contents, except the lock file.
 fn files(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
     let names = disk.files().into_iter().filter(|name| name != "lock");
     names.map(|name| (name.clone(), disk.contents(&name).unwrap())).collect()
@@ -37,12 +37,13 @@ fn open_raft(disk: &SimDisk) -> Result<RaftLog, Error> {
 }
 
 #[test]
-fn a_log_that_a_layer_refuses_is_as_it_was() {
+fn plain_log_is_unchanged() {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(64 << 10).threads(false).open_on(shared(&disk)).unwrap();
     let records: Vec<_> = (0..100u8).map(|n| wal.append([n; 3000]).unwrap()).collect();
     wal.release(records[60]).unwrap();
-    // Released files are there, and nothing proves that the last block is durable.
+    // After the kill, released files remain and the last block is unconfirmed, so recovery has work
+    // to do.
     let disk = disk.kill();
     let before = files(&disk);
     let refused = GroupOptions::new().open_on(shared(&disk)).unwrap_err();
@@ -56,9 +57,9 @@ fn a_log_that_a_layer_refuses_is_as_it_was() {
     assert!(files(&disk) != before);
 }
 
-/// The codec that its entries need is not given.
+/// The open lacks the codec that the entries need.
 #[test]
-fn a_raft_log_that_cannot_be_decoded_is_as_it_was() {
+fn log_with_missing_codec_is_unchanged() {
     let with_codec = |codec| {
         let wal = Options::new().segment_size(64 << 10).threads(false);
         RaftOptions::new().node_id(1).wal(if codec { wal.codec(xor(3)) } else { wal })

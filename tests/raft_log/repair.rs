@@ -1,5 +1,6 @@
-//! Dropping groups gives up only those that need something unreadable: it says so first, changes nothing in the
-//! groups that stay, can be undone bit for bit, and survives a crash at any of its calls.
+//! A repair by dropping groups drops only those that need an unreadable record. It reports them
+//! first, leaves the other groups unchanged, can be undone bit for bit, and survives a crash at any
+//! I/O call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,9 +55,9 @@ fn append(log: &RaftLog, group: u64, indexes: std::ops::RangeInclusive<u64>, ter
     log.commit(batch).unwrap();
 }
 
-/// A closed log that was opened five times, and so has at least five segments. Groups 1 to 3 have eight entries from
-/// each opening; 1 and 2 have a snapshot, and 1 has compacted what the first opening wrote of it; 4 was created and
-/// nothing else.
+/// Builds a closed log in five runs, so it has at least five segments. Groups 1 to 3 have eight
+/// entries per run. Groups 1 and 2 have a snapshot, and group 1 has compacted its first run. Group
+/// 4 is empty.
 fn sample() -> (Files, Models) {
     let mut disk = SimDisk::new();
     let mut models = Models::new();
@@ -93,8 +94,8 @@ fn heads(files: &Files) -> Vec<RecordHead> {
     view.segments().iter().flat_map(|s| s.heads().map(|h| h.unwrap()).collect::<Vec<_>>()).collect()
 }
 
-/// The file that holds this address, and where in it.
-fn place(files: &Files, lsn: Lsn) -> (String, usize) {
+/// Returns the file name and offset of an LSN.
+fn locate(files: &Files, lsn: Lsn) -> (String, usize) {
     let first = |name: &String| u64::from_str_radix(&name[21..37], 16).unwrap();
     let name = segments(files)
         .into_iter()
@@ -105,17 +106,17 @@ fn place(files: &Files, lsn: Lsn) -> (String, usize) {
     (name, at)
 }
 
-/// Where the newest record of this entry lies.
+/// Returns the LSN of an entry's newest record.
 fn entry_at(files: &Files, group: u64, index: u64) -> Lsn {
-    let is_it = |h: &RecordHead| {
+    let is_target = |h: &RecordHead| {
         h.label.is_some_and(|l| (l.stream, l.sequence) == (group, index) && matches!(l.kind, 0x80..=0xbf))
     };
-    heads(files).into_iter().rfind(is_it).unwrap().lsn
+    heads(files).into_iter().rfind(is_target).unwrap().lsn
 }
 
 /// Corrupts the payload of an entry.
-fn spoil(files: &mut Files, group: u64, index: u64) -> String {
-    let (name, at) = place(files, entry_at(files, group, index));
+fn corrupt_entry(files: &mut Files, group: u64, index: u64) -> String {
+    let (name, at) = locate(files, entry_at(files, group, index));
     files.get_mut(&name).unwrap()[at + 60] ^= 1;
     name
 }
@@ -132,14 +133,14 @@ fn survivors(plan: &DropPlan) -> Vec<u64> {
     plan.survivors().keys().copied().collect()
 }
 
-/// Drops what must be dropped; returns the groups.
+/// Plans and applies the repair, and returns the dropped groups.
 fn drop_groups(disk: &SimDisk) -> Vec<u64> {
     let plan = plan(disk).unwrap();
     plan.apply(None).unwrap();
     dropped(&plan)
 }
 
-/// The log's own files, without what a repair keeps in its directory; the lock is empty, and the reserve holds nothing.
+/// Returns the log's files, without undo directories, the lock file and the reserve.
 fn own(disk: &SimDisk) -> Files {
     let mut files = files_of(disk);
     files.retain(|name, _| !name.starts_with("repair-") && name != "lock" && name != "reserve");
@@ -150,20 +151,20 @@ fn without(models: &Models, gone: &[u64]) -> Models {
     models.iter().filter(|(id, _)| !gone.contains(id)).map(|(id, m)| (*id, Arc::clone(m))).collect()
 }
 
-/// Everything that remains is as before, before and after a reopen, and can be written to.
+/// Checks that the surviving groups are unchanged, across two opens.
 fn check_survivors(disk: &SimDisk, models: &Models, gone: &[u64]) {
     let expected = without(models, gone);
     for _ in 0..2 {
         let log = open(disk).unwrap();
-        assert!(see(&log).unwrap() == expected, "a group that stays is not what it was");
+        assert!(see(&log).unwrap() == expected, "a surviving group changed");
         log.close().unwrap();
     }
 }
 
 #[test]
-fn it_says_what_it_drops_and_keeps_all_else_and_can_be_undone() {
+fn drops_affected_group_and_can_be_undone() {
     let (mut files, models) = sample();
-    let damaged = [10, 11, 13].map(|index| spoil(&mut files, 2, index));
+    let damaged = [10, 11, 13].map(|index| corrupt_entry(&mut files, 2, index));
     let disk = disk_of(&files);
     let plan = plan(&disk).unwrap();
     assert!(own(&disk) == own(&disk_of(&files)), "a plan changes nothing");
@@ -175,40 +176,41 @@ fn it_says_what_it_drops_and_keeps_all_else_and_can_be_undone() {
     let done = plan.apply(None).unwrap();
     assert!(done.undo_dir.is_some() && done.copied.iter().any(|n| n.starts_with("snapshots/")), "{done:?}");
     assert!(done.copied.contains(&damaged[0]), "{done:?}");
-    assert!(!done.copied.contains(&segments(&files)[0]), "what nobody writes to needs no copy: {done:?}");
-    // The damage is still there, and reported.
+    assert!(!done.copied.contains(&segments(&files)[0]), "unmodified segments must not be copied: {done:?}");
+    // The corrupt records remain in the log and are still reported.
     assert!(!verify_on(&on(&disk)).unwrap().is_ok());
     check_survivors(&disk, &models, &[2]);
     undo(&on(&disk), &on(&disk).subdir("repair-1").unwrap()).unwrap();
-    assert!(own(&disk) == own(&disk_of(&files)), "undo does not give back what was there");
+    assert!(own(&disk) == own(&disk_of(&files)), "undo did not restore the files");
 }
 
-/// Changes all bytes at these addresses.
-fn spoil_range(files: &mut Files, lsns: std::ops::Range<Lsn>) {
-    let (name, at) = place(files, lsns.start);
+/// Corrupts every byte in this LSN range.
+fn corrupt_range(files: &mut Files, lsns: std::ops::Range<Lsn>) {
+    let (name, at) = locate(files, lsns.start);
     let len = usize::try_from(lsns.end.get() - lsns.start.get()).unwrap();
     files.get_mut(&name).unwrap()[at..at + len].iter_mut().for_each(|b| *b ^= 0x5a);
 }
 
-/// The block that begins the batch of which this entry is the first.
+/// Returns the LSN of the block that starts with this entry.
 fn block_of(files: &Files, group: u64, index: u64) -> Lsn {
     Lsn::new(entry_at(files, group, index).get() / 512 * 512)
 }
 
 #[test]
-fn what_no_group_needs_any_more_drops_none() {
+fn corrupt_dead_data_drops_nothing() {
     let (files, models) = sample();
-    // Compacted; the header of a block, whose records have their own checksums; and what a summary records as well.
-    let compacted: fn(&mut Files) = |f| drop(spoil(f, 1, 3));
+    // Three harmless cases: a compacted entry, a block header (records have their own checksums),
+    // and State records, which the footer summary duplicates.
+    let compacted: fn(&mut Files) = |f| drop(corrupt_entry(f, 1, 3));
     let block_header: fn(&mut Files) = |f| {
         let at = block_of(f, 3, 9);
-        spoil_range(f, at..at.plus(8));
+        corrupt_range(f, at..at.plus(8));
     };
     let states: fn(&mut Files) = |f| {
         let is_entry = |h: &RecordHead| h.label.is_some_and(|l| matches!(l.kind, 0x80..=0xbf));
         let end = LogView::open_on(&on(&disk_of(f))).unwrap().segments()[3].end_lsn();
         for head in heads(f).into_iter().filter(|h| !is_entry(h) && h.lsn < end) {
-            spoil_range(f, head.lsn..head.lsn.plus(16));
+            corrupt_range(f, head.lsn..head.lsn.plus(16));
         }
     };
     let ways = [("compacted", compacted), ("block header", block_header), ("states", states)];
@@ -222,13 +224,13 @@ fn what_no_group_needs_any_more_drops_none() {
         assert_eq!(plan.apply(None).unwrap().undo_dir, None, "{what}");
         assert!(own(&disk) == own(&disk_of(&damaged)), "{what}");
         check_survivors(&disk, &models, &[]);
-        assert!(freed(&disk, &[1, 2, 3]), "{what}");
+        assert!(purge_until_clean(&disk, &[1, 2, 3]), "{what}");
     }
 }
 
-/// Writes until purging has freed all damage; returns whether that happened. Nothing but the appended entries
-/// changes.
-fn freed(disk: &SimDisk, groups: &[u64]) -> bool {
+/// Writes and purges until all corrupt segments are freed, and returns whether they were. Checks
+/// that no purge changes the groups.
+fn purge_until_clean(disk: &SimDisk, groups: &[u64]) -> bool {
     let log = open(disk).unwrap();
     let mut expected = see(&log).unwrap();
     for _ in 0..40 {
@@ -258,22 +260,23 @@ fn freed(disk: &SimDisk, groups: &[u64]) -> bool {
 }
 
 #[test]
-fn purging_frees_what_is_damaged_and_the_log_verifies_again() {
+fn purge_frees_corrupt_segments() {
     let (mut files, models) = sample();
-    spoil(&mut files, 2, 10);
+    corrupt_entry(&mut files, 2, 10);
     let disk = disk_of(&files);
     assert_eq!(drop_groups(&disk), [2]);
     check_survivors(&disk, &models, &[2]);
     assert!(!verify_on(&on(&disk)).unwrap().is_ok());
-    assert!(freed(&disk, &[1, 3]));
+    assert!(purge_until_clean(&disk, &[1, 3]));
     let log = open(&disk).unwrap();
     let old = seawall_test_support::raft::entries(&log.group(3).unwrap(), 1, 9, None).unwrap();
     assert_eq!(old, models[&3].entries[..8]);
 }
 
-/// What was damaged may be released next, as no group needs it any more: so there is a copy of it.
+/// The next purge may release the corrupt segment, because no group needs it. The repair therefore
+/// keeps a copy.
 #[test]
-fn it_can_be_undone_after_purging_has_freed_what_is_damaged() {
+fn undo_works_after_purge() {
     let disk = SimDisk::new();
     for run in 0..4u64 {
         let log = open(&disk).unwrap();
@@ -286,25 +289,25 @@ fn it_can_be_undone_after_purging_has_freed_what_is_damaged() {
         log.close().unwrap();
     }
     let mut files = files_of(&disk);
-    let damaged = spoil(&mut files, 2, 5);
+    let damaged = corrupt_entry(&mut files, 2, 5);
     let disk = disk_of(&files);
     assert_eq!(drop_groups(&disk), [2]);
     let newest =
         segments(&files_of(&disk)).into_iter().filter(|n| !files.contains_key(n)).collect::<Vec<_>>();
-    assert!(newest.iter().any(|n| disk.contents(n).unwrap().len() == 16 << 10), "segments are as they were");
+    assert!(newest.iter().any(|n| disk.contents(n).unwrap().len() == 16 << 10), "the segment size changed");
     let log = open(&disk).unwrap();
     log.purge().unwrap();
     log.close().unwrap();
     assert!(verify_on(&on(&disk)).unwrap().is_ok());
     assert_ne!(disk.contents(&damaged), files.get(&damaged).cloned());
     undo(&on(&disk), &on(&disk).subdir("repair-1").unwrap()).unwrap();
-    assert!(own(&disk) == own(&disk_of(&files)), "undo does not give back what was there");
+    assert!(own(&disk) == own(&disk_of(&files)), "undo did not restore the files");
     assert_eq!(dropped(&plan(&disk).unwrap()), [2]);
 }
 
-/// Damage is detected by checksums; but what groups have in segments without a footer must be interpreted.
+/// Checksums find corruption without the codec, but segments without a footer must be decoded.
 #[test]
-fn a_log_with_a_codec_of_its_own_needs_it() {
+fn plan_needs_codec() {
     let with = || options().wal(wal().codec(seawall_test_support::codec::xor(7)));
     let disk = SimDisk::new();
     for run in 0..4u64 {
@@ -316,7 +319,7 @@ fn a_log_with_a_codec_of_its_own_needs_it() {
         log.close().unwrap();
     }
     let mut files = files_of(&disk);
-    spoil(&mut files, 2, 10);
+    corrupt_entry(&mut files, 2, 10);
     let disk = disk_of(&files);
     let e = plan(&disk).unwrap_err();
     assert!(matches!(e, Error::Log(seawall::Error::UnknownCodec { .. })), "{e}");
@@ -335,9 +338,9 @@ fn a_log_with_a_codec_of_its_own_needs_it() {
 }
 
 #[test]
-fn a_dropped_id_can_be_created_again() {
+fn dropped_id_can_be_reused() {
     let (mut files, models) = sample();
-    spoil(&mut files, 2, 20);
+    corrupt_entry(&mut files, 2, 20);
     let disk = disk_of(&files);
     assert_eq!(drop_groups(&disk), [2]);
     let log = open(&disk).unwrap();
@@ -352,20 +355,20 @@ fn a_dropped_id_can_be_created_again() {
     assert_eq!((models[&2].last(), models[&2].hard), ((3, 1), (1, 2, 3)));
     log.close().unwrap();
     check_survivors(&disk, &models, &[]);
-    assert!(freed(&disk, &[1, 2, 3]));
+    assert!(purge_until_clean(&disk, &[1, 2, 3]));
 }
 
 #[test]
-fn every_group_that_is_hit_goes_and_only_those() {
+fn drops_exactly_the_affected_groups() {
     let (files, models) = sample();
-    // All records of a segment; a part of it; blocks of two groups.
+    // Corrupt a whole segment, or the blocks of two groups.
     let second = LogView::open_on(&on(&disk_of(&files))).unwrap().segments()[1].clone();
     let mut all = files.clone();
-    spoil_range(&mut all, second.first_lsn()..second.end_lsn());
+    corrupt_range(&mut all, second.first_lsn()..second.end_lsn());
     let mut two = files.clone();
     for group in [1, 3] {
         let at = block_of(&files, group, 9);
-        spoil_range(&mut two, at..at.plus(1200));
+        corrupt_range(&mut two, at..at.plus(1200));
     }
     for (damaged, gone) in [(all, vec![1, 2, 3]), (two, vec![1, 3])] {
         let disk = disk_of(&damaged);
@@ -382,7 +385,7 @@ fn every_group_that_is_hit_goes_and_only_those() {
 }
 
 #[test]
-fn a_group_whose_snapshot_cannot_be_read_is_dropped_and_no_other() {
+fn unreadable_snapshot_drops_its_group() {
     let (files, models) = sample();
     let of = |group: u64| files.keys().find(|n| n.starts_with(&format!("snapshots/{group:016x}-"))).unwrap();
     let name = of(2).clone();
@@ -428,13 +431,13 @@ fn footer_at(bytes: &[u8]) -> Option<usize> {
 }
 
 #[test]
-fn damage_of_which_nobody_knows_whom_it_hits_is_refused_with_what_else_there_is() {
+fn unattributable_corruption_is_refused() {
     let (files, _) = sample();
-    let middle = place(&files, entry_at(&files, 2, 10)).0;
+    let middle = locate(&files, entry_at(&files, 2, 10)).0;
     let change = |what: fn(&mut Vec<u8>), also: bool| {
         let mut damaged = files.clone();
         if also {
-            spoil(&mut damaged, 2, 10);
+            corrupt_entry(&mut damaged, 2, 10);
         }
         what(damaged.get_mut(&middle).unwrap());
         damaged
@@ -444,7 +447,7 @@ fn damage_of_which_nobody_knows_whom_it_hits_is_refused_with_what_else_there_is(
         bytes[at..at + 48].fill(0);
     };
     let body: fn(&mut Vec<u8>) = |bytes| *bytes.last_mut().unwrap() ^= 1;
-    // A footer that verifies, but counts other records than there are. Its seal is unchanged.
+    // A footer with a valid checksum but a wrong record count. The checksum mask is preserved.
     let count: fn(&mut Vec<u8>) = |bytes| {
         let at = footer_at(bytes).unwrap();
         let sum = |bytes: &[u8]| seawall::format::crc32(&bytes[at + 4..at + 72]);
@@ -455,7 +458,7 @@ fn damage_of_which_nobody_knows_whom_it_hits_is_refused_with_what_else_there_is(
         bytes[at..at + 4].copy_from_slice(&other.to_le_bytes());
     };
     let mut newest = files.clone();
-    let newest_name = spoil(&mut newest, 3, 40);
+    let newest_name = corrupt_entry(&mut newest, 3, 40);
     let mut missing = files.clone();
     missing.remove(&middle);
     let cases = [
@@ -476,7 +479,7 @@ fn damage_of_which_nobody_knows_whom_it_hits_is_refused_with_what_else_there_is(
         assert!(e.to_string().contains(instead) && e.to_string().contains(id), "{name}: {e}");
         assert!(own(&disk) == own(&disk_of(&damaged)), "{e}");
     }
-    // A missing footer costs nothing where nothing is damaged.
+    // A missing footer is harmless if no record is corrupt.
     let whole = disk_of(&change(clear, false));
     assert!(plan(&whole).unwrap().problems().is_empty());
     // Without a superblock not even the identity of the log is known.
@@ -484,16 +487,16 @@ fn damage_of_which_nobody_knows_whom_it_hits_is_refused_with_what_else_there_is(
     headless.get_mut("superblock").unwrap().fill(0x77);
     let e = plan(&disk_of(&headless)).unwrap_err();
     assert!(e.to_string().contains("superblock"), "{e}");
-    // Another node's.
+    // An invalid node id.
     let e = DropPlan::of(&on(&disk_of(&files)), &options().node_id(0)).unwrap_err();
     assert!(matches!(e, Error::InvalidNodeId), "{e}");
 }
 
 #[test]
-fn a_log_that_is_in_use_or_was_changed_in_between_is_left_alone() {
+fn locked_or_changed_log_is_refused() {
     let (mut files, _) = sample();
     let whole = files.clone();
-    spoil(&mut files, 2, 10);
+    corrupt_entry(&mut files, 2, 10);
     let disk = disk_of(&files);
     let shown = plan(&disk).unwrap();
     let lock = disk.lock("lock").unwrap();
@@ -510,9 +513,9 @@ fn a_log_that_is_in_use_or_was_changed_in_between_is_left_alone() {
     let after = own(&disk);
     assert_eq!(problem(&shown.apply(None).unwrap_err()), RepairProblem::Changed);
     assert!(own(&disk) == after);
-    // More damage, and less.
+    // The plan is stale if the log has more corruption, or less.
     let shown = plan(&disk).unwrap();
-    let (name, at) = place(&whole, entry_at(&whole, 3, 11));
+    let (name, at) = locate(&whole, entry_at(&whole, 3, 11));
     let was = disk.contents(&name).unwrap();
     let mut bytes = was.clone();
     bytes[at + 60] ^= 1;
@@ -522,31 +525,31 @@ fn a_log_that_is_in_use_or_was_changed_in_between_is_left_alone() {
     assert_eq!(problem(&shown.apply(None).unwrap_err()), RepairProblem::Changed);
     disk.put(&name, &was);
     shown.apply(None).unwrap();
-    // Another log, in which the same groups have the same.
+    // The plan is stale for a different log with the same contents.
     let (mut other, _) = sample();
-    spoil(&mut other, 2, 10);
+    corrupt_entry(&mut other, 2, 10);
     let theirs = disk_of(&files);
     let shown_of_theirs = plan(&theirs).unwrap();
     other.iter().for_each(|(name, bytes)| theirs.put(name, bytes));
     assert_eq!(problem(&shown_of_theirs.apply(None).unwrap_err()), RepairProblem::Changed);
-    // What was dropped stays dropped; there is nothing more to do.
+    // After the repair, a new plan is empty.
     assert!(plan(&disk).unwrap().is_empty());
     let e = DropPlan::of(&on(&disk_of(&files)), &options().node_id(9)).unwrap_err();
     assert!(matches!(e, Error::Log(seawall::Error::OwnerMismatch { .. })), "{e}");
 }
 
 /// Two groups are affected, one of them through its snapshot.
-fn hit_twice() -> (Files, Models) {
+fn two_corrupt_groups() -> (Files, Models) {
     let (mut files, models) = sample();
-    spoil(&mut files, 2, 10);
+    corrupt_entry(&mut files, 2, 10);
     let of_one = format!("snapshots/{:016x}-", 1);
     files.retain(|name, _| !name.starts_with(&of_one));
     (files, models)
 }
 
 #[test]
-fn a_crash_at_any_call_leaves_groups_whole_or_gone_and_doing_it_again_finishes_it() {
-    let (files, models) = hit_twice();
+fn crash_during_repair_is_recoverable() {
+    let (files, models) = two_corrupt_groups();
     let disk = disk_of(&files);
     disk.keep_history();
     assert_eq!(drop_groups(&disk), [1, 2]);
@@ -557,7 +560,7 @@ fn a_crash_at_any_call_leaves_groups_whole_or_gone_and_doing_it_again_finishes_i
         for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
             let crashed = at.crash(style);
             let what = format!("call {call} {style:?}");
-            // As it is.
+            // Open the crashed state directly.
             let log = open(&crashed.kill()).unwrap_or_else(|e| panic!("{what}: {e}"));
             match log.groups().as_slice() {
                 [3, 4] => new += 1,
@@ -568,12 +571,12 @@ fn a_crash_at_any_call_leaves_groups_whole_or_gone_and_doing_it_again_finishes_i
                 assert_eq!(see_one(&log, group).unwrap(), *models[&group], "{what}");
             }
             drop(log);
-            // Done again.
+            // Rerun the repair.
             let again = crashed.kill();
             let gone = drop_groups(&again);
             assert!(gone == [1, 2] || gone.is_empty(), "{what}: {gone:?}");
             check_survivors(&again, &models, &[1, 2]);
-            // Undone.
+            // Undo the repair.
             let back = crashed.kill();
             match undo(&on(&back), &on(&back).subdir("repair-1").unwrap()) {
                 Err(seawall::Error::Repair { problem: RepairProblem::NoManifest, .. }) => {}
@@ -589,14 +592,14 @@ fn a_crash_at_any_call_leaves_groups_whole_or_gone_and_doing_it_again_finishes_i
 }
 
 #[test]
-fn nobody_comes_in_between_the_copies_and_the_change() {
-    let (files, models) = hit_twice();
+fn lock_is_held_throughout() {
+    let (files, models) = two_corrupt_groups();
     let disk = disk_of(&files);
     let (taken, changes) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (root, locks, changed) = (disk.clone(), Arc::clone(&taken), Arc::clone(&changes));
     let watched = WatchedDisk::watch(on(&disk), move |call| match call {
         Call::Change => {
-            assert!(root.lock("lock").is_err(), "the log is changed, and somebody else could open it");
+            assert!(root.lock("lock").is_err(), "the log was modified without the lock");
             changed.fetch_add(1, Ordering::Relaxed);
         }
         Call::Lock => {
@@ -605,14 +608,14 @@ fn nobody_comes_in_between_the_copies_and_the_change() {
         Call::Subdir => {}
     });
     DropPlan::of(&watched, &options()).unwrap().apply(None).unwrap();
-    // Once, and held to the end: releasing it in between would let others in.
+    // The lock is taken once and held to the end, so that no other process can open the log midway.
     assert_eq!(taken.load(Ordering::Relaxed), 1);
     assert!(changes.load(Ordering::Relaxed) > 10);
     check_survivors(&disk, &models, &[1, 2]);
 }
 
 #[test]
-fn more_groups_than_fit_into_a_batch_are_dropped() {
+fn drops_more_groups_than_fit_in_a_batch() {
     let disk = SimDisk::new();
     let log = open(&disk).unwrap();
     let survivor = 1000;
@@ -640,7 +643,7 @@ fn more_groups_than_fit_into_a_batch_are_dropped() {
         h.label.is_some_and(|l| l.stream <= 500 && l.sequence == 1 && matches!(l.kind, 0x80..=0xbf))
     };
     for head in heads(&files).into_iter().filter(is_hit) {
-        spoil_range(&mut files, head.lsn.plus(60)..head.lsn.plus(64));
+        corrupt_range(&mut files, head.lsn.plus(60)..head.lsn.plus(64));
     }
     let models = Models::from([(survivor, Arc::new(see_one(&open(&disk).unwrap(), survivor).unwrap()))]);
     let disk = disk_of(&files);

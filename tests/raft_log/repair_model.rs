@@ -1,5 +1,6 @@
-//! After any operations on several groups, and with any bytes of the ended segments corrupted: dropping groups drops
-//! exactly those with a damaged live entry or snapshot, and all others match a plain list of entries.
+//! Model test of dropping groups: after any operations and any corruption of sealed segments,
+//! exactly the groups with a corrupt live entry or snapshot are dropped, and all others match the
+//! model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,11 +87,11 @@ fn run(disk: &SimDisk, models: &mut Models, steps: &[(u64, Step)]) {
     log.close().unwrap();
 }
 
-/// Which bytes are corrupted: their position, as a fraction of all bytes of ended segments, and their number.
-type Spoilt = Vec<(f64, usize)>;
+/// The ranges to corrupt: a position as a fraction of the sealed segments' bytes, and a length.
+type CorruptRanges = Vec<(f64, usize)>;
 
-/// Position of the newest record of each entry, header and payload, by group and index; found by reading the whole
-/// log.
+/// Position of the newest record of each entry, header and payload, by group and index; found by
+/// reading the whole log.
 fn newest(view: &LogView) -> BTreeMap<(u64, u64), (u64, u64)> {
     let mut all = BTreeMap::new();
     for head in view.segments().iter().flat_map(|s| s.heads().map(|h| h.unwrap()).collect::<Vec<_>>()) {
@@ -101,15 +102,15 @@ fn newest(view: &LogView) -> BTreeMap<(u64, u64), (u64, u64)> {
     all
 }
 
-/// Corrupts bytes of the ended segments; returns the groups with a live entry there.
-fn spoil(disk: &SimDisk, models: &Models, spoilt: &Spoilt) -> BTreeSet<u64> {
+/// Corrupts bytes of the sealed segments, and returns the groups with a live entry there.
+fn corrupt_segments(disk: &SimDisk, models: &Models, corruptions: &CorruptRanges) -> BTreeSet<u64> {
     let view = LogView::open_on(&on(disk)).unwrap();
-    let (_, ended) = view.segments().split_last().unwrap();
-    let total: u64 = ended.iter().map(|s| s.end_lsn().get() - s.first_lsn().get()).sum();
+    let (_, sealed) = view.segments().split_last().unwrap();
+    let total: u64 = sealed.iter().map(|s| s.end_lsn().get() - s.first_lsn().get()).sum();
     let mut ranges = Vec::new();
-    for (part, len) in spoilt {
+    for (part, len) in corruptions {
         let mut at = (part * total as f64) as u64;
-        for segment in ended {
+        for segment in sealed {
             let span = segment.end_lsn().get() - segment.first_lsn().get();
             if at < span {
                 let end = (at + *len as u64).min(span);
@@ -126,16 +127,17 @@ fn spoil(disk: &SimDisk, models: &Models, spoilt: &Spoilt) -> BTreeSet<u64> {
         let name = segment.file_name().to_owned();
         let bytes = changed.entry(name.clone()).or_insert_with(|| disk.contents(&name).unwrap());
         let file = |at: u64| usize::try_from(DATA_START + at).unwrap();
-        // Set, not flipped: what is corrupted twice stays so. A byte that already has the value gets another one.
+        // Derive the new bytes from the original ones, so that overlapping ranges do not cancel
+        // out.
         let was = disk.contents(&name).unwrap();
         (file(from)..file(to)).for_each(|at| bytes[at] = was[at] ^ 0xa5);
         let first = segment.first_lsn().get();
         for (id, m) in models {
-            let lies_there = |e: &raft::eraftpb::Entry| {
+            let overlaps = |e: &raft::eraftpb::Entry| {
                 let (start, end) = places[&(*id, e.index)];
                 start < first + to && first + from < end
             };
-            if m.entries.iter().any(lies_there) {
+            if m.entries.iter().any(overlaps) {
                 hit.insert(*id);
             }
         }
@@ -146,8 +148,9 @@ fn spoil(disk: &SimDisk, models: &Models, spoilt: &Spoilt) -> BTreeSet<u64> {
     hit
 }
 
-/// Corrupts or removes the snapshots of these groups, if they have one; returns the groups that had.
-fn spoil_snapshots(disk: &SimDisk, models: &Models, of: &[(u64, bool)]) -> BTreeSet<u64> {
+/// Corrupts or removes the snapshots of these groups, if they have one; returns the groups that
+/// had.
+fn corrupt_snapshots(disk: &SimDisk, models: &Models, of: &[(u64, bool)]) -> BTreeSet<u64> {
     let mut hit = BTreeSet::new();
     for (id, remove) in of {
         let Some(snapshot) = models.get(id).and_then(|m| m.snapshot.as_ref()) else { continue };
@@ -176,24 +179,24 @@ fn compare(disk: &SimDisk, models: &Models) {
     log.close().unwrap();
 }
 
-fn drop_and_go_on(
+fn repair_and_continue(
     steps: &[(u64, Step)],
-    spoilt: &Spoilt,
+    corruptions: &CorruptRanges,
     snapshots: &[(u64, bool)],
     after: &[(u64, Step)],
 ) -> bool {
     let (disk, mut models) = (SimDisk::new(), Models::new());
     run(&disk, &mut models, steps);
-    // Once more, so that every ended segment has its footer.
+    // Reopen once more, so that every sealed segment has its footer.
     run(&disk, &mut models, &[(9, Step::Create)]);
     let view = LogView::open_on(&on(&disk)).unwrap();
-    let (_, ended) = view.segments().split_last().unwrap();
-    assert!(ended.iter().all(|s| s.summary().is_some()), "a footer is missing");
-    if ended.is_empty() {
+    let (_, sealed) = view.segments().split_last().unwrap();
+    assert!(sealed.iter().all(|s| s.summary().is_some()), "a footer is missing");
+    if sealed.is_empty() {
         return false;
     }
-    let mut gone = spoil(&disk, &models, spoilt);
-    gone.extend(spoil_snapshots(&disk, &models, snapshots));
+    let mut gone = corrupt_segments(&disk, &models, corruptions);
+    gone.extend(corrupt_snapshots(&disk, &models, snapshots));
     let before = own(&disk);
     let plan = DropPlan::of(&on(&disk), &settings()).unwrap();
     assert!(own(&disk) == before, "a plan changes nothing");
@@ -204,9 +207,9 @@ fn drop_and_go_on(
     compare(&disk, &models);
     compare(&disk, &models);
     if done.undo_dir.is_some() {
-        let way_back = disk.kill();
-        undo(&on(&way_back), &on(&way_back).subdir("repair-1").unwrap()).unwrap();
-        assert!(own(&way_back) == before, "undo does not give back what was there");
+        let undone = disk.kill();
+        undo(&on(&undone), &on(&undone).subdir("repair-1").unwrap()).unwrap();
+        assert!(own(&undone) == before, "undo did not restore the files");
     }
     run(&disk, &mut models, after);
     compare(&disk, &models);
@@ -218,27 +221,28 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn exactly_the_groups_that_are_hit_go(
+    fn drops_exactly_the_affected_groups(
         steps in proptest::collection::vec(step(), 30..160),
-        spoilt in proptest::collection::vec((0.0..1.0f64, 1usize..1500), 1..4),
+        corruptions in proptest::collection::vec((0.0..1.0f64, 1usize..1500), 1..4),
         snapshots in proptest::collection::vec((1u64..6, any::<bool>()), 0..2),
         after in proptest::collection::vec(step(), 5..60),
     ) {
-        drop_and_go_on(&steps, &spoilt, &snapshots, &after);
+        repair_and_continue(&steps, &corruptions, &snapshots, &after);
     }
 }
 
-/// The drawn damage must affect some groups and spare others, or it would prove nothing.
+/// The generated corruption must hit some groups and spare others, or the test above proves
+/// nothing.
 #[test]
-fn some_groups_are_hit_and_some_are_spared() {
+fn generator_hits_some_groups_and_spares_others() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
     let mut runner = TestRunner::deterministic();
     let mut both = 0;
     for _ in 0..12 {
         let steps = proptest::collection::vec(step(), 100..160).new_tree(&mut runner).unwrap().current();
-        let spoilt = vec![(0.5, 300), (0.1, 20)];
-        both += usize::from(drop_and_go_on(&steps, &spoilt, &[], &[]));
+        let corruptions = vec![(0.5, 300), (0.1, 20)];
+        both += usize::from(repair_and_continue(&steps, &corruptions, &[], &[]));
     }
     assert!(both >= 4, "{both} of 12");
 }

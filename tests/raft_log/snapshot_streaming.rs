@@ -1,6 +1,6 @@
-//! A snapshot written piece by piece is durable and the newest when `finish` returns, and does not exist before:
-//! whatever crashes or fails, the older one stays, and nothing is left behind. One read piece by piece can be read to
-//! its end, whatever happens to it meanwhile.
+//! A streamed snapshot becomes visible and durable only when `finish` returns. After a crash or an
+//! error the old snapshot remains, and no file is leaked. An open snapshot can be read to its end
+//! even if it is replaced or removed.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::sync::Arc;
@@ -52,7 +52,8 @@ fn snapshot_files(disk: &SimDisk) -> usize {
     disk.files().iter().filter(|name| name.starts_with("snapshots/")).count()
 }
 
-/// The index of the present snapshot; its data matches that index, and there is no other file.
+/// Returns the current snapshot's index, after checking its data and that no other snapshot file
+/// exists.
 fn index_of(log: &RaftLog, disk: &SimDisk) -> u64 {
     let mut source = group(log).snapshot_source().unwrap().unwrap();
     let (index, mut data) = (source.index(), Vec::new());
@@ -63,7 +64,7 @@ fn index_of(log: &RaftLog, disk: &SimDisk) -> u64 {
 }
 
 #[test]
-fn a_crash_at_any_call_of_a_snapshot_in_pieces_leaves_the_old_one_or_the_new_one() {
+fn crash_leaves_old_or_new_snapshot() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     disk.plan(FaultPlan::none());
@@ -92,7 +93,7 @@ fn a_crash_at_any_call_of_a_snapshot_in_pieces_leaves_the_old_one_or_the_new_one
 }
 
 #[test]
-fn whatever_call_fails_the_error_says_which_and_the_old_snapshot_stays() {
+fn io_error_keeps_old_snapshot() {
     let full = |call| (call, Fault::Error(ErrorKind::StorageFull), ErrorKind::StorageFull);
     let io = |call| (call, Fault::Sync(SyncFailure::DropsPages), ErrorKind::Other);
     let failures =
@@ -118,7 +119,7 @@ fn whatever_call_fails_the_error_says_which_and_the_old_snapshot_stays() {
                     stream(&log).unwrap();
                     assert_eq!(index_of(&log, &disk), 20);
                 }
-                // The record's own write or sync.
+                // The failure hit the write or sync of the log record.
                 _ => {
                     let found = disk.kill();
                     let log = open(&found).unwrap();
@@ -132,7 +133,7 @@ fn whatever_call_fails_the_error_says_which_and_the_old_snapshot_stays() {
 }
 
 #[test]
-fn after_an_error_a_sink_takes_nothing_more() {
+fn sink_rejects_writes_after_error() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     let mut sink = begin(&log, 20);
@@ -146,7 +147,7 @@ fn after_an_error_a_sink_takes_nothing_more() {
 }
 
 #[test]
-fn a_sink_that_is_dropped_leaves_nothing() {
+fn dropped_sink_removes_its_file() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     let mut sink = begin(&log, 20);
@@ -158,7 +159,7 @@ fn a_sink_that_is_dropped_leaves_nothing() {
 }
 
 #[test]
-fn what_is_refused_is_refused_before_anything_is_written() {
+fn invalid_snapshot_is_refused_before_io() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     disk.plan(FaultPlan::none());
@@ -170,7 +171,7 @@ fn what_is_refused_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn a_snapshot_that_was_overtaken_while_it_was_written_is_refused_and_leaves_nothing() {
+fn superseded_snapshot_is_refused() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     let begun = |index| {
@@ -186,7 +187,7 @@ fn a_snapshot_that_was_overtaken_while_it_was_written_is_refused_and_leaves_noth
 }
 
 #[test]
-fn a_snapshot_of_a_group_that_is_removed_meanwhile_does_not_come_to_the_next_one_with_its_id() {
+fn sink_of_removed_group_is_refused() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     let mut sink = begin(&log, 20);
@@ -198,7 +199,7 @@ fn a_snapshot_of_a_group_that_is_removed_meanwhile_does_not_come_to_the_next_one
     assert_eq!(snapshot_files(&disk), 0);
 }
 
-/// Reads a little, lets something happen to the snapshot, and reads the rest.
+/// Reads part of a snapshot, runs `meanwhile`, and reads the rest.
 fn read_through(node: &mut Node, meanwhile: impl FnOnce(&mut Node)) {
     node.create(1);
     node.append_committed(1, 1, 100, 1);
@@ -212,7 +213,7 @@ fn read_through(node: &mut Node, meanwhile: impl FnOnce(&mut Node)) {
 }
 
 #[test]
-fn a_snapshot_can_be_read_to_its_end_whatever_becomes_of_it() {
+fn open_source_survives_replacement_and_close() {
     read_through(&mut Node::new(), |node| {
         for index in [50, 100] {
             node.snapshot_at(1, index);
@@ -231,7 +232,7 @@ fn a_snapshot_can_be_read_to_its_end_whatever_becomes_of_it() {
 
 /// The same on the simulated disk, which should behave like the real one.
 #[test]
-fn the_simulated_disk_keeps_an_open_file_that_lost_its_name() {
+fn sim_disk_keeps_unlinked_file_readable() {
     let disk = SimDisk::new();
     let log = with_a_snapshot(&disk);
     let mut source = group(&log).snapshot_source().unwrap().unwrap();
@@ -243,7 +244,7 @@ fn the_simulated_disk_keeps_an_open_file_that_lost_its_name() {
 }
 
 #[test]
-fn what_came_in_pieces_is_what_raft_is_given() {
+fn streamed_snapshot_is_served_to_raft() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 100, 1);

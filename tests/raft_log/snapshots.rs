@@ -1,4 +1,5 @@
-//! Snapshots: durable before anything refers to them, never mixed up, never incomplete; and their space is freed.
+//! Snapshots are durable before the log refers to them, and are never mixed up or partial. Obsolete
+//! snapshots and segments are freed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ fn corruption(error: Error) -> seawall::error::Corruption {
 }
 
 #[test]
-fn a_newer_snapshot_replaces_the_older_one_and_its_file() {
+fn newer_snapshot_replaces_older_file() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 100, 1);
@@ -40,7 +41,7 @@ fn a_newer_snapshot_replaces_the_older_one_and_its_file() {
 }
 
 #[test]
-fn snapshots_of_several_groups_at_the_same_index_are_told_apart() {
+fn groups_with_same_snapshot_index() {
     let mut node = Node::new();
     for id in [1, 2, 3] {
         node.create(id);
@@ -58,7 +59,7 @@ fn snapshots_of_several_groups_at_the_same_index_are_told_apart() {
 }
 
 #[test]
-fn an_empty_snapshot_is_a_snapshot() {
+fn empty_snapshot() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -68,7 +69,7 @@ fn an_empty_snapshot_is_a_snapshot() {
 }
 
 #[test]
-fn a_batch_that_is_dropped_leaves_neither_a_snapshot_nor_in_the_end_a_file() {
+fn dropped_batch_leaks_no_snapshot() {
     let mut node = Node::new();
     node.create(1);
     let mut batch = node.log().batch();
@@ -78,7 +79,7 @@ fn a_batch_that_is_dropped_leaves_neither_a_snapshot_nor_in_the_end_a_file() {
     assert_eq!(node.group(1).snapshot_data().unwrap(), None);
     node.log().purge().unwrap();
     assert_eq!(files(&node).len(), 0);
-    // The same without a purge: the next open does it.
+    // Without a purge, the next open removes the file.
     let mut batch = node.log().batch();
     batch.install_snapshot(1, &snapshot(50, 2, &[1])).unwrap();
     drop(batch);
@@ -88,7 +89,7 @@ fn a_batch_that_is_dropped_leaves_neither_a_snapshot_nor_in_the_end_a_file() {
 }
 
 #[test]
-fn an_installed_snapshot_removes_the_file_of_the_one_before_once_it_is_durable() {
+fn install_removes_previous_file() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -103,7 +104,7 @@ fn an_installed_snapshot_removes_the_file_of_the_one_before_once_it_is_durable()
 }
 
 #[test]
-fn two_installs_in_one_batch_leave_the_second() {
+fn second_install_in_batch_wins() {
     let mut node = Node::new();
     node.create(1);
     node.commit(|batch| {
@@ -117,7 +118,7 @@ fn two_installs_in_one_batch_leave_the_second() {
 }
 
 #[test]
-fn a_removed_group_takes_its_snapshot_along() {
+fn removing_group_removes_snapshot() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -129,7 +130,7 @@ fn a_removed_group_takes_its_snapshot_along() {
 }
 
 #[test]
-fn orphans_and_half_written_files_go_at_open_and_strangers_stay() {
+fn open_removes_orphans_and_keeps_foreign_files() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -145,9 +146,10 @@ fn orphans_and_half_written_files_go_at_open_and_strangers_stay() {
     assert_eq!(left, [kept, dir.join("README")]);
 }
 
-/// Whoever needs it gets the error. All other groups go on, and so does this one where nobody needs it.
+/// Only a reader of the snapshot gets the error. Other groups are unaffected, and this group still
+/// accepts appends.
 #[test]
-fn a_missing_or_cut_snapshot_concerns_its_group_alone() {
+fn missing_or_short_snapshot_affects_one_group() {
     let mut node = Node::new();
     for id in [1, 2] {
         node.create(id);
@@ -176,7 +178,7 @@ fn a_missing_or_cut_snapshot_concerns_its_group_alone() {
             node.append_committed(id, last + 1, last + 1, 1);
         }
         node.close();
-        assert_eq!(std::fs::read(&file).ok().as_deref(), damaged, "it stays as it is");
+        assert_eq!(std::fs::read(&file).ok().as_deref(), damaged, "the file was modified");
     }
     // The control: with the file as it was, it can be read.
     std::fs::write(&file, &good).unwrap();
@@ -185,7 +187,7 @@ fn a_missing_or_cut_snapshot_concerns_its_group_alone() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_never_handed_out() {
+fn corrupt_snapshot_is_never_returned() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -208,7 +210,7 @@ fn a_damaged_snapshot_is_never_handed_out() {
 }
 
 #[test]
-fn compaction_and_purge_give_the_segments_back() {
+fn compaction_and_purge_free_segments() {
     let mut node = Node::new();
     node.create(1);
     for first in (1..3000).step_by(100) {
@@ -260,7 +262,7 @@ fn idle_groups_do_not_pin_segments() {
 }
 
 /// Five entries of group 2, then several segments of entries of group 1, which are compacted.
-fn with_a_group_that_lags(relocate: u64) -> Node {
+fn with_lagging_group(relocate: u64) -> Node {
     let node = Node::with(options().max_relocated_size(relocate).group_limit(300));
     node.create(1);
     node.create(2);
@@ -270,7 +272,8 @@ fn with_a_group_that_lags(relocate: u64) -> Node {
     }
     node.snapshot_at(1, 3000);
     node.compact(1, 3000);
-    // Ended segments are truncated in the background; their sizes are compared.
+    // Sealed segments are truncated in the background. Wait for that, because the tests compare
+    // sizes.
     while node.log().wal().segments().iter().any(|s| s.sealed && s.footer_bytes == 0) {
         std::thread::sleep(std::time::Duration::from_millis(1));
     }
@@ -278,8 +281,8 @@ fn with_a_group_that_lags(relocate: u64) -> Node {
 }
 
 #[test]
-fn a_lagging_group_does_not_pin_segments() {
-    let mut node = with_a_group_that_lags(1 << 20);
+fn lagging_group_is_relocated() {
+    let mut node = with_lagging_group(1 << 20);
     let report = node.log().purge().unwrap();
     assert!(report.segments_freed > 5 && report.pinned_by.is_empty(), "{report:?}");
     assert!(report.entries_relocated == 5 && report.bytes_relocated < 2000, "{report:?}");
@@ -292,8 +295,8 @@ fn a_lagging_group_does_not_pin_segments() {
 }
 
 #[test]
-fn a_lagging_group_is_named_with_what_it_pins() {
-    let node = with_a_group_that_lags(0);
+fn pinning_group_is_reported() {
+    let node = with_lagging_group(0);
     let report = node.log().purge().unwrap();
     assert_eq!((report.segments_freed, report.bytes_relocated), (0, 0), "{report:?}");
     let pin = report.pinned_by.iter().find(|pin| pin.group == 2).unwrap();
@@ -309,7 +312,7 @@ fn a_lagging_group_is_named_with_what_it_pins() {
 }
 
 #[test]
-fn a_removed_group_pins_nothing_and_stays_removed_when_parts_of_it_are_left() {
+fn removed_group_stays_removed_after_purge() {
     let mut node = Node::new();
     node.create(1);
     node.create(2);
@@ -317,7 +320,8 @@ fn a_removed_group_pins_nothing_and_stays_removed_when_parts_of_it_are_left() {
         node.append_committed(1, first, first + 99, 1);
         node.append_committed(2, first, first + 99, 1);
     }
-    // Group 2 keeps its last entries, so segments with entries of group 1 remain; its State record does not.
+    // Group 2 keeps its last entries, so segments with entries of group 1 remain; its State record
+    // does not.
     node.snapshot_at(2, 1200);
     node.compact(2, 1200);
     node.log().remove_group(1).unwrap();
@@ -332,7 +336,7 @@ fn a_removed_group_pins_nothing_and_stays_removed_when_parts_of_it_are_left() {
 }
 
 #[test]
-fn readers_appenders_snapshots_and_purges_run_side_by_side() {
+fn concurrent_reads_appends_snapshots_and_purges() {
     let node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
@@ -383,7 +387,7 @@ fn readers_appenders_snapshots_and_purges_run_side_by_side() {
 
 /// Entries are constantly overwritten, compacted and read while they are relocated.
 #[test]
-fn what_is_overwritten_while_it_is_relocated_stays_overwritten() {
+fn relocation_does_not_revive_overwritten_entries() {
     let mut node = Node::with(options().max_relocated_size(1 << 20));
     (1..=2).for_each(|id| node.create(id));
     let mut terms = 2;
@@ -432,16 +436,17 @@ fn what_is_overwritten_while_it_is_relocated_stays_overwritten() {
     });
 }
 
-/// What is saved there, the next open would not find; and its entries might be compacted.
+/// The next open would not find a snapshot saved there, although its entries might have been
+/// compacted.
 #[cfg(unix)]
 #[test]
-fn a_snapshot_is_not_saved_into_a_directory_that_was_moved_away() {
-    let deeds: [fn(&PathBuf, &PathBuf); 3] = [
+fn moved_snapshot_directory_is_detected() {
+    let replacements: [fn(&PathBuf, &PathBuf); 3] = [
         |_, _| {},
         |from, _| std::fs::create_dir(from).unwrap(),
         |from, to| std::os::unix::fs::symlink(to, from).unwrap(),
     ];
-    for then in deeds {
+    for then in replacements {
         let mut node = Node::new();
         node.create(1);
         node.append_committed(1, 1, 10, 1);
@@ -452,8 +457,8 @@ fn a_snapshot_is_not_saved_into_a_directory_that_was_moved_away() {
         node.commit(|batch| batch.set_applied(1, 9, 1));
         let refused = node.group(1).save_snapshot(9, conf(&[1, 2, 3]), state_at(9)).unwrap_err();
         assert!(refused.to_string().contains("while the log was open"), "{refused}");
-        assert!(std::fs::read_dir(&to).unwrap().count() == 1, "nothing is left of it");
-        // Back in its place, it has what it had.
+        assert!(std::fs::read_dir(&to).unwrap().count() == 1, "the refused snapshot left a file");
+        // Saving works again once the directory is moved back.
         std::fs::remove_dir(&from).or_else(|_| std::fs::remove_file(&from)).ok();
         std::fs::rename(&to, &from).unwrap();
         node.group(1).save_snapshot(9, conf(&[1, 2, 3]), state_at(9)).unwrap();
@@ -462,10 +467,11 @@ fn a_snapshot_is_not_saved_into_a_directory_that_was_moved_away() {
     }
 }
 
-/// When many members are behind at once, the leader may have no file to open for some of them. It goes on, and raft asks again.
+/// A leader with many lagging followers may run out of file descriptors. It keeps running, and raft
+/// asks again later.
 #[test]
 #[cfg_attr(windows, ignore = "it has no such limit")]
-fn a_snapshot_that_finds_no_free_file_is_sent_later() {
+fn emfile_makes_snapshot_temporarily_unavailable() {
     const TOO_MANY_FILES: i32 = 24;
     let disk = SimDisk::new();
     let log = RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(disk.clone())).unwrap();

@@ -1,5 +1,5 @@
-//! Groups whose state machine is durable by itself: no snapshot file, compaction up to what is durably applied, and
-//! snapshots made by the program when a member needs one.
+//! Groups with a durable state machine keep no snapshot file. They compact up to the durably
+//! applied index, and the application provides snapshots on request.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -15,9 +15,9 @@ use seawall::raft::{
 };
 use seawall_test_support::raft::{conf, entry, hard};
 
-/// Hands over snapshots at `index`, or at nothing while it is 0.
+/// Provides snapshots at `index`, or reports one as in progress while `index` is 0.
 #[derive(Default)]
-struct Program {
+struct Provider {
     index: AtomicU64,
     asked: Mutex<Vec<SnapshotRequest>>,
 }
@@ -26,7 +26,7 @@ fn content(index: u64) -> Vec<u8> {
     format!("the state at {index}").into_bytes()
 }
 
-impl SnapshotProvider for Program {
+impl SnapshotProvider for Provider {
     fn provide(&self, request: &SnapshotRequest) -> Provided {
         self.asked.lock().push(request.clone());
         match self.index.load(Ordering::Relaxed) {
@@ -36,8 +36,8 @@ impl SnapshotProvider for Program {
     }
 }
 
-fn open(dir: &Path, program: &Arc<Program>) -> RaftLog {
-    let provider = Arc::clone(program) as Arc<dyn SnapshotProvider>;
+fn open(dir: &Path, app: &Arc<Provider>) -> RaftLog {
+    let provider = Arc::clone(app) as Arc<dyn SnapshotProvider>;
     RaftOptions::new().node_id(1).snapshots_on_demand(provider).open(dir).unwrap()
 }
 
@@ -76,9 +76,9 @@ fn files(dir: &Path) -> usize {
 }
 
 #[test]
-fn compaction_goes_up_to_what_is_durably_applied_without_a_file() {
-    let (dir, program) = (tempfile::tempdir().unwrap(), Arc::new(Program::default()));
-    let log = open(dir.path(), &program);
+fn compaction_is_limited_to_durably_applied() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let log = open(dir.path(), &app);
     let group = filled(&log);
     assert_eq!(group.snapshot_policy(), SnapshotPolicy::OnDemand);
     // Applied is not durably applied.
@@ -103,7 +103,7 @@ fn compaction_goes_up_to_what_is_durably_applied_without_a_file() {
     drop((batch, group));
     log.close().unwrap();
     drop(log);
-    let log = open(dir.path(), &program);
+    let log = open(dir.path(), &app);
     let group = log.group(7).unwrap();
     let recovered = group.recovered();
     assert_eq!((recovered.durably_applied, recovered.applied), (Some((12, 2)), 15));
@@ -112,31 +112,31 @@ fn compaction_goes_up_to_what_is_durably_applied_without_a_file() {
 }
 
 #[test]
-fn the_program_is_asked_for_what_the_member_needs() {
-    let (dir, program) = (tempfile::tempdir().unwrap(), Arc::new(Program::default()));
-    let log = open(dir.path(), &program);
+fn provider_gets_required_range() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let log = open(dir.path(), &app);
     let group = filled(&log);
     let unavailable = |request_index| {
         let refused = group.snapshot(request_index, 3).unwrap_err();
         matches!(refused, raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     };
-    assert!(unavailable(0) && program.asked.lock().is_empty(), "nothing is durably applied");
+    assert!(unavailable(0) && app.asked.lock().is_empty(), "nothing is durably applied");
     let mut batch = log.batch();
     batch.set_durably_applied(7, 12, 2).unwrap();
     batch.set_conf_state(7, 9, &conf(&[1, 2, 3])).unwrap();
     batch.compact(7, 5).unwrap();
     log.commit(batch).unwrap();
     assert!(unavailable(11));
-    let asked = program.asked.lock().pop().unwrap();
+    let asked = app.asked.lock().pop().unwrap();
     assert_eq!((asked.group, asked.to, asked.at_least, asked.at_most), (7, 3, 11, 12));
     assert_eq!(asked.conf_state, conf(&[1, 2, 3]));
     assert!(unavailable(0));
-    assert_eq!(program.asked.lock().pop().unwrap().at_least, 9, "older members are not known");
+    assert_eq!(app.asked.lock().pop().unwrap().at_least, 9, "older members are not known");
     for index in [8, 13] {
-        program.index.store(index, Ordering::Relaxed);
+        app.index.store(index, Ordering::Relaxed);
         assert!(unavailable(0), "{index}");
     }
-    program.index.store(10, Ordering::Relaxed);
+    app.index.store(10, Ordering::Relaxed);
     let made = group.snapshot(0, 3).unwrap();
     assert_eq!(&made.data[..], content(10));
     let metadata = made.get_metadata();
@@ -153,7 +153,7 @@ fn the_program_is_asked_for_what_the_member_needs() {
 }
 
 #[test]
-fn a_source_that_ends_early_is_an_error_and_not_a_short_snapshot() {
+fn short_source_is_an_error() {
     let mut short = SnapshotData::new(10, &b"12345"[..]);
     let error = short.read_to_end(&mut Vec::new()).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
@@ -163,9 +163,9 @@ fn a_source_that_ends_early_is_an_error_and_not_a_short_snapshot() {
 }
 
 #[test]
-fn a_snapshot_replaces_the_log_only_after_the_state_machine_was_told() {
-    let (dir, program) = (tempfile::tempdir().unwrap(), Arc::new(Program::default()));
-    let log = open(dir.path(), &program);
+fn install_requires_announcement() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let log = open(dir.path(), &app);
     let group = filled(&log);
     report(&log, 10);
     let mut batch = log.batch();
@@ -188,12 +188,12 @@ fn a_snapshot_replaces_the_log_only_after_the_state_machine_was_told() {
 
 /// The four states in which a crash can leave log and state machine.
 #[test]
-fn an_interrupted_installation_is_completed_at_the_next_start() {
-    let (dir, program) = (tempfile::tempdir().unwrap(), Arc::new(Program::default()));
-    let log = open(dir.path(), &program);
+fn interrupted_install_is_finished_at_start() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let log = open(dir.path(), &app);
     let group = filled(&log);
     report(&log, 10);
-    // Not even announced: a state machine that is ahead of its log means that the log lost entries.
+    // Not announced: a state machine ahead of its log means that the log lost entries.
     let lost = group.finish_snapshot(&at(50, 3)).unwrap_err();
     assert!(matches!(lost, Error::SnapshotNotAnnounced { group: 7, index: 50 }), "{lost}");
     let mut batch = log.batch();
@@ -206,24 +206,24 @@ fn an_interrupted_installation_is_completed_at_the_next_start() {
     log.close().unwrap();
     drop(log);
     // Installed in the state machine alone.
-    let log = open(dir.path(), &program);
+    let log = open(dir.path(), &app);
     let group = log.group(7).unwrap();
     assert!(group.finish_snapshot(&at(50, 3)).unwrap());
     assert_eq!((group.first_index().unwrap(), group.term(50).unwrap()), (51, 3));
     assert_eq!(group.hard_state(), hard(3, 0, 50));
-    // In both.
+    // Installed in both.
     assert!(!group.finish_snapshot(&at(50, 3)).unwrap());
     drop(group);
     log.close().unwrap();
     drop(log);
-    let log = open(dir.path(), &program);
+    let log = open(dir.path(), &app);
     assert!(!log.group(7).unwrap().finish_snapshot(&at(50, 3)).unwrap());
 }
 
 #[test]
-fn a_vote_survives_the_installation_within_its_term() {
-    let (dir, program) = (tempfile::tempdir().unwrap(), Arc::new(Program::default()));
-    let log = open(dir.path(), &program);
+fn install_keeps_vote_of_same_term() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let log = open(dir.path(), &app);
     let group = filled(&log);
     let mut batch = log.batch();
     batch.set_hard_state(7, &hard(9, 2, 20)).unwrap();
@@ -234,7 +234,7 @@ fn a_vote_survives_the_installation_within_its_term() {
 }
 
 #[test]
-fn a_group_changes_to_snapshots_on_demand_and_back() {
+fn switching_snapshot_policy() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     let group = filled(&log);
@@ -253,10 +253,10 @@ fn a_group_changes_to_snapshots_on_demand_and_back() {
     log.commit(batch).unwrap();
     assert_eq!((log.remove_obsolete_snapshots(), files(dir.path())), (0, 0));
     assert_eq!(group.recovered().durably_applied, Some((12, 2)));
-    // Without a provider there is nobody to ask.
+    // Without a provider, no snapshot is available.
     let unavailable = group.snapshot(0, 2).unwrap_err();
     assert!(matches!(unavailable, raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable)));
-    group.set_snapshot_provider(Arc::new(Program { index: 12.into(), ..Program::default() }));
+    group.set_snapshot_provider(Arc::new(Provider { index: 12.into(), ..Provider::default() }));
     assert_eq!(&group.snapshot(0, 2).unwrap().data[..], content(12));
     drop(group);
     log.close().unwrap();

@@ -1,6 +1,6 @@
-//! A leader's snapshot whose data comes separately from raft's message is installed with the Ready that restores it,
-//! with the same result as if the message had carried everything; until then, or if it is not installed, nothing of
-//! it is there.
+//! Snapshot data can be transferred separately from raft's message. It is installed with the Ready
+//! that restores the snapshot, with the same result as inline data. Until then it is invisible, and
+//! it is removed if it is never installed.
 #![cfg(feature = "raft-protobuf")]
 
 use std::io::Write as _;
@@ -68,8 +68,8 @@ impl Member {
         Member { node, raw, received: None }
     }
 
-    /// Does what a Ready requires; returns the messages that may be sent then.
-    fn turn(&mut self) -> Vec<Message> {
+    /// Processes all pending Readys, and returns the messages to send.
+    fn process_readys(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         while self.raw.has_ready() {
             let mut ready = self.raw.ready();
@@ -92,7 +92,7 @@ impl Member {
     }
 }
 
-/// One voter, whose log is compacted to its snapshot, and one learner, which knows nothing.
+/// Returns a voter whose log is compacted to its snapshot, and an empty learner.
 fn voter_and_learner() -> [Member; 2] {
     let members = ConfState::from((vec![1], vec![2]));
     let voter = Node::new();
@@ -107,12 +107,12 @@ fn voter_and_learner() -> [Member; 2] {
 }
 
 #[test]
-fn data_that_come_beside_the_message_are_installed_with_its_ready() {
+fn data_is_installed_with_its_ready() {
     let [mut voter, mut learner] = voter_and_learner();
     voter.raw.campaign().unwrap();
     let mut snapshots = 0;
     for _ in 0..20 {
-        for message in voter.turn() {
+        for message in voter.process_readys() {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 snapshots += 1;
                 assert!(message.get_snapshot().data.is_empty());
@@ -126,12 +126,16 @@ fn data_that_come_beside_the_message_are_installed_with_its_ready() {
             }
             learner.raw.step(message).unwrap();
         }
-        learner.turn().into_iter().for_each(|message| voter.raw.step(message).unwrap());
+        learner.process_readys().into_iter().for_each(|message| voter.raw.step(message).unwrap());
     }
     assert_eq!(snapshots, 1);
     let (from, to) = (voter.node.group(1), learner.node.group(1));
     assert_eq!(to.snapshot_data().unwrap(), from.snapshot_data().unwrap());
-    assert_eq!((to.last_index().unwrap(), to.first_index().unwrap()), (11, 11), "raft continues behind it");
+    assert_eq!(
+        (to.last_index().unwrap(), to.first_index().unwrap()),
+        (11, 11),
+        "raft continues after the snapshot"
+    );
     drop((from, to));
     drop(learner.raw);
     learner.node.in_both_lives(|node| {
@@ -145,7 +149,7 @@ fn files(node: &Node) -> usize {
     std::fs::read_dir(node.dir.path().join("snapshots")).unwrap().count()
 }
 
-/// A leader's snapshot at this index, received as a whole.
+/// Receives a complete snapshot at this index.
 fn receive(node: &Node, index: u64) -> ReceivedSnapshot {
     let metadata = snapshot(index, 1, &[1, 2]).get_metadata().clone();
     let mut receiver = node.group(1).snapshot_receiver(&metadata).unwrap();
@@ -154,7 +158,7 @@ fn receive(node: &Node, index: u64) -> ReceivedSnapshot {
 }
 
 #[test]
-fn what_is_received_and_not_installed_goes() {
+fn uninstalled_data_is_removed() {
     let mut node = Node::new();
     node.create(1);
     let metadata = snapshot(20, 1, &[1, 2]).get_metadata().clone();
@@ -174,16 +178,16 @@ fn what_is_received_and_not_installed_goes() {
     node.close();
     kept.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).unwrap());
     node.reopen();
-    assert_eq!(files(&node), 1, "what is not ours stays");
+    assert_eq!(files(&node), 1, "foreign files must stay");
 }
 
 #[test]
-fn only_the_snapshot_that_was_received_is_installed() {
+fn mismatched_snapshot_is_refused() {
     let [mut voter, mut learner] = voter_and_learner();
     voter.raw.campaign().unwrap();
     let mut refused = 0;
     for _ in 0..20 {
-        for message in voter.turn() {
+        for message in voter.process_readys() {
             learner.raw.step(message).unwrap();
         }
         if learner.raw.raft.raft_log.unstable_snapshot().is_some() {
@@ -197,13 +201,13 @@ fn only_the_snapshot_that_was_received_is_installed() {
             refused += 1;
             break;
         }
-        learner.turn().into_iter().for_each(|message| voter.raw.step(message).unwrap());
+        learner.process_readys().into_iter().for_each(|message| voter.raw.step(message).unwrap());
     }
     assert_eq!(refused, 1);
 }
 
 #[test]
-fn a_snapshot_that_could_not_be_installed_is_not_received() {
+fn invalid_snapshot_is_refused_before_receiving() {
     let node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 2);

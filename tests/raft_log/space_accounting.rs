@@ -1,4 +1,4 @@
-//! The report of `space` is correct at any moment, and a recount can run beside a purge.
+//! `space` is accurate at any time, and a recount can run concurrently with a purge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +24,10 @@ fn submit(log: &RaftLog, group: u64, index: u64) -> Ticket {
     log.submit(batch).unwrap()
 }
 
-/// Nothing is flushed until a caller waits: three segments are in use by then, and one of them is known to the log.
+/// Nothing is flushed until a caller waits, so the staged batches span three segments while only
+/// one exists.
 #[test]
-fn what_is_not_durable_is_counted_to_the_segment_that_it_goes_to() {
+fn staged_bytes_count_as_pending() {
     let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
     let log = RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     for group in 1..=2 {
@@ -57,7 +58,7 @@ fn what_is_not_durable_is_counted_to_the_segment_that_it_goes_to() {
 }
 
 #[test]
-fn counting_anew_beside_a_purge_sees_no_segment_go() {
+fn recount_during_purge() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10);
     let log = RaftOptions::new().node_id(1).wal(wal).open(dir.path()).unwrap();

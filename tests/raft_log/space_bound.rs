@@ -1,11 +1,11 @@
-//! If purge is called regularly, the segments take at most twice the live bytes plus three segments, whatever the
-//! groups do; and the cost in writes is bounded too.
+//! With regular purges, the segments take at most twice the live bytes plus three segments, under
+//! any workload. Write amplification is bounded too.
 
 use seawall_test_support::raft::watched::Watched;
 use seawall_test_support::raft::*;
 
 #[test]
-fn all_groups_even() {
+fn uniform_groups() {
     let mut w = Watched::new();
     (1..=50).for_each(|id| w.node.create(id));
     for round in 0..60 {
@@ -22,7 +22,7 @@ fn all_groups_even() {
 }
 
 #[test]
-fn one_group_that_never_compacts_among_many_that_do() {
+fn one_of_many_groups_never_compacts() {
     let mut w = Watched::new();
     (1..=200).for_each(|id| w.node.create(id));
     for round in 0..40 {
@@ -39,14 +39,14 @@ fn one_group_that_never_compacts_among_many_that_do() {
 }
 
 #[test]
-fn a_large_group_that_never_compacts_beside_one_that_does() {
+fn large_group_never_compacts() {
     let mut w = Watched::new();
     (1..=2).for_each(|id| w.node.create(id));
     for first in (1..4000).step_by(100) {
         w.append(1..=1, first, 100, 1, true);
         w.tick();
     }
-    // Live now: about a megabyte, sixteen segments. Five times as much is appended.
+    // About one megabyte, or sixteen segments, is live. Append five times as much.
     for round in 0..200 {
         w.append(2..=2, 1 + round * 100, 100, 1, true);
         w.compact(2, 100 * (round + 1));
@@ -69,7 +69,7 @@ fn many_groups_idle_after_one_entry() {
 }
 
 #[test]
-fn groups_created_and_removed_in_a_loop() {
+fn group_churn() {
     let mut w = Watched::new();
     w.node.create(1);
     w.append(1..=1, 1, 10, 1, true);
@@ -87,7 +87,7 @@ fn groups_created_and_removed_in_a_loop() {
 }
 
 #[test]
-fn a_suffix_overwritten_again_and_again() {
+fn repeated_suffix_overwrites() {
     let mut w = Watched::new();
     (1..=3).for_each(|id| w.node.create(id));
     w.append(1..=3, 1, 80, 1, true);

@@ -1,8 +1,8 @@
-//! The space bound holds with ten thousand groups in one log: one that never compacts among those that do, and a busy
-//! one among idle ones. The segments have one mebibyte then.
+//! The space bound holds with 10,000 groups and 1 MiB segments, both when one group never compacts
+//! and when one is busy among idle ones.
 //!
-//! `SEAWALL_GROUPS=10000` sets that number. Without it there are a tenth as many groups, and segments of a tenth
-//! of the size, so that a segment holds as many entries of each.
+//! `SEAWALL_GROUPS=10000` selects the full scale. The default uses a tenth of the groups and a
+//! tenth of the segment size, which keeps the entries per group and segment the same.
 
 use seawall_test_support::raft::watched::Watched;
 use seawall_test_support::raft::*;
@@ -12,8 +12,8 @@ fn groups() -> u64 {
     std::env::var("SEAWALL_GROUPS").map_or(1000, |n| n.parse().unwrap())
 }
 
-/// Creates that many groups, by several threads, so that they share syncs.
-fn crowd(groups: u64) -> Watched {
+/// Creates the groups from several threads, so that they share syncs.
+fn create_groups(groups: u64) -> Watched {
     let segment = ((1 << 20) * groups / 10_000).next_multiple_of(64 << 10);
     let watched = Watched::with(options(), segment);
     let log = watched.node.log();
@@ -30,14 +30,15 @@ fn crowd(groups: u64) -> Watched {
 }
 
 #[test]
-fn one_group_in_ten_thousand_never_compacts() {
+fn one_group_never_compacts() {
     let groups = groups();
-    let mut w = crowd(groups);
+    let mut w = create_groups(groups);
     for round in 0..6 {
         w.append(1..=groups, 1 + round, 1, 1, true);
         w.tick();
         if round % 3 == 2 {
-            // All but group 1, many at a time, as their snapshots would cost a sync each.
+            // Compact all but group 1. Their snapshots are saved concurrently, because each costs a
+            // sync.
             compact_all(&mut w, 2..=groups, round + 1);
         }
     }
@@ -46,9 +47,9 @@ fn one_group_in_ten_thousand_never_compacts() {
 }
 
 #[test]
-fn all_but_one_of_ten_thousand_groups_are_idle_after_one_entry() {
+fn all_but_one_group_idle() {
     let groups = groups();
-    let mut w = crowd(groups);
+    let mut w = create_groups(groups);
     w.append(2..=groups, 1, 1, 1, true);
     for round in 0..100 {
         w.append(1..=1, 1 + round * 500, 500, 1, true);
@@ -58,7 +59,7 @@ fn all_but_one_of_ten_thousand_groups_are_idle_after_one_entry() {
     w.done(&format!("all but one of {groups} idle"), 1.5);
 }
 
-/// Snapshots of a few bytes by several threads, and one batch that compacts.
+/// Saves small snapshots from several threads, then compacts each group.
 fn compact_all(w: &mut Watched, groups: std::ops::RangeInclusive<u64>, index: u64) {
     let log = w.node.log();
     std::thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! A program that drives `RawNode` itself starts raft with values that it accepts, and stores what a LightReady says.
+//! Helpers for applications that drive `RawNode` directly: `start_from` gives raft valid start
+//! values, and `light_ready` stores the commit index.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use protobuf::Message as _;
@@ -52,13 +53,13 @@ fn learners(storage: &GroupStorage, from: &Start) -> Vec<u64> {
 /// The negative control: without `start_from` raft panics.
 #[test]
 #[should_panic(expected = "applied(3) is out of range")]
-fn raft_panics_at_an_applied_index_beyond_the_stored_commit_index() {
+fn raft_panics_if_applied_exceeds_commit() {
     let node = behind();
     raw(&node.group(7), 3);
 }
 
 #[test]
-fn a_state_machine_that_is_ahead_of_the_stored_commit_index_starts() {
+fn state_machine_ahead_of_commit() {
     let mut node = behind();
     let from = start(&node.group(7), 3, 1);
     assert_eq!((from.applied, from.replayed), (3, 4..4));
@@ -71,7 +72,7 @@ fn a_state_machine_that_is_ahead_of_the_stored_commit_index_starts() {
 }
 
 #[test]
-fn a_state_machine_that_is_behind_is_handed_the_rest() {
+fn state_machine_behind_commit() {
     let node = seasoned();
     let from = start(&node.group(7), 15, 2);
     assert_eq!((from.applied, from.replayed.clone()), (15, 16..26));
@@ -84,7 +85,7 @@ fn a_state_machine_that_is_behind_is_handed_the_rest() {
 }
 
 #[test]
-fn an_applied_index_outside_the_log_or_of_another_history_is_refused_and_changes_nothing() {
+fn invalid_applied_position_is_refused() {
     let node = seasoned();
     let group = node.group(7);
     let before = group.recovered();
@@ -104,7 +105,7 @@ fn an_applied_index_outside_the_log_or_of_another_history_is_refused_and_changes
 }
 
 #[test]
-fn a_group_that_is_empty_starts_at_nothing() {
+fn empty_group() {
     let node = Node::new();
     node.create(7);
     let from = start(&node.group(7), 0, 0);
@@ -113,7 +114,7 @@ fn a_group_that_is_empty_starts_at_nothing() {
 }
 
 #[test]
-fn a_removed_group_is_not_started() {
+fn removed_group_is_refused() {
     let node = behind();
     let group = node.group(7);
     node.log().remove_group(7).unwrap();
@@ -121,7 +122,7 @@ fn a_removed_group_is_not_started() {
 }
 
 #[test]
-fn changes_that_were_applied_and_not_stored_are_named_and_stored_ones_are_not() {
+fn returns_conf_changes_not_yet_stored() {
     let node = Node::new();
     node.create(7);
     node.commit(|batch| {
@@ -130,12 +131,13 @@ fn changes_that_were_applied_and_not_stored_are_named_and_stored_ones_are_not() 
     });
     let group = node.group(7);
     let indexes = |from: &Start| from.conf_changes.iter().map(|e| e.index).collect::<Vec<_>>();
-    // Nothing stored: all up to the applied index.
+    // No ConfState is stored, so all changes up to the applied index are returned.
     let from = start(&group, 4, 1);
     assert_eq!(indexes(&from), [2, 4]);
     assert_eq!(learners(&group, &from), [8, 9]);
     assert_eq!(indexes(&start(&group, 3, 1)), [2]);
-    // The ConfState at 2 is stored: the change at 2 is in it, also for a state machine that begins anew.
+    // The stored ConfState at index 2 includes the change at 2, even for a state machine that
+    // starts from scratch.
     let with_8 = ConfState::from((vec![1, 2, 3], vec![8]));
     node.commit(|batch| batch.set_conf_state(7, 2, &with_8));
     let from = start(&group, 4, 1);
@@ -147,20 +149,20 @@ fn changes_that_were_applied_and_not_stored_are_named_and_stored_ones_are_not() 
 }
 
 #[test]
-fn a_conf_state_that_would_make_raft_panic_is_an_error() {
+fn unusable_conf_state_is_refused() {
     let node = behind();
     let group = node.group(7);
     let twice = ConfState::from((vec![1, 1], vec![]));
     node.commit(|batch| batch.set_conf_state(7, 1, &twice));
     let e = group.start_from(1, 1).unwrap_err();
     assert!(matches!(e, Error::UnusableConfState { group: 7, index: 1, .. }), "{e:?}");
-    // As the error says.
+    // Follow the advice in the error message.
     node.commit(|batch| batch.set_conf_state(7, 1, &conf(&[1])));
     start(&group, 1, 1);
 }
 
 #[test]
-fn a_commit_index_alone_is_stored_with_the_term_and_vote_that_are_there() {
+fn set_commit_keeps_term_and_vote() {
     let mut node = behind();
     node.commit(|batch| {
         batch.set_commit(7, 2)?;
@@ -173,7 +175,7 @@ fn a_commit_index_alone_is_stored_with_the_term_and_vote_that_are_there() {
 }
 
 #[test]
-fn the_commit_index_of_a_light_ready_is_stored() {
+fn light_ready_stores_commit() {
     let node = Node::new();
     node.log().create_group(7, conf(&[1])).unwrap();
     let group = node.group(7);
@@ -192,9 +194,9 @@ fn the_commit_index_of_a_light_ready_is_stored() {
     assert_eq!(light_commits, [1]);
 }
 
-/// One rule for a snapshot in a Ready and for one given by itself: raft's own.
+/// `install_snapshot` follows raft's own rule, the same as for a snapshot in a Ready.
 #[test]
-fn a_snapshot_at_the_commit_index_is_installed() {
+fn snapshot_at_commit_index_is_installed() {
     let mut node = seasoned();
     node.commit(|batch| batch.install_snapshot(7, &snapshot(25, 3, &[1, 2])));
     node.in_both_lives(|node| {

@@ -1,5 +1,5 @@
-//! A group can begin after an entry whose state is kept elsewhere: to raft it is a log that was compacted there,
-//! without a snapshot until one is saved, and all of this survives a restart.
+//! A group can start after an index whose state is kept elsewhere. Raft sees a log compacted to
+//! that index, with no snapshot until one is saved. This survives a restart.
 
 use raft::{Storage, StorageError};
 use seawall::raft::{Error, NodeConfig};
@@ -11,7 +11,7 @@ fn begin(node: &Node, id: u64, index: u64, term: u64) -> seawall::raft::Result<(
 }
 
 #[test]
-fn it_is_a_log_that_was_compacted_there() {
+fn looks_like_compacted_log() {
     let mut node = Node::new();
     node.create(1);
     begin(&node, 7, 40, 3).unwrap();
@@ -37,9 +37,9 @@ fn it_is_a_log_that_was_compacted_there() {
     });
 }
 
-/// A snapshot without data would make a follower's state machine empty.
+/// Serving a snapshot without data would wipe a follower's state machine.
 #[test]
-fn there_is_no_snapshot_until_one_is_saved() {
+fn no_snapshot_until_one_is_saved() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 50, 3);
@@ -64,9 +64,9 @@ fn there_is_no_snapshot_until_one_is_saved() {
     });
 }
 
-/// The state may be at the boundary itself.
+/// The state machine may be exactly at the start index.
 #[test]
-fn a_snapshot_can_be_saved_where_the_log_begins() {
+fn snapshot_at_start_index() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.group(7).save_snapshot(40, conf(&[1, 2, 3]), state_at(40)).unwrap();
@@ -76,7 +76,7 @@ fn a_snapshot_can_be_saved_where_the_log_begins() {
 }
 
 #[test]
-fn what_raft_could_not_start_on_is_refused() {
+fn invalid_start_is_refused() {
     let node = Node::new();
     node.create(1);
     let create = |id, index, voters: &[u64]| {
@@ -91,7 +91,7 @@ fn what_raft_could_not_start_on_is_refused() {
 }
 
 #[test]
-fn a_node_starts_on_it_from_what_its_state_machine_holds() {
+fn node_starts_from_applied_position() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 50, 3);
@@ -104,9 +104,9 @@ fn a_node_starts_on_it_from_what_its_state_machine_holds() {
     });
 }
 
-/// It begins there: what another group with the same id had does not belong to it.
+/// Entries of a removed group with the same id must not reappear.
 #[test]
-fn it_can_follow_a_removed_group_of_the_same_id() {
+fn reuses_id_of_removed_group() {
     let mut node = Node::new();
     node.create(7);
     node.append_committed(7, 1, 60, 9);
@@ -119,9 +119,9 @@ fn it_can_follow_a_removed_group_of_the_same_id() {
     });
 }
 
-/// Its State is rewritten like any other's when the segment that holds it is freed.
+/// The group's State record is relocated like any other when its segment is freed.
 #[test]
-fn it_outlives_the_segment_that_it_began_in() {
+fn survives_purge_of_first_segment() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 45, 3);

@@ -1,4 +1,4 @@
-//! The contract of `raft::Storage` as raft 0.7.0 uses it; each point also after a reopen.
+//! The `raft::Storage` contract as raft 0.7.0 uses it, checked before and after a reopen.
 
 use proptest::prelude::*;
 use raft::eraftpb::{Entry, EntryType, MessageType};
@@ -13,7 +13,7 @@ fn refused<T: std::fmt::Debug>(result: raft::Result<T>, want: &StorageError) {
 }
 
 #[test]
-fn a_new_group_is_empty_and_has_the_members_it_was_created_with() {
+fn new_group() {
     let mut node = Node::new();
     node.create(7);
     node.in_both_lives(|node| {
@@ -33,7 +33,7 @@ fn a_new_group_is_empty_and_has_the_members_it_was_created_with() {
 }
 
 #[test]
-fn first_last_and_terms_hold_at_every_edge() {
+fn first_index_last_index_and_term() {
     let mut node = Node::new();
     node.create(1);
     for (from, to, term) in [(1, 100, 1), (101, 150, 2), (151, 151, 5), (152, 400, 9)] {
@@ -59,7 +59,7 @@ fn first_last_and_terms_hold_at_every_edge() {
 }
 
 #[test]
-fn entries_come_back_as_they_were_from_every_segment() {
+fn entries_across_segments() {
     let mut node = Node::new();
     node.create(1);
     let mut want = Vec::new();
@@ -80,7 +80,7 @@ fn entries_come_back_as_they_were_from_every_segment() {
 }
 
 #[test]
-fn every_sort_of_entry_comes_back_but_for_the_deprecated_sync_log() {
+fn all_entry_fields_but_sync_log_round_trip() {
     let mut node = Node::new();
     node.create(1);
     let mut want = Vec::new();
@@ -107,7 +107,7 @@ fn every_sort_of_entry_comes_back_but_for_the_deprecated_sync_log() {
 }
 
 #[test]
-fn below_the_first_index_is_compacted_and_beyond_the_last_is_unavailable() {
+fn compacted_and_unavailable_ranges() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 300, 3);
@@ -117,7 +117,8 @@ fn below_the_first_index_is_compacted_and_beyond_the_last_is_unavailable() {
     node.in_both_lives(|node| {
         let group = node.group(1);
         assert_eq!((group.first_index().unwrap(), group.last_index().unwrap()), (311, 500));
-        // The term before the first index is kept, also across a restart: raft matches its log with it.
+        // The term before the first index is kept, also across a restart: raft matches its log with
+        // it.
         assert_eq!(group.term(310).unwrap(), 4);
         refused(group.term(309), &StorageError::Compacted);
         refused(entries(&group, 310, 400, None), &StorageError::Compacted);
@@ -140,7 +141,7 @@ fn below_the_first_index_is_compacted_and_beyond_the_last_is_unavailable() {
 }
 
 #[test]
-fn an_append_over_a_conflict_drops_the_old_suffix() {
+fn conflicting_append_drops_suffix() {
     let mut node = Node::new();
     node.create(1);
     let old: Vec<Entry> = (1..=900).map(|i| entry(i, 1)).collect();
@@ -163,7 +164,7 @@ fn an_append_over_a_conflict_drops_the_old_suffix() {
 }
 
 #[test]
-fn a_snapshot_is_given_when_it_is_new_enough_and_says_wait_otherwise() {
+fn snapshot_honours_request_index() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 60, 2);
@@ -180,7 +181,7 @@ fn a_snapshot_is_given_when_it_is_new_enough_and_says_wait_otherwise() {
 }
 
 #[test]
-fn an_installed_snapshot_takes_the_place_of_a_shorter_and_of_a_longer_log() {
+fn installed_snapshot_replaces_log() {
     for length in [0, 40, 100, 400] {
         let mut node = Node::new();
         node.create(1);
@@ -214,7 +215,7 @@ fn an_installed_snapshot_takes_the_place_of_a_shorter_and_of_a_longer_log() {
 }
 
 #[test]
-fn hard_state_conf_state_and_applied_are_what_was_stored_last() {
+fn hard_state_conf_state_and_applied_persist() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 2);
@@ -236,8 +237,8 @@ fn hard_state_conf_state_and_applied_are_what_was_stored_last() {
 }
 
 #[test]
-fn what_is_submitted_can_be_read_and_what_is_durable_is_told_apart() {
-    // Without threads nothing is flushed until somebody waits.
+fn submitted_entries_are_readable_before_durable() {
+    // Without threads, nothing is flushed until a caller waits.
     let wal = seawall::Options::new().segment_size(SEGMENT).threads(false);
     let mut node = Node::with(options().wal(wal));
     node.create(1);
@@ -256,7 +257,7 @@ fn what_is_submitted_can_be_read_and_what_is_durable_is_told_apart() {
 }
 
 #[test]
-fn a_raw_node_starts_on_every_state_that_was_stored() {
+fn raw_node_starts_on_any_stored_state() {
     let start = |node: &Node| {
         let group = node.group(1);
         let config = raft::Config { id: 1, applied: group.recovered().applied, ..raft::Config::new(1) };
@@ -276,7 +277,7 @@ fn a_raw_node_starts_on_every_state_that_was_stored() {
 }
 
 #[test]
-fn a_ready_of_a_raw_node_is_stored_as_one() {
+fn ready_is_stored_atomically() {
     let mut node = Node::new();
     node.log().create_group(1, conf(&[1])).unwrap();
     let group = node.group(1);
@@ -304,10 +305,10 @@ fn a_ready_of_a_raw_node_is_stored_as_one() {
     });
 }
 
-/// Raft restores a snapshot at its commit index when it asked for one (`raft.rs`, `request_snapshot` and `restore`),
-/// and the corresponding Ready must be stored. A snapshot given by itself follows the same rule.
+/// Raft restores a snapshot at its commit index if it requested one (`raft.rs`, `request_snapshot`
+/// and `restore`), so that Ready must be accepted. `install_snapshot` follows the same rule.
 #[test]
-fn a_ready_with_a_requested_snapshot_at_the_commit_index_is_stored() {
+fn requested_snapshot_at_commit_index() {
     let mut node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 2);
@@ -345,14 +346,15 @@ fn a_ready_with_a_requested_snapshot_at_the_commit_index_is_stored() {
 }
 
 #[test]
-fn footers_that_another_program_wrote_cost_a_scan_and_nothing_else() {
+fn footer_without_summary_falls_back_to_scan() {
     let mut node = Node::new();
     node.create(1);
     for first in (1..1000).step_by(50) {
         node.append_committed(1, first, first + 49, 2);
     }
     node.close();
-    // Opened without the Raft layer, the log gives its last segment a footer without a summary of groups.
+    // Opened without the Raft layer, the log gives its last segment a footer without a summary of
+    // groups.
     let wal = seawall::Options::new().open(node.dir.path()).unwrap();
     wal.close().unwrap();
     drop(wal);
@@ -387,7 +389,7 @@ proptest! {
 
     #[test]
     #[cfg(feature = "raft-protobuf")]
-    fn entries_are_limited_exactly_as_raft_limits_them(
+    fn max_size_matches_raft_limit_size(
         list in any_entries(),
         limits in proptest::collection::vec((0u64..40, 0u64..40, 0u64..6000), 20),
     ) {

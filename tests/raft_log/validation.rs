@@ -1,5 +1,5 @@
-//! An operation that would break a group's invariants is refused before anything is staged, with an error that names
-//! the group and the index; batch, group and log do not change.
+//! An operation that would break a group's invariants is refused before anything is staged, with an
+//! error that names the group and the index; batch, group and log do not change.
 
 use seawall::raft::{Error, RaftOptions, Result, WriteBatch};
 use seawall_test_support::raft::*;
@@ -27,7 +27,7 @@ macro_rules! refused {
 }
 
 #[test]
-fn w10_entries_that_do_not_fit() {
+fn w10_invalid_entries() {
     let node = &mut seasoned();
     refused!(node, |b| b.append(7, &[entry(42, 3)]), Error::Gap { group: 7, index: 42, expected: 41 });
     refused!(node, |b| b.append(7, &[entry(10, 2)]), Error::BelowFirst { group: 7, index: 10, first: 11 });
@@ -61,7 +61,7 @@ fn w10_entries_that_do_not_fit() {
 }
 
 #[test]
-fn w10_hard_states_that_fall_change_a_vote_or_commit_what_is_not_there() {
+fn w10_invalid_hard_states() {
     let node = &mut seasoned();
     refused!(
         node,
@@ -94,7 +94,7 @@ fn w10_hard_states_that_fall_change_a_vote_or_commit_what_is_not_there() {
 }
 
 #[test]
-fn w10_snapshots_that_are_old_or_name_nobody() {
+fn w10_invalid_snapshot_installs() {
     let node = &mut seasoned();
     for (index, term) in [(1, 3), (24, 3), (25, 2), (25, 4)] {
         refused!(
@@ -116,11 +116,11 @@ fn w10_snapshots_that_are_old_or_name_nobody() {
 }
 
 #[test]
-fn w10_compaction_beyond_what_is_applied_or_in_a_snapshot() {
+fn w10_invalid_compactions() {
     let node = &mut seasoned();
     refused!(node, |b| b.compact(7, 21), Error::CompactBeyondApplied { group: 7, index: 21, applied: 20 });
     refused!(node, |b| b.compact(7, 16), Error::CompactBeyondSnapshot { group: 7, index: 16, snapshot: 15 });
-    // Removing what is already gone is no error, and stages nothing.
+    // Compacting to an index that is already compacted succeeds and stages nothing.
     let mut batch = node.log().batch();
     batch.compact(7, 10).unwrap();
     batch.compact(7, 0).unwrap();
@@ -128,7 +128,7 @@ fn w10_compaction_beyond_what_is_applied_or_in_a_snapshot() {
 }
 
 #[test]
-fn w10_applied_beyond_commit_falling_or_of_another_term() {
+fn w10_invalid_applied_positions() {
     let node = &mut seasoned();
     refused!(
         node,
@@ -145,7 +145,7 @@ fn w10_applied_beyond_commit_falling_or_of_another_term() {
 }
 
 #[test]
-fn w10_conf_states_that_are_old_or_not_committed() {
+fn w10_invalid_conf_states() {
     let node = &mut seasoned();
     let cs = conf(&[1, 2]);
     refused!(
@@ -161,7 +161,7 @@ fn w10_conf_states_that_are_old_or_not_committed() {
 }
 
 #[test]
-fn snapshots_to_save_that_are_not_applied_not_newer_or_name_nobody() {
+fn invalid_snapshot_saves() {
     let node = seasoned();
     let group = node.group(7);
     let save = |index, voters: &[u64]| group.save_snapshot(index, conf(voters), b"x").unwrap_err();
@@ -173,7 +173,7 @@ fn snapshots_to_save_that_are_not_applied_not_newer_or_name_nobody() {
 }
 
 #[test]
-fn groups_that_are_not_there_or_there_already() {
+fn missing_or_duplicate_group() {
     let node = seasoned();
     let mut batch = node.log().batch();
     let missing = [
@@ -198,7 +198,7 @@ fn groups_that_are_not_there_or_there_already() {
 }
 
 #[test]
-fn a_removed_group_is_gone_for_its_old_handles_also_when_the_id_is_used_anew() {
+fn stale_handle_after_id_reuse() {
     let mut node = seasoned();
     let old = node.group(7);
     node.log().remove_group(7).unwrap();
@@ -219,7 +219,7 @@ fn a_removed_group_is_gone_for_its_old_handles_also_when_the_id_is_used_anew() {
 }
 
 #[test]
-fn a_batch_that_was_checked_against_an_older_state() {
+fn stale_batch_conflicts() {
     let node = seasoned();
     let mut first = node.log().batch();
     let mut second = node.log().batch();
@@ -234,7 +234,7 @@ fn a_batch_that_was_checked_against_an_older_state() {
 
 /// A batch must not see the old end of a log together with its new commit index.
 #[test]
-fn a_batch_that_looked_at_a_group_before_its_log_changed() {
+fn batch_started_before_log_changed() {
     let node = seasoned();
     let (mut empty, mut full) = (node.log().batch(), node.log().batch());
     empty.append(7, &[]).unwrap();
@@ -243,7 +243,7 @@ fn a_batch_that_looked_at_a_group_before_its_log_changed() {
         b.append(7, &[entry(40, 4)])?;
         b.set_hard_state(7, &hard(4, 2, 40))
     });
-    // With nothing staged it starts from the new log.
+    // A batch with nothing staged picks up the new state.
     let e = empty.set_applied(7, 40, 3).unwrap_err();
     assert!(matches!(e, Error::TermMismatch { group: 7, index: 40, term: 3, expected: 4 }), "{e}");
     empty.set_applied(7, 40, 4).unwrap();
@@ -253,7 +253,7 @@ fn a_batch_that_looked_at_a_group_before_its_log_changed() {
 }
 
 #[test]
-fn a_batch_is_not_disturbed_by_another_group_a_saved_snapshot_the_applier_or_a_purge() {
+fn unrelated_changes_do_not_conflict() {
     let node = seasoned();
     node.create(8);
     let mut batch = node.log().batch();
@@ -267,7 +267,7 @@ fn a_batch_is_not_disturbed_by_another_group_a_saved_snapshot_the_applier_or_a_p
 }
 
 #[test]
-fn a_batch_of_a_group_that_was_removed_meanwhile() {
+fn batch_for_removed_group() {
     let node = seasoned();
     let mut batch = node.log().batch();
     batch.append(7, &[entry(41, 3)]).unwrap();
@@ -279,16 +279,16 @@ fn a_batch_of_a_group_that_was_removed_meanwhile() {
 }
 
 #[test]
-fn a_batch_of_another_log() {
+fn batch_of_another_log() {
     let (here, there) = (seasoned(), seasoned());
     let mut batch = there.log().batch();
     batch.append(7, &[entry(41, 3)]).unwrap();
     assert!(matches!(here.log().submit(batch), Err(Error::ForeignBatch)));
 }
 
-/// Raft counts to the index after the last one.
+/// Raft computes the last index plus one, which must not overflow.
 #[test]
-fn w10_the_highest_index_there_is() {
+fn w10_maximum_index() {
     let mut node = seasoned();
     let install = |index| move |b: &mut WriteBatch| b.install_snapshot(7, &snapshot(index, 3, &[1]));
     let e = refuses(&mut node, install(u64::MAX));
@@ -302,7 +302,7 @@ fn w10_the_highest_index_there_is() {
 }
 
 #[test]
-fn a_record_that_is_too_large_leaves_the_group_as_it_was() {
+fn oversized_record_leaves_group_unchanged() {
     let mut node = seasoned();
     let mut huge = entry(41, 3);
     huge.data = vec![0; 20 << 20].into();
@@ -322,7 +322,7 @@ fn a_record_that_is_too_large_leaves_the_group_as_it_was() {
 }
 
 #[test]
-fn limits_of_zero_that_would_never_rest_or_name_every_group() {
+fn zero_valued_options() {
     let dir = tempfile::tempdir().unwrap();
     for (options, word) in [
         (RaftOptions::new().purge_in_background(0), "purge_in_background is 0"),
@@ -332,11 +332,11 @@ fn limits_of_zero_that_would_never_rest_or_name_every_group() {
         let error = options.open(dir.path()).unwrap_err();
         assert!(error.to_string().contains(word), "{error}");
     }
-    assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "nothing was made");
+    assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "a refused open created files");
 }
 
 #[test]
-fn a_node_id_of_zero_and_another_node_s_directory() {
+fn zero_or_wrong_node_id() {
     let mut node = seasoned();
     node.close();
     let zero = RaftOptions::new().node_id(0).open(node.dir.path()).unwrap_err();
@@ -350,7 +350,7 @@ fn a_node_id_of_zero_and_another_node_s_directory() {
 }
 
 #[test]
-fn a_directory_stays_unclaimed_until_a_node_claims_it() {
+fn first_node_id_claims_directory() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().open(dir.path()).unwrap();
     assert_eq!(log.node_id(), None);

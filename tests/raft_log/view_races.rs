@@ -1,5 +1,5 @@
-//! A look at a log that its writer overtakes at any single step: between two reads all segments are released and their files used
-//! again. It finds the log as it was at some moment, never an empty one.
+//! A writer overtakes a read pass at each of its steps: between two reads, all segments are
+//! released and recycled. The pass must see the log as of some point in time, never an empty one.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use std::fmt;
@@ -27,7 +27,7 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for Stepwise<T> {
     }
 }
 
-fn only_read<T>() -> io::Result<T> {
+fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::PermissionDenied.into())
 }
 
@@ -36,33 +36,33 @@ impl Disk for Stepwise<dyn Disk> {
         self.inner.path()
     }
     fn create(&self, _: &str) -> io::Result<Arc<dyn File>> {
-        only_read()
+        read_only()
     }
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
         (self.step)();
         Ok(Arc::new(Stepwise { inner: self.inner.open(name, access)?, step: Arc::clone(&self.step) }))
     }
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn remove(&self, _: &str) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn list(&self) -> io::Result<Vec<String>> {
         (self.step)();
         self.inner.list()
     }
     fn sync(&self) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn subdir(&self, _: &str) -> io::Result<Arc<dyn Disk>> {
-        only_read()
+        read_only()
     }
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         Ok(Arc::new(Stepwise { inner: self.inner.open_dir(name)?, step: Arc::clone(&self.step) }))
     }
     fn lock(&self, _: &str) -> io::Result<Box<dyn Lock>> {
-        only_read()
+        read_only()
     }
     fn free_space(&self) -> io::Result<u64> {
         self.inner.free_space()
@@ -75,22 +75,22 @@ impl File for Stepwise<dyn File> {
         self.inner.read_at(buf, offset)
     }
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-        only_read()
+        read_only()
     }
     fn sync_data(&self) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn sync_all(&self) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }
     fn set_len(&self, _: u64) -> io::Result<()> {
-        only_read()
+        read_only()
     }
     fn allocate(&self, _: u64) -> io::Result<Allocated> {
-        only_read()
+        read_only()
     }
     fn as_std(&self) -> Option<&std::fs::File> {
         None
@@ -122,8 +122,9 @@ fn write(log: &RaftLog, groups: &[GroupStorage], index: u64) {
     log.purge().unwrap();
 }
 
-/// Looks at a young log; the writer works at step `at`. Returns the number of steps that the look took.
-fn overtaken_at<T>(at: u64, look: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, u64) {
+/// Runs a read pass on a new log, and lets the writer run at step `at`. Returns the result and the
+/// number of steps.
+fn overtaken_at<T>(at: u64, read_pass: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, u64) {
     let disk = SimDisk::new();
     let options = Options::new().segment_size(16 << 10).block_align(512).threads(false);
     let log = RaftOptions::new().node_id(1).wal(options).open_on(Arc::new(disk.clone())).unwrap();
@@ -139,26 +140,26 @@ fn overtaken_at<T>(at: u64, look: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, u64) 
     };
     let inner: Arc<dyn Disk> = Arc::new(disk);
     let stepwise: Arc<dyn Disk> = Arc::new(Stepwise { inner, step: Arc::new(step) });
-    let found = look(&stepwise);
+    let found = read_pass(&stepwise);
     (found, steps.load(Ordering::Relaxed))
 }
 
-/// For each step of a look, a look that is overtaken there.
-fn sweep<T>(look: impl Fn(&Arc<dyn Disk>) -> T, check: impl Fn(T, u64)) {
+/// Runs one read pass per step, overtaken at that step.
+fn sweep<T>(read_pass: impl Fn(&Arc<dyn Disk>) -> T, check: impl Fn(T, u64)) {
     let mut at = 0;
     loop {
-        let (found, steps) = overtaken_at(at, &look);
+        let (found, steps) = overtaken_at(at, &read_pass);
         check(found, at);
         if at >= steps {
             break;
         }
         at += 1;
     }
-    assert!(at > 10, "a look takes only {at} steps");
+    assert!(at > 10, "a read pass takes only {at} steps");
 }
 
 #[test]
-fn a_view_ends_where_the_log_did() {
+fn view_is_never_empty() {
     sweep(
         |disk| LogView::open_on(disk).unwrap(),
         |view, at| assert!(view.end_lsn() > Lsn::ZERO && view.would_cut().is_empty(), "step {at}: {view:?}"),
@@ -166,7 +167,7 @@ fn a_view_ends_where_the_log_did() {
 }
 
 #[test]
-fn a_verification_has_read_something() {
+fn verify_finds_records() {
     sweep(
         |disk| verify_on(disk).unwrap(),
         |report, at| {
@@ -177,7 +178,7 @@ fn a_verification_has_read_something() {
 }
 
 #[test]
-fn a_verification_of_groups_finds_them_and_their_snapshots() {
+fn raft_verify_finds_groups_and_snapshots() {
     sweep(
         |disk| seawall::raft::verify_on(disk, &RaftOptions::new(), |_| {}).unwrap(),
         |report, at| {

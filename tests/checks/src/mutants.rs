@@ -36,8 +36,8 @@ const KILLED: Suite = at("wal", &["crash_states::w5_recovered_data_is_durable"])
 const FAILED: Suite = at("wal", &["failed_writes::"]);
 const CALLS: Suite = at("wal", &["failed_calls::"]);
 const DAMAGE: Suite = at("wal", &["corruption_sweep::"]);
-const GROUPS: Suite = at("raft_log", &["crash_states::groups_are_whole"]);
-const FOOTER: Suite = at("raft_log", &["crashes::a_footer_that_a_crash_tore"]);
+const GROUPS: Suite = at("raft_log", &["crash_states::fault_at_every_call"]);
+const FOOTER: Suite = at("raft_log", &["crashes::torn_footer_is_ignored"]);
 const BITS: Suite = at("lib", &["format::"]);
 const GOLDEN: Suite = at("wal", &["golden_files::"]);
 const WRITTEN: Suite = at("wal", &["unsynced_writes::kill_at_any_call_keeps_written_batches"]);
@@ -102,7 +102,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("RelocationOrder", "segments go before what was relocated out of them is durable", GROUPS),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
     ("VoteCheck", "a vote may change within a term", at("raft_log", &["validation::"])),
-    ("CompactBeforeDurable", "entries are compacted that are not durably applied", at("raft_log", &["snapshots_on_demand::compaction_goes"])),
+    ("CompactBeforeDurable", "entries are compacted that are not durably applied", at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])),
     ("SnapshotOrder", "the log has a snapshot before a durable state machine has it", at("node", &["snapshots::a_durable_state_machine_has"])),
     ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["fault_isolation::w17_a_damaged_entry_ends_the_node"])),
     ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["data_loss::w16_a_node_that_met"])),
