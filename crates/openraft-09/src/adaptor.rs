@@ -1,6 +1,6 @@
-//! Services that are written for openraft's older trait `RaftStorage`, which is log store and state machine in one.
+//! Support for openraft's older trait `RaftStorage`, which combines log store and state machine.
 
-// Whoever needs this file has the older trait.
+// This file exists for users of the deprecated trait.
 #![allow(deprecated)]
 
 use std::fmt::Debug;
@@ -18,12 +18,13 @@ use crate::version::{EntryOf, LogIdOf, VoteOf};
 type Applied<C> =
     (Option<LogIdOf<C>>, StoredMembership<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node>);
 
-/// One half of a storage that implements openraft's older trait [`RaftStorage`]: its log store or its state machine. It is what
-/// `openraft::storage::Adaptor` was before the program turned on openraft's feature `storage-v2`. With that feature the trait is only found as
-/// `openraft::storage::RaftStorage`.
+/// One half of a storage that implements openraft's older trait [`RaftStorage`]: its log store or
+/// its state machine. It replaces `openraft::storage::Adaptor`, which openraft's feature
+/// `storage-v2` removes. With that feature the trait is deprecated, so its users need
+/// `#[allow(deprecated)]`, and it is only exported as `openraft::storage::RaftStorage`.
 ///
-/// [`Log::copy_group`](crate::Log::copy_group) takes the log out of one half, and `Raft::new` goes on with the other, so that nothing of
-/// such a storage need be written anew:
+/// [`Log::migrate_group`](crate::Log::migrate_group) copies the log out of one half, and
+/// `Raft::new` takes the other, so the storage needs no changes:
 ///
 /// ```
 /// use openraft::storage::{RaftLogStorage, RaftStateMachine, RaftStorage};
@@ -104,7 +105,7 @@ impl<C: RaftTypeConfig, S: RaftStorage<C>> RaftLogStorage<C> for Adaptor<C, S> {
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // The older trait promises that entries are durable when it returns.
+        // The older trait guarantees that entries are durable when it returns.
         self.storage.lock().await.append_to_log(entries).await?;
         callback.log_io_completed(Ok(()));
         Ok(())

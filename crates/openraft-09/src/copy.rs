@@ -1,8 +1,8 @@
-//! A group from another log store.
+//! Copies a group from another log store.
 //!
 //! ```text
-//!   marked as unfinished ──> entries, in as many batches as they need ──> compared ──> vote, committed log id, and no mark any more
-//!   └──────── after a crash here the group is refused until it is copied again ────┘   one batch: from then on the group is there
+//!   marked unfinished ──> entries, in batches ──> decoded, compared ──> vote, committed, unmarked
+//!   └── after a crash here, the group is refused until it is recopied ──┘   one durable batch
 //! ```
 
 use std::error::Error as StdError;
@@ -16,16 +16,23 @@ use crate::store::GroupStore;
 use crate::version::{LogIdOf, RaftLogReader as _, RaftLogStorage, RaftTypeConfig, position, read_vote};
 
 /// Number of entries read at once.
-const PIECE: u64 = 256;
+const CHUNK: u64 = 256;
 
 impl Log {
-    /// Copies a group from another log store, for a program that changes its store: entries, vote, and the committed and the last purged log
-    /// id. They are compared before the group is there, and after a crash it is there whole or not at all.
+    /// Copies a group from another log store: its entries, its vote, and its committed and last
+    /// purged log ids. The copy is decoded and compared before the group becomes usable, and a
+    /// crash leaves either the whole group or none.
     ///
-    /// Shut the group's `Raft` down first, and never start it on the other store again: the member would be there twice.
+    /// Shut the group's `Raft` down first, and never start it on the source store again: the member
+    /// would exist twice.
+    ///
+    /// **Do not call this at every start-up.** It leaves no record with the source, so if the log's
+    /// volume is not mounted, it copies the stale source again. [`Log::migrate_group`] is for that
+    /// use.
     ///
     /// # Errors
-    /// [`Error::Exists`]; [`Error::OtherStore`]; [`Error::Differs`]; [`Error::InUse`]; [`Error::Codec`]; [`Error::Log`].
+    /// [`Error::Exists`]; [`Error::OtherStore`]; [`Error::Differs`]; [`Error::InUse`];
+    /// [`Error::Codec`]; [`Error::Log`].
     pub async fn copy_group<C, S>(&self, id: u64, from: &mut S) -> Result<GroupStore<C>>
     where
         C: RaftTypeConfig,
@@ -46,7 +53,8 @@ impl Log {
     {
         let store = GroupStore::<C, K>::new(self, self.begin_copy(id, K::NAME).await?);
         let state = from.get_log_state().await.map_err(|e| failed(id, e))?;
-        // A snapshot may have replaced the log, and the power failed before the other store had removed the old entries.
+        // A snapshot may have replaced the source's log, with a power loss before the source
+        // removed its old entries.
         let is_behind =
             after::<C>(state.last_log_id.as_ref()) < after::<C>(state.last_purged_log_id.as_ref());
         let purged = state.last_purged_log_id;
@@ -59,12 +67,12 @@ impl Log {
         let mut reader = from.get_log_reader().await;
         let (mut first, end) = (after::<C>(purged.as_ref()), after::<C>(last.as_ref()));
         while first < end {
-            let piece = first..end.min(first.saturating_add(PIECE));
-            first = piece.end;
-            let entries = reader.try_get_log_entries(piece.clone()).await.map_err(|e| failed(id, e))?;
+            let chunk = first..end.min(first.saturating_add(CHUNK));
+            first = chunk.end;
+            let entries = reader.try_get_log_entries(chunk.clone()).await.map_err(|e| failed(id, e))?;
             let copied = store.new_entries(&entries)?;
             store.add(entries, drop).await?;
-            if !store.has(piece, &copied).await? {
+            if !store.has(chunk, &copied).await? {
                 return Err(Error::Differs { group: id, what: "entries" });
             }
         }

@@ -6,17 +6,18 @@ use std::sync::Arc;
 
 use seawall::groups;
 
-/// The result of everything in this crate that can fail.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Errors of a log of openraft groups.
 ///
-/// The storage traits return them in an [`io::Error`], whose `get_ref` gives this type back. To openraft each of them is fatal:
-/// the `Raft` of the group stops.
+/// The storage traits wrap them in an [`io::Error`], whose `get_ref` returns this type. openraft
+/// treats each of them as fatal: the group's `Raft` stops.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The log failed, found damage, or refused what does not fit: a hole, for example.
+    /// The log failed, found corruption, or rejected an invalid operation such as a gap in the
+    /// indexes.
     #[error(transparent)]
     Log(#[from] groups::Error),
 
@@ -27,88 +28,92 @@ pub enum Error {
         group: u64,
     },
 
-    /// The group was not made by this crate.
-    #[error("group {group} is not openraft's: open the directory with the program that made it")]
+    /// The group was not created by this crate.
+    #[error(
+        "group {group} is not an openraft group: open the directory with the application that created it"
+    )]
     NotOpenraft {
         /// The group.
         group: u64,
     },
 
-    /// The group was made with another codec.
+    /// The group was created with another codec.
     #[error("group {group} is stored in \"{stored}\", not \"{asked}\": open it with the codec of that name")]
     OtherCodec {
         /// The group.
         group: u64,
         /// The name of its codec.
         stored: String,
-        /// The name of the codec that it was to be opened with.
+        /// The name of the codec that the caller asked for.
         asked: &'static str,
     },
 
-    /// The group was to be copied, and is there already.
-    #[error("group {group} is there already: remove it first, if nothing that it has is needed")]
+    /// The target of a copy already exists.
+    #[error("group {group} already exists: remove it first if its data is not needed")]
     Exists {
         /// The group.
         group: u64,
     },
 
-    /// The group was being copied when the program ended.
-    #[error("group {group} was not copied to its end: copy it again")]
+    /// A copy of the group was interrupted.
+    #[error("the copy of group {group} was interrupted: copy it again")]
     HalfCopied {
         /// The group.
         group: u64,
     },
 
-    /// The store that a group was to be copied from fails.
-    #[error("group {group} cannot be read from its other store: {why}")]
+    /// The source of a copy failed.
+    #[error("group {group} cannot be read from the source store: {why}")]
     OtherStore {
         /// The group.
         group: u64,
-        /// What that store said.
+        /// The source store's error.
         why: Arc<io::Error>,
     },
 
-    /// A copied group is not what the other store has.
+    /// A copied group differs from its source.
     #[error(
-        "group {group} was not copied, because its {what} differ: make sure that nobody writes to the other store"
+        "group {group} was not copied, because its {what} differ: make sure that nothing writes to the source store"
     )]
     Differs {
         /// The group.
         group: u64,
-        /// What differs.
+        /// The part that differs.
         what: &'static str,
     },
 
-    /// A vote that is lower than the stored one. A member that went back could vote twice in a term.
+    /// The vote is lower than the stored one. A member whose vote regresses could vote twice in a
+    /// term.
     #[error(
-        "group {group} has the vote {stored}, which {offered} does not follow: look for a second node on it"
+        "group {group} has the vote {stored}, and the vote {offered} would regress it: check that no second node uses this group"
     )]
     VoteFalls {
         /// The group.
         group: u64,
         /// The stored vote.
         stored: String,
-        /// The vote that was to be saved.
+        /// The rejected vote.
         offered: String,
     },
 
-    /// The codec cannot encode a value, or cannot decode what is stored.
-    #[error("group {group}: the codec fails for its {what}: {source}")]
+    /// The codec cannot encode a value, cannot decode its own output, or cannot decode stored
+    /// bytes.
+    #[error("group {group}: the codec failed on its {what}: {source}")]
     Codec {
         /// The group.
         group: u64,
         /// The kind of value.
         what: &'static str,
-        /// Why.
+        /// The codec's error.
         source: Arc<io::Error>,
     },
 
-    /// The thread that was to do it cannot be started, or ended.
-    #[error("a thread for this cannot be had: {0}")]
+    /// A worker thread could not be started, or died.
+    #[error("a worker thread is unavailable: {0}")]
     Thread(Arc<io::Error>),
 }
 
-/// As in `seawall::Error`: whoever prints it with `Debug` reads what to do.
+/// Prints the message, as `seawall::Error` does, so that `unwrap` and `main` show what to do.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

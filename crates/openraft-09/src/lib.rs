@@ -1,12 +1,15 @@
-//! The log store of [openraft](https://docs.rs/openraft/0.9) 0.9 on [Seawall](seawall): any number of groups in one log, with one sync for all of them.
+//! A log store for [openraft](https://docs.rs/openraft/0.9) 0.9 on [Seawall](seawall): any number
+//! of Raft groups in one write-ahead log, with one fsync for all of them.
 //!
-//! A [`Log`] is a directory. [`Log::group`] gives the [`GroupStore`] of one group, which is openraft's `RaftLogStorage`. The package `seawall-openraft`
-//! is the same for openraft 0.10, down to the names and the files; what its documentation says holds here. The [guide](mod@guide) shows how a
-//! service comes here from another store.
+//! A [`Log`] is a directory. [`Log::group`] returns the [`GroupStore`] of one group, which
+//! implements openraft's `RaftLogStorage`. The package `seawall-openraft` offers the same API and
+//! on-disk format for openraft 0.10, and its documentation applies here. The [guide](mod@guide)
+//! shows how to migrate a service from another store.
 //!
 //! # Files
 //!
-//! `version`, `traits` and `adaptor` are this package's own. The others are links to the sources of `seawall-openraft`.
+//! `version`, `traits`, `machine` and `adaptor` are specific to openraft 0.9. The other files are
+//! copies from `seawall-openraft`: edit them there and run `.ci/copy`.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]

@@ -20,7 +20,7 @@ pub struct LogOptions {
     stores: StoreOptions,
 }
 
-/// What each group's store has to know.
+/// The options that apply to each group's store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoreOptions {
     /// Maximum bytes of entries read at once.
@@ -47,48 +47,55 @@ impl LogOptions {
         LogOptions::default()
     }
 
-    /// The id of the node that this directory belongs to. The first one given is pinned to the directory; from then on,
-    /// opening it as another node is an error. A member that starts on another member's log would vote in its name.
+    /// The id of the node that owns this directory. The first id given is pinned to the directory,
+    /// and opening it as another node is then an error. A member that started on another member's
+    /// log would vote in its name.
     ///
-    /// A program whose node ids are no numbers gives a number that follows from them, such as a hash.
+    /// An application whose node ids are not numbers passes a number derived from them, such as a
+    /// hash.
     #[must_use]
     pub fn node_id(mut self, id: u64) -> Self {
         self.node_id = Some(id);
         self
     }
 
-    /// Options of the log below: sizes, an observer, compression or encryption, `mmap`. [`LogOptions::node_id`] sets its owner.
+    /// Options of the underlying log: sizes, an observer, compression or encryption, `mmap`.
+    /// [`LogOptions::node_id`] sets its owner.
     ///
-    /// [`Options::max_record_size`] limits an entry (16 MiB by default). openraft stops when its log refuses an entry, so
-    /// refuse a larger command before you propose it.
+    /// [`Options::max_record_size`] limits an entry (16 MiB by default). openraft stops when its
+    /// log store rejects an entry, so reject a larger command before you propose it.
     #[must_use]
     pub fn wal(mut self, options: Options) -> Self {
         self.wal = options;
         self
     }
 
-    /// Maximum bytes of entries that `limited_get_log_entries` returns and that are read at once for a state machine
-    /// (1 MiB); a single entry may be larger. This bounds the memory that a lagging member costs its leader, and the
-    /// size of a message.
+    /// Maximum bytes of entries that `limited_get_log_entries` returns, or that are read at once
+    /// for a state machine (1 MiB); a single entry may be larger. This bounds the size of a
+    /// replication message, and the memory that a lagging member costs its leader. openraft 0.9 and
+    /// 0.10.2 collect a whole apply batch in memory regardless.
     #[must_use]
     pub fn max_read_size(mut self, bytes: u64) -> Self {
         self.stores.read_bytes = bytes;
         self
     }
 
-    /// Whether `save_committed` waits until the committed log id is durable (`false`). openraft applies the entries up to it only then.
+    /// Whether `save_committed` waits until the committed log id is durable (`false`). openraft
+    /// applies the entries up to that id only afterwards.
     ///
-    /// With it, a state machine in memory is never older after a restart than what anybody read from it before. Without it, the last
-    /// milliseconds may be missing at first. `ensure_linearizable` waits for them, but not on a leader that is started again and leads on without
-    /// an election, as with openraft 0.9. The guide says what it costs.
+    /// With this option, an in-memory state machine restarts with every write that was ever read
+    /// from it. Without it, the last milliseconds of writes may be missing at first.
+    /// `ensure_linearizable` waits for them, except on a restarted leader that resumes without an
+    /// election, as in openraft 0.9. The guide gives the cost.
     #[must_use]
     pub fn sync_committed(mut self, yes: bool) -> Self {
         self.stores.sync_committed = yes;
         self
     }
 
-    /// A thread frees what openraft has purged, half a second later and each time this many bytes were appended (64 MiB): see
-    /// [`GroupOptions::purge_in_background`]. With smaller segments, give their size.
+    /// A background thread frees the space of entries that openraft has purged: half a second after
+    /// the purge, and each time this many bytes were appended (64 MiB). See
+    /// [`GroupOptions::purge_in_background`]. With smaller segments, pass their size.
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.groups = self.groups.purge_in_background(bytes);
@@ -102,8 +109,8 @@ impl LogOptions {
         self
     }
 
-    /// Options of the groups below, the threads that the log may have, and the options of its stores.
-    pub(crate) fn below(self) -> (GroupOptions, Threads, StoreOptions) {
+    /// Splits these options into those of the group log, its thread pool, and those of the stores.
+    pub(crate) fn into_parts(self) -> (GroupOptions, Threads, StoreOptions) {
         let threads = Threads::new(self.wal.has_threads());
         let wal = match self.node_id {
             Some(id) => self.wal.owner(id),

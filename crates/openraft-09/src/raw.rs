@@ -1,30 +1,32 @@
-//! One group's log as openraft needs it, in bytes: this file knows none of openraft's types.
+//! One group's log as openraft needs it, in bytes. This file uses none of openraft's types.
 //!
 //! ```text
-//!  what openraft saves                 where it is in the group
+//!  openraft's value                    its location in the group
 //!   an entry                            an entry: index, term, the codec's bytes
 //!   the vote                            field 0
-//!   the last purged log id              field 4, and where the entries begin
+//!   the last purged log id              field 4, and the group's first index
 //!   the last committed log id           field 8
 //!   "openraft/" and the codec's name     field 9
 //! ```
 //!
 //! # Order and durability
 //!
-//! One task writes a group, one call after the other, and each call's batch gets its place in the log before the call returns.
-//! So votes and entries are in the order of the calls, and when one of them is durable, so is everything before it.
-//! This is why purging and the committed log id need no sync: whatever is acknowledged later covers them, and until then a crash
-//! gives back a state that the group had.
+//! A group is written by one call at a time, and each call's batch is assigned its LSN before the
+//! call returns. Votes and entries are therefore in call order, and when one of them is durable, so
+//! is everything before it. This is why a purge and the committed log id need no sync: any later
+//! acknowledged write covers them, and until then a crash restores an earlier state of the group.
 //!
-//! Truncating does need one. A follower applies entries that others have committed, maybe before its own log has them durably. If the
-//! state machine is durable and the power fails then, it is ahead of its log. openraft mends that, but only if the log ends where the state
-//! machine goes on; entries of an earlier leader, which had been truncated there, would look like damage for ever.
+//! Truncation does need a sync. A follower may apply committed entries before they are durable in
+//! its own log. If its state machine is durable and the power fails then, the state machine is
+//! ahead of the log. openraft repairs that, but only if the log has no conflicting tail: truncated
+//! entries of an earlier leader that reappeared would be reported as corruption at every start.
 //!
 //! # Reads are atomic
 //!
-//! A read looks up positions in several steps. Entries that are removed meanwhile make it fail, and entries that replaced them would be
-//! mixed with older ones. So entries are always removed before others take their place, with [`RawLog::cuts`] raised in between, and a
-//! read during which that happened is repeated.
+//! A read looks up positions in several steps. A concurrent removal makes it fail, and replacement
+//! entries could be mixed with older ones. So entries are always removed before they are replaced,
+//! [`RawLog::truncations`] is incremented in between, and a read that overlaps an increment is
+//! retried.
 
 use std::iter::Peekable;
 use std::ops::Range;
@@ -37,33 +39,33 @@ use seawall::{Flush, Ticket};
 use crate::error::Result;
 use crate::threads::Threads;
 
-/// The vote; its position has only the term. It belongs with the entries.
+/// The vote; its position has only the term. Conflicts are detected together with the entries.
 pub(crate) const VOTE: Field = Field::ALL[0];
-/// The last purged log id. It belongs with purging.
+/// The last purged log id. Conflicts are detected together with the purge position.
 pub(crate) const PURGED: Field = Field::ALL[4];
 /// The last committed log id; empty without one.
 pub(crate) const COMMITTED: Field = Field::ALL[8];
-/// What the group is, and the codec's name. Every group of this crate has it.
+/// The group's kind, followed by the codec's name. Every group of this crate has it.
 pub(crate) const CODEC: Field = Field::ALL[9];
-/// The beginning of [`CODEC`].
+/// The prefix of [`CODEC`] in a usable group.
 pub(crate) const PROTOCOL: &str = "openraft/";
-/// The same while the group is being copied.
+/// The prefix of [`CODEC`] while the group is being copied.
 pub(crate) const UNFINISHED: &str = "openraft copy/";
 
-/// What a record takes in the log beside its payload, generously.
+/// An upper bound on a record's size in the log beyond its payload.
 const RECORD: u64 = 64;
 
-/// A value whose place in the log is known: a log id, or a vote with index 0.
+/// An encoded value with its position: a log id, or a vote with index 0.
 pub(crate) struct Encoded {
     pub(crate) at: Position,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Entries to append, encoded one after the other.
+/// Entries to append, encoded back to back.
 #[derive(Default)]
 pub(crate) struct NewEntries {
     pub(crate) bytes: Vec<u8>,
-    /// The position of each, and where it ends in `bytes`.
+    /// Each entry's position, and its end offset in `bytes`.
     pub(crate) ends: Vec<(Position, usize)>,
 }
 
@@ -84,26 +86,25 @@ pub(crate) struct RawLog {
     log: GroupLog,
     group: Group,
     threads: Threads,
-    /// How often entries were removed at the end.
-    cuts: AtomicU64,
+    /// The number of tail truncations so far.
+    truncations: AtomicU64,
 }
 
 impl RawLog {
     pub(crate) fn new(log: GroupLog, group: Group, threads: Threads) -> RawLog {
-        RawLog { log, group, threads, cuts: AtomicU64::new(0) }
+        RawLog { log, group, threads, truncations: AtomicU64::new(0) }
     }
 
     pub(crate) fn id(&self) -> u64 {
         self.group.id()
     }
 
-    /// The error of every later call, if the log is poisoned: a group that only reads must not go on as if nothing had
-    /// happened.
+    /// Fails if the log is poisoned, so that a group that only reads also learns of the failure.
     fn check(&self) -> Result<()> {
         self.log.wal().poisoned().map_or(Ok(()), |why| Err(why.into()))
     }
 
-    /// What was saved last in this field, durable or not.
+    /// The latest value of this field, durable or not.
     pub(crate) fn saved(&self, field: Field) -> Result<Option<Encoded>> {
         self.check()?;
         let state = self.group.state()?;
@@ -117,14 +118,16 @@ impl RawLog {
         self.submit_durably(batch).await
     }
 
-    /// Saves the last committed log id. If `durably`, it is durable when this returns, and so are the entries up to it.
+    /// Saves the last committed log id. If `durably`, it is durable when this returns, and so are
+    /// the entries up to it.
     pub(crate) async fn save_committed(&self, committed: &Encoded, durably: bool) -> Result<()> {
         let mut batch = self.log.batch();
         batch.set(self.id(), COMMITTED, committed.at, &committed.bytes)?;
         if durably { self.submit_durably(batch).await } else { self.submit_lazily(batch).await }
     }
 
-    /// Saves the last of what a copied group has, durably. From then on it is like any other.
+    /// Durably saves the vote and committed log id of a copied group, and marks the group as
+    /// usable.
     pub(crate) async fn finish_copy(
         &self,
         vote: Option<&Encoded>,
@@ -152,7 +155,7 @@ impl RawLog {
         self.submit_lazily(batch).await
     }
 
-    /// Removes the entries from this one on; durably, when this returns.
+    /// Durably removes the entries from this index on.
     pub(crate) async fn truncate(&self, from: u64) -> Result<()> {
         self.check()?;
         let present = self.group.indexes()?;
@@ -162,17 +165,18 @@ impl RawLog {
         let mut batch = self.log.batch();
         batch.truncate(self.id(), from.max(present.start))?;
         let ticket = self.log.submit_async(batch).await?;
-        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.truncations.fetch_add(1, Ordering::AcqRel);
         self.threads.durable(ticket).await
     }
 
-    /// Appends entries, in as many batches as they need. They can be read when this returns; the ticket is the last batch's, so
-    /// they are all durable when it says so. `None` if there are no entries.
+    /// Appends entries, in as many batches as they need. They are readable when this returns. The
+    /// ticket is the last batch's, so it completes when all are durable. Returns `None` if there
+    /// are no entries.
     pub(crate) async fn append(&self, entries: &NewEntries) -> Result<Option<Ticket>> {
         let mut rest = entries.iter().peekable();
         let begin = self.group.indexes()?.start;
         if rest.peek().is_some_and(|(first, _)| first.index < begin) {
-            // What was purged stays purged. Only openraft's own suite appends it again.
+            // Skip entries that were already purged. Only openraft's test suite appends them again.
             let purged = self.saved(PURGED)?.map(|purged| purged.at.index);
             while rest.next_if(|(at, _)| Some(at.index) <= purged).is_some() {}
         }
@@ -189,8 +193,8 @@ impl RawLog {
         Ok(ticket)
     }
 
-    /// Moves the beginning of an empty log to where openraft begins: at any index if nothing was purged, otherwise after the
-    /// last purged entry. Everything else that leaves a hole is refused by the log.
+    /// Moves the start of an empty log to openraft's first index: any index if nothing was purged,
+    /// otherwise the one after the last purged entry. The log rejects every other gap.
     fn begin_at(&self, batch: &mut WriteBatch, first: u64) -> Result<()> {
         let present = self.group.indexes()?;
         if !present.is_empty() || present.start == first {
@@ -205,8 +209,8 @@ impl RawLog {
         Ok(())
     }
 
-    /// Stages entries up to an eighth of what fits into a segment, but at least one: no commit of another group waits long for
-    /// them, and hardly anything of a segment stays empty.
+    /// Stages at least one entry, and at most an eighth of a segment. That bounds both the delay
+    /// for other groups' commits and the space left unused at the end of a segment.
     fn fill<'a>(
         &self,
         mut appender: Appender<'_>,
@@ -231,7 +235,7 @@ impl RawLog {
         self.threads.durable(self.log.submit_async(batch).await?).await
     }
 
-    /// Submits what need not be durable by itself.
+    /// Submits a batch that becomes durable with the next synced write.
     async fn submit_lazily(&self, batch: WriteBatch) -> Result<()> {
         drop(self.log.submit_async_with(batch, Flush::WithNext).await?);
         Ok(())
@@ -243,32 +247,32 @@ impl RawLog {
         Ok(self.read(end.saturating_sub(1)..end, u64::MAX).await?.pop())
     }
 
-    /// The entries of `range` that exist, as of one moment: as many as fit into `max_bytes`, but at least one. A thread
-    /// reads them if one of them is not recent.
+    /// A consistent view of the existing entries of `range`: as many as fit into `max_bytes`, but
+    /// at least one. The thread pool reads them unless all are recent, and so probably cached.
     pub(crate) async fn read(self: &Arc<Self>, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
         self.check()?;
         let present = self.group.indexes()?;
         let wanted = range.start.max(present.start)..range.end.min(present.end);
         if wanted.is_empty() || self.group.are_recent(wanted)? {
-            return self.read_here(range, max_bytes);
+            return self.read_blocking(range, max_bytes);
         }
         let this = Arc::clone(self);
-        self.threads.run(move || this.read_here(range, max_bytes)).await?
+        self.threads.run(move || this.read_blocking(range, max_bytes)).await?
     }
 
-    fn read_here(&self, wanted: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
+    fn read_blocking(&self, wanted: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
         loop {
-            let (cuts, present) = (self.cuts.load(Ordering::Acquire), self.group.indexes()?);
+            let (truncations, present) = (self.truncations.load(Ordering::Acquire), self.group.indexes()?);
             let range = wanted.start.max(present.start)..wanted.end.min(present.end);
             if range.is_empty() {
                 return Ok(Vec::new());
             }
             let read = self.group.entries(range, max_bytes);
             let now = self.group.indexes()?;
-            let is_cut = self.cuts.load(Ordering::Acquire) != cuts;
+            let was_truncated = self.truncations.load(Ordering::Acquire) != truncations;
             match read {
-                Ok(entries) if !is_cut => return Ok(entries),
-                Err(e) if !is_cut && now.start <= present.start && now.end >= present.end => {
+                Ok(entries) if !was_truncated => return Ok(entries),
+                Err(e) if !was_truncated && now.start <= present.start && now.end >= present.end => {
                     return Err(e.into());
                 }
                 _ => {}

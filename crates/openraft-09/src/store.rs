@@ -1,4 +1,5 @@
-//! One group's log store: openraft's values, encoded and decoded on their way to and from the log. `traits` has openraft's names for what it does.
+//! One group's log store, which encodes and decodes openraft's values. `traits` maps openraft's
+//! methods onto it.
 
 use std::borrow::Borrow;
 use std::fmt::{self, Debug};
@@ -13,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::codec::{Codec, MessagePack};
 use crate::error::{Error, Result};
-use crate::log::{Log, Seat};
+use crate::log::{Log, WriterLease};
 use crate::options::StoreOptions;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
 use crate::version::{
@@ -22,11 +23,12 @@ use crate::version::{
 };
 
 impl Log {
-    /// openraft's log store of this group, to be passed to `Raft::new`. A missing group is made. Nothing is awaited but room in the
-    /// log.
+    /// Returns openraft's log store for this group, to be passed to `Raft::new`. A missing group is
+    /// created, which waits only if the log is under backpressure.
     ///
     /// # Errors
-    /// [`Error::InUse`] while there is another store of the group; [`Error::OtherCodec`]; [`Error::NotOpenraft`]; [`Error::Log`].
+    /// [`Error::InUse`] while there is another store of the group; [`Error::OtherCodec`];
+    /// [`Error::NotOpenraft`]; [`Error::Log`].
     pub async fn group<C: RaftTypeConfig>(&self, id: u64) -> Result<GroupStore<C>> {
         self.group_with_codec(id).await
     }
@@ -40,21 +42,24 @@ impl Log {
     }
 }
 
-/// One group's `RaftLogStorage`; made by [`Log::group`].
+/// One group's `RaftLogStorage`, returned by [`Log::group`].
 ///
 /// | call | when it returns |
 /// |---|---|
-/// | `append` | the entries can be read; the callback is called when they are durable, by the thread that made them so |
-/// | `save_vote`, `truncate`, `truncate_after` | it is durable |
-/// | `purge`, `save_committed` | it is done, and durable no later than anything saved after it |
+/// | `append` | the entries are readable; the flushing thread invokes the callback once they are durable |
+/// | `save_vote`, `truncate`, `truncate_after` | the change is durable |
+/// | `purge`, `save_committed` | the change is visible, and becomes durable no later than the next write |
 ///
 /// No call waits for the disk on the thread that polls it.
+///
+/// A clone is another handle on the same store; writes through clones are serialized. The group
+/// stays in use until the last clone is dropped.
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
-    _seat: Seat,
+    _lease: WriterLease,
 }
 
-/// One group's `RaftLogReader`. It sees what is appended at once.
+/// One group's `RaftLogReader`. It sees appended entries immediately.
 pub struct GroupReader<C: RaftTypeConfig, K: Codec = MessagePack> {
     raw: Arc<RawLog>,
     options: StoreOptions,
@@ -121,16 +126,16 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
         self.entries(&self.raw.read(range, max_bytes).await?)
     }
 
-    /// As many of the first entries of `range` as are to be in memory at once.
+    /// The first entries of `range`, up to the configured read size.
     pub(crate) async fn read_some(&self, range: Range<u64>) -> Result<Vec<EntryOf<C>>> {
         self.read(range, self.options.read_bytes).await
     }
 }
 
 impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
-    pub(crate) fn new(log: &Log, (raw, seat): (RawLog, Seat)) -> Self {
+    pub(crate) fn new(log: &Log, (raw, lease): (RawLog, WriterLease)) -> Self {
         let reader = GroupReader { raw: Arc::new(raw), options: log.store_options(), types: PhantomData };
-        GroupStore { reader, _seat: seat }
+        GroupStore { reader, _lease: lease }
     }
 
     pub(crate) fn reader(&self) -> GroupReader<C, K> {
@@ -141,7 +146,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.encode("log id", position::<C>(id), id)
     }
 
-    /// The last purged log id, and the last one.
+    /// The last purged log id and the last log id.
     pub(crate) async fn ends(&self) -> Result<(Option<LogIdOf<C>>, Option<LogIdOf<C>>)> {
         let reader = &self.reader;
         let purged: Option<LogIdOf<C>> =
@@ -151,7 +156,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         Ok((purged, last))
     }
 
-    /// Saves a vote durably. It must not go back.
+    /// Saves a vote durably, unless it is lower than the stored one.
     pub(crate) async fn set_vote(&self, vote: &VoteOf<C>) -> Result<()> {
         if let Some(stored) = self.reader.vote()?.filter(|stored| !follows::<C>(vote, stored)) {
             let (stored, offered) = (stored.to_string(), vote.to_string());
@@ -177,7 +182,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         saved.map(|id| self.reader.decode("log id", &id.bytes)).transpose()
     }
 
-    /// Appends entries, and calls `done` when they are durable, or with the error that is also returned.
+    /// Appends entries, and calls `done` when they are durable, or with the error that is also
+    /// returned.
     pub(crate) async fn add<I>(
         &self,
         entries: I,
@@ -216,14 +222,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         Ok(new)
     }
 
-    /// Whether these are the stored entries of `range`.
+    /// Whether the stored entries of `range` equal `entries`.
     pub(crate) async fn has(&self, range: Range<u64>, entries: &NewEntries) -> Result<bool> {
         let stored = self.reader.raw.read(range, u64::MAX).await?;
         let at = |entry: &Entry| Position { index: entry.index, term: entry.term };
         Ok(entries.iter().eq(stored.iter().map(|entry| (at(entry), &*entry.payload))))
     }
 
-    /// Saves the last of what a copied group has; from then on the group is there.
+    /// Saves the vote and committed log id of a copied group, and marks the group as usable.
     pub(crate) async fn finish_copy(
         &self,
         vote: Option<VoteOf<C>>,

@@ -15,13 +15,13 @@ use crate::version::{EntryOf, LogIdOf, VoteOf};
 
 pub(crate) type Stored<C, T> = std::result::Result<T, StorageError<<C as RaftTypeConfig>::NodeId>>;
 
-/// Tells openraft what failed.
-trait OrStorageError<T> {
+/// Converts this crate's errors to openraft's.
+trait IntoStorageResult<T> {
     #[allow(clippy::result_large_err)] // it is openraft's
     fn or_failed<C: RaftTypeConfig>(self, subject: ErrorSubject<C::NodeId>, verb: ErrorVerb) -> Stored<C, T>;
 }
 
-impl<T> OrStorageError<T> for Result<T> {
+impl<T> IntoStorageResult<T> for Result<T> {
     fn or_failed<C: RaftTypeConfig>(self, subject: ErrorSubject<C::NodeId>, verb: ErrorVerb) -> Stored<C, T> {
         self.map_err(|e: Error| StorageError::from_io_error(subject, verb, e.into()))
     }

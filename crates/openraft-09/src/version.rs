@@ -1,5 +1,4 @@
-//! What `store` needs to know of openraft's types, as openraft 0.9 has them. Only this file and `traits` name openraft: everything else
-//! is the same for each of its versions.
+//! openraft 0.9's types, under the names that the version-independent files use.
 
 use std::cmp::Ordering;
 
@@ -29,7 +28,8 @@ pub(crate) fn term_of_vote<C: RaftTypeConfig>(vote: &VoteOf<C>) -> u64 {
     vote.leader_id.term
 }
 
-/// Whether a vote may replace the stored one. openraft's own comparison panics for two leaders of one term, if a term has only one.
+/// Whether a vote may replace the stored one. With `single-term-leader`, openraft's own comparison
+/// panics for two leaders of one term.
 pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -> bool {
     match PartialOrd::partial_cmp(&vote.leader_id, &stored.leader_id) {
         Some(Ordering::Equal) => vote.committed >= stored.committed,
@@ -38,7 +38,7 @@ pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -
     }
 }
 
-/// The vote that another store has.
+/// Reads the vote of any log store.
 pub(crate) async fn read_vote<C: RaftTypeConfig, S: RaftLogStorage<C>>(
     store: &mut S,
 ) -> Result<Option<VoteOf<C>>, StorageError<C::NodeId>> {

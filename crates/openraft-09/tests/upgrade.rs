@@ -1,4 +1,4 @@
-//! A program goes on with openraft 0.10 in the directory that it had with openraft 0.9, and could go back.
+//! An application can upgrade from openraft 0.9 to 0.10 in the same directory, and downgrade again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
@@ -44,7 +44,7 @@ fn entries() -> Vec<Entry<Before>> {
     (0..).zip(payloads).map(|(index, payload)| Entry { log_id: id(3, 1, index), payload }).collect()
 }
 
-/// Everything that a group has, as JSON: the entries, the vote, and the committed and the last purged log id.
+/// A group's entries, vote, and committed and last purged log ids, as JSON.
 async fn seen_before(dir: &Path) -> Value {
     let log = seawall_openraft::Log::open_async(dir).await.unwrap();
     let mut store = log.group::<Before>(7).await.unwrap();
@@ -60,8 +60,8 @@ async fn seen_after<C: RaftTypeConfig>(store: &mut later::GroupStore<C>) -> Valu
     json!([entries, vote, committed, store.get_log_state().await.unwrap().last_purged_log_id])
 }
 
-/// Compares, and goes on: with one more entry, a higher vote, and one more entry purged.
-async fn go_on<C: RaftTypeConfig>(dir: &Path, before: &Value) -> Value {
+/// Compares the contents, then appends an entry, raises the vote and purges an entry.
+async fn continue_writing<C: RaftTypeConfig>(dir: &Path, before: &Value) -> Value {
     let log = later::Log::open_async(dir).await.unwrap();
     let mut store = log.group::<C>(7).await.unwrap();
     assert_eq!(seen_after(&mut store).await, *before);
@@ -90,11 +90,11 @@ async fn one_directory_serves_both() {
 
     let before = seen_before(dir.path()).await;
     assert_eq!(before[0], json!(entries()[1..]));
-    // openraft's feature `single-term-leader` became a type.
+    // In 0.10, the feature `single-term-leader` became a choice of type.
     let terms = json!(CommittedLeaderId::<u64>::new(1, 2)).is_u64();
     let after = match terms {
-        true => go_on::<after::Terms>(dir.path(), &before).await,
-        false => go_on::<after::Nodes>(dir.path(), &before).await,
+        true => continue_writing::<after::Terms>(dir.path(), &before).await,
+        false => continue_writing::<after::Nodes>(dir.path(), &before).await,
     };
     assert_eq!(after[0].as_array().unwrap().len(), 4);
     assert_eq!(after[1]["leader_id"]["term"], 4);

@@ -1,9 +1,10 @@
-//! Thousands of groups in one process, on one log and two threads of a runtime: what a group costs, and what of that is the log's.
+//! Thousands of groups in one process, on one log and two runtime threads: the cost per group, and
+//! the log's share of it.
 //!
 //! `cargo bench -p seawall-openraft --bench many_groups -- --groups 5000 --seconds 3 --rounds 3`
 //!
-//! Each group has one voter, so nothing is sent. The first column is the log alone, with the calls that openraft makes. The last one is with
-//! `LogOptions::sync_committed`.
+//! Each group has one voter, so there is no network traffic. The first column is the log alone,
+//! with the calls that openraft would make. The last is with `LogOptions::sync_committed`.
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -105,7 +106,8 @@ async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let log = Log::open_async(dir.path()).await?;
     let (heap, begun) = (counting::allocated(), Instant::now());
     let begin = (0..groups).map(async |id| {
-        // What openraft saves until a voter leads: the members, two votes, and an empty entry.
+        // The writes that openraft makes until a voter leads: the membership, two votes, and a
+        // blank entry.
         let mut group = Alone { store: log.group(id).await?, next: 0 };
         group.write(String::new()).await?;
         group.store.save_vote(&Vote::new(1, 1)).await?;
@@ -143,7 +145,7 @@ async fn with_openraft(options: LogOptions, groups: u64, span: Duration) -> Resu
     Ok(figures)
 }
 
-/// Each group writes one entry after the other, for as long as `span`, and at least one.
+/// Each group writes entries sequentially for `span`, and at least one.
 async fn under_load<G: Group>(
     log: &Log,
     [heap, seconds]: [f64; 2],

@@ -1,4 +1,4 @@
-//! How entries, votes and log ids become bytes.
+//! Encoding of entries, votes and log ids.
 
 use std::io;
 
@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 /// The encoding of a group's entries, votes and log ids.
 ///
-/// The default is [`MessagePack`]. Another one is chosen with [`Log::group_with_codec`](crate::Log::group_with_codec), for
-/// example to read what a program stored before, or to store less:
+/// The default is [`MessagePack`]. [`Log::group_with_codec`](crate::Log::group_with_codec) selects
+/// another, for example to keep an application's existing format or to save space:
 ///
 /// ```
 /// use std::io;
@@ -32,36 +32,38 @@ use serde::de::DeserializeOwned;
 ///
 /// # To ensure correctness
 ///
-/// * `decode` gives back what was passed to `encode`, also in every later release of the program: entries stay in the log
-///   until they are purged, and votes for ever.
-/// * `decode` returns an error for bytes that it cannot interpret. They were verified: they are what `encode` made,
-///   but maybe in another release.
+/// * `decode` returns the value that was passed to `encode`, in every later release of the
+///   application too: entries stay in the log until they are purged, and votes stay forever.
+/// * `decode` returns an error for bytes that it cannot interpret. The bytes have passed their
+///   checksum, so `encode` produced them, but possibly in another release.
 pub trait Codec: Send + Sync + 'static {
-    /// The codec's name. It is stored with each group, and a group is opened only with the codec that it was made with.
+    /// The codec's name. It is stored with each group, and a group opens only with the codec that
+    /// created it.
     const NAME: &'static str;
 
     /// Appends the encoding of `value` to `to`.
     ///
     /// # Errors
-    /// If `value` has none.
+    /// If `value` cannot be encoded.
     fn encode<T: Serialize>(value: &T, to: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Decodes what [`Codec::encode`] appended.
+    /// Decodes the output of [`Codec::encode`].
     ///
     /// # Errors
-    /// If the bytes are no `T`.
+    /// If the bytes are not an encoding of a `T`.
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T>;
 }
 
 /// The default codec: [MessagePack](https://msgpack.org) with the names of fields and variants.
 ///
-/// Entries outlive the program that wrote them. With the names in the log, a later release can add fields (with
-/// `#[serde(default)]`), remove and reorder them, and add variants, and still reads the entries of earlier ones. Formats
-/// that store only values, such as bincode and postcard, are shorter but allow none of this, and may return a wrong value instead
-/// of an error. JSON has names too, but a byte takes up to four characters.
+/// Entries outlive the binary that wrote them. Because the names are stored, a later release can
+/// add fields (with `#[serde(default)]`), remove and reorder them, and add variants, and still read
+/// old entries. Formats that store only values, such as bincode and postcard, are shorter but allow
+/// none of this, and may return a wrong value instead of an error. JSON stores names too, but needs
+/// up to four characters per byte.
 ///
-/// Serde takes `Vec<u8>` for a list of numbers, and so each byte from 128 on takes two bytes in the log. `serde_bytes` stores
-/// it as it is:
+/// Serde treats `Vec<u8>` as a list of numbers, so each byte from 128 up takes two bytes in the
+/// log. `serde_bytes` stores it unchanged:
 ///
 /// ```
 /// #[derive(serde::Serialize, serde::Deserialize)]
@@ -127,7 +129,7 @@ mod tests {
         assert_ne!(After::Delete, expected);
     }
 
-    /// Serde buffers the fields of such types without knowing what they are.
+    /// Serde buffers the fields of such types without knowing their types.
     #[test]
     fn tagged_and_flattened_types_keep_their_bytes() {
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,7 +1,9 @@
-//! [openraft](https://docs.rs/openraft)'s log store on [Seawall](seawall): any number of groups in one log, with one sync for all of them.
+//! A log store for [openraft](https://docs.rs/openraft) on [Seawall](seawall): any number of Raft
+//! groups in one write-ahead log, with one fsync for all of them.
 //!
-//! A [`Log`] is a directory. [`Log::group`] gives the [`GroupStore`] of one group, which is openraft's
-//! `RaftLogStorage`. The [guide](mod@guide) shows how to use it, and says what is durable when.
+//! A [`Log`] is a directory. [`Log::group`] returns the [`GroupStore`] of one group, which
+//! implements openraft's `RaftLogStorage`. The [guide](mod@guide) shows how to use it, and when
+//! each write is durable.
 //!
 //! ```text
 //!   Raft of group 1 ── append ──> GroupStore ──┐
@@ -13,8 +15,9 @@
 //!
 //! # The format
 //!
-//! The bytes are those of [`seawall::groups`], in Seawall's `docs/FORMAT.md`. A group's entries have the index and term of their log
-//! ids, kind 0, and as payload the whole `Entry` in the group's [`Codec`]. The rest is in fields of the group's state:
+//! The on-disk format is that of [`seawall::groups`], specified in Seawall's `docs/FORMAT.md`. An
+//! entry has the index and term of its log id, kind 0, and as its payload the whole `Entry`,
+//! encoded by the group's [`Codec`]. Everything else is in fields of the group's state:
 //!
 //! | field | index and term | bytes |
 //! |---|---|---|
@@ -23,14 +26,17 @@
 //! | 8 | the last committed log id's | that log id, by the codec; empty without one |
 //! | 9 | 0, 0 | `openraft/` and the name of the codec, such as `openraft/messagepack` |
 //!
-//! Log ids are stored whole, because their leader may be more than a term. The term beside them is for the log's index and the tool; it is 0 if the
-//! program has leader ids of its own that are neither openraft's `CommittedLeaderId` nor the same as its `LeaderId`.
+//! Log ids are stored whole, because a leader id may contain more than a term. The term beside them
+//! is for the log's index and the CLI. It is 0 if the application defines leader ids that are
+//! neither openraft's `CommittedLeaderId` nor the same as its `LeaderId`.
 //!
 //! # Files
 //!
-//! `version` and `traits` alone depend on openraft's version; the package `seawall-openraft-09` shares the others. `store` encodes openraft's values,
-//! `raw` is the same store in bytes, `log` the handle on all groups, `copy` takes a group over from another store, `threads` does what would block a
-//! task.
+//! Only `version`, `traits` and `machine` depend on openraft's version; `seawall-openraft-09` has
+//! copies of the other files. `log` is the handle on all groups, `store` encodes openraft's values,
+//! and `raw` stores the bytes. `snapshots` and `purge_gate` keep a state machine's snapshots in the
+//! log. `copy` and `migrate` take a group over from another store. `threads` runs the calls that
+//! would block a task.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]

@@ -1,4 +1,4 @@
-//! The handle on a log, and who writes which group.
+//! The handle on a log, which admits one writer per group.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -13,22 +13,22 @@ use seawall::{Flush, Health};
 use crate::error::{Error, Result};
 use crate::options::{LogOptions, StoreOptions};
 use crate::raw::{CODEC, PROTOCOL, RawLog, UNFINISHED};
-use crate::threads::{Threads, on_a_thread};
+use crate::threads::{Threads, on_own_thread};
 
-/// The groups that have a store now.
-type Taken = Arc<Mutex<HashSet<u64>>>;
+/// The groups that currently have a store.
+type Leased = Arc<Mutex<HashSet<u64>>>;
 
-/// One durable log for any number of openraft groups: they share its files, and one sync makes durable what all of them
-/// wait for.
+/// One durable log for any number of openraft groups. They share its files, and group commit makes
+/// the pending writes of all of them durable with one fsync.
 ///
-/// [`Log::group`] gives openraft's log store of one group. A clone is another handle on the same log. The log is closed when the last
-/// handle and the last store are dropped, which waits for the disk; [`Log::close`] does not block the task that
-/// awaits it.
+/// [`Log::group`] returns openraft's log store for one group. A clone is another handle on the same
+/// log. Dropping the last handle and the last store closes the log, which waits for the disk;
+/// [`Log::close`] does so without blocking the calling task.
 #[derive(Clone)]
 pub struct Log {
     groups: GroupLog,
     threads: Threads,
-    taken: Taken,
+    leased: Leased,
     stores: StoreOptions,
 }
 
@@ -38,28 +38,28 @@ impl fmt::Debug for Log {
     }
 }
 
-/// The right to write a group: only one store has it, until it is dropped.
-pub(crate) struct Seat {
+/// The exclusive right to write a group, released on drop.
+pub(crate) struct WriterLease {
     group: u64,
-    taken: Taken,
+    leased: Leased,
 }
 
-impl Seat {
-    fn take(taken: &Taken, group: u64) -> Result<Seat> {
-        if !taken.lock().insert(group) {
+impl WriterLease {
+    fn take(leased: &Leased, group: u64) -> Result<WriterLease> {
+        if !leased.lock().insert(group) {
             return Err(Error::InUse { group });
         }
-        Ok(Seat { group, taken: Arc::clone(taken) })
+        Ok(WriterLease { group, leased: Arc::clone(leased) })
     }
 }
 
-impl Drop for Seat {
+impl Drop for WriterLease {
     fn drop(&mut self) {
-        self.taken.lock().remove(&self.group);
+        self.leased.lock().remove(&self.group);
     }
 }
 
-/// What the group says of itself; empty if it is another program's.
+/// The group's kind marker (field [`CODEC`]); empty if another application created the group.
 fn kind_of(group: &Group) -> Result<String> {
     let state = group.state()?;
     let kind = state.get(CODEC).map(|(_, bytes)| String::from_utf8_lossy(bytes).into_owned());
@@ -68,11 +68,11 @@ fn kind_of(group: &Group) -> Result<String> {
 
 impl Log {
     fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Log {
-        Log { groups, threads, taken: Taken::default(), stores }
+        Log { groups, threads, leased: Leased::default(), stores }
     }
 
-    /// Opens the log in this directory with the default options, creating it if it is missing. It blocks; a task uses
-    /// [`Log::open_async`].
+    /// Opens the log in this directory with the default options, creating it if it is missing. It
+    /// blocks; a task uses [`Log::open_async`].
     ///
     /// # Errors
     /// As [`LogOptions::open`].
@@ -80,7 +80,7 @@ impl Log {
         LogOptions::new().open(dir)
     }
 
-    /// Like [`Log::open`], for a task: a thread opens the log.
+    /// Like [`Log::open`], but opens the log on another thread.
     ///
     /// # Errors
     /// As [`LogOptions::open_async`].
@@ -88,10 +88,10 @@ impl Log {
         LogOptions::new().open_async(dir).await
     }
 
-    /// The log of a group, for one writer. A missing group is made; that needs no sync, because everything that is acknowledged
-    /// later comes after it.
-    pub(crate) async fn raw(&self, id: u64, codec: &'static str) -> Result<(RawLog, Seat)> {
-        let seat = Seat::take(&self.taken, id)?;
+    /// Claims a group for one writer, creating it if it is missing. The creation needs no sync,
+    /// because every later acknowledged write follows it in the log.
+    pub(crate) async fn raw(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
+        let lease = WriterLease::take(&self.leased, id)?;
         let group = match self.groups.group(id) {
             Some(group) => group,
             None => self.create(self.groups.batch(), id, PROTOCOL, codec).await?,
@@ -104,12 +104,13 @@ impl Log {
         if stored != codec {
             return Err(Error::OtherCodec { group: id, stored: stored.to_owned(), asked: codec });
         }
-        Ok((self.raw_log(group), seat))
+        Ok((self.raw_log(group), lease))
     }
 
-    /// A new group that is refused until its copy is finished. What an earlier attempt left is removed.
-    pub(crate) async fn begin_copy(&self, id: u64, codec: &'static str) -> Result<(RawLog, Seat)> {
-        let seat = Seat::take(&self.taken, id)?;
+    /// Creates a group that cannot be opened until its copy is finished. Removes the remains of an
+    /// earlier attempt.
+    pub(crate) async fn begin_copy(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
+        let lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
         if let Some(group) = self.groups.group(id) {
             if !kind_of(&group)?.starts_with(UNFINISHED) {
@@ -118,7 +119,7 @@ impl Log {
             batch.remove_group(id)?;
         }
         let group = self.create(batch, id, UNFINISHED, codec).await?;
-        Ok((self.raw_log(group), seat))
+        Ok((self.raw_log(group), lease))
     }
 
     async fn create(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<Group> {
@@ -132,31 +133,33 @@ impl Log {
         RawLog::new(self.groups.clone(), group, self.threads.clone())
     }
 
-    /// Durably removes a group with everything it has. Its `Raft` must have been shut down. The id can be used again.
+    /// Durably removes a group with all its data, including its snapshot. Its `Raft` must have been
+    /// shut down. The id can be reused.
     ///
     /// # Errors
     /// [`Error::InUse`]; [`Error::Log`] with `NoSuchGroup`, or when the log fails.
     pub async fn remove_group(&self, id: u64) -> Result<()> {
-        let _seat = Seat::take(&self.taken, id)?;
+        let _lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
         batch.remove_group(id)?;
         self.threads.durable(self.groups.submit_async(batch).await?).await
     }
 
-    /// The ids of all groups, ascending.
+    /// The ids of all groups, ascending, without those that only hold another group's snapshot.
     #[must_use]
     pub fn groups(&self) -> Vec<u64> {
         self.groups.groups()
     }
 
-    /// Whether writes get through. openraft learns that the disk fails from the next call of each group; it does not learn
-    /// that a disk call hangs. See the guide for a task that looks at this.
+    /// Whether writes are completing. openraft learns of a failed disk from each group's next call,
+    /// but does not notice a stalled one. The guide shows a task that polls this.
     #[must_use]
     pub fn health(&self) -> Health {
         self.groups.wal().health()
     }
 
-    /// The log of groups below: for statistics, the space that each group takes, and backups. Do not change openraft's groups through it.
+    /// The underlying [`GroupLog`], for statistics, space usage per group, and backups. Do not
+    /// modify openraft's groups through it.
     #[must_use]
     pub fn group_log(&self) -> &GroupLog {
         &self.groups
@@ -166,34 +169,35 @@ impl Log {
         self.stores
     }
 
-    /// Makes everything durable and closes the log, on a thread; later calls of any handle fail. Shut each `Raft` down first.
+    /// Makes all writes durable and closes the log, on another thread. Later calls through any
+    /// handle fail. Shut each `Raft` down first.
     ///
     /// # Errors
     /// [`Error::Log`] when the last writes fail; [`Error::Thread`].
     pub async fn close(&self) -> Result<()> {
         let groups = self.groups.clone();
-        Ok(on_a_thread(move || groups.close()).await??)
+        Ok(on_own_thread(move || groups.close()).await??)
     }
 }
 
 impl LogOptions {
-    /// Opens the log in this directory, creating it if it is missing. It blocks while it reads what was written last; a task
-    /// uses [`LogOptions::open_async`].
+    /// Opens the log in this directory, creating it if it is missing. It blocks during recovery; a
+    /// task uses [`LogOptions::open_async`].
     ///
     /// # Errors
     /// As [`GroupOptions::open`](seawall::groups::GroupOptions::open).
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Log> {
-        let (groups, threads, stores) = self.below();
+        let (groups, threads, stores) = self.into_parts();
         Ok(Log::new(groups.open(dir)?, threads, stores))
     }
 
-    /// Like [`LogOptions::open`], for a task: a thread opens the log.
+    /// Like [`LogOptions::open`], but opens the log on another thread.
     ///
     /// # Errors
     /// As [`LogOptions::open`]; [`Error::Thread`].
     pub async fn open_async(self, dir: impl AsRef<Path>) -> Result<Log> {
         let dir = dir.as_ref().to_owned();
-        on_a_thread(move || self.open(dir)).await?
+        on_own_thread(move || self.open(dir)).await?
     }
 
     /// Opens the log in this directory on any file system, for example a simulated one.
@@ -201,7 +205,7 @@ impl LogOptions {
     /// # Errors
     /// As [`LogOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<Log> {
-        let (groups, threads, stores) = self.below();
+        let (groups, threads, stores) = self.into_parts();
         Ok(Log::new(groups.open_on(disk)?, threads, stores))
     }
 }

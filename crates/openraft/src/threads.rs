@@ -1,17 +1,17 @@
-//! Threads for what may wait for the disk, so that no task does.
+//! A thread pool for calls that may wait for the disk, so that no task blocks.
 //!
-//! A read of entries that were written long ago may have to wait for the device. Tasks hand such reads over and await them:
+//! A read of old entries may miss the page cache. Tasks hand such reads to the pool and await them:
 //!
 //! ```text
-//!   task ── job ──> queue ──> up to THREADS threads, started when there is work, ended when there is no more
+//!   task ── job ──> queue ──> up to THREADS threads, started on demand, stopped when idle
 //!     <──────────── result ───────────┘
 //! ```
 //!
-//! The runtime's own way is not used: openraft's default starts a thread for each call, and ten thousand groups may read at
-//! once.
+//! The runtime's `spawn_blocking` is not used: openraft's default starts a thread for each call,
+//! and ten thousand groups may read at once.
 //!
-//! **Invariant.** A job's handles on the log are dropped before its result is sent. So a program that has all its
-//! results, and dropped its own handles, has closed the log.
+//! **Invariant.** A job drops its handles on the log before it sends its result. So once an
+//! application has all its results and has dropped its own handles, the log is closed.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,22 +24,22 @@ use seawall::Ticket;
 
 use crate::error::{Error, Result};
 
-/// More reads at once than a device serves well make each of them slower.
+/// More concurrent reads than this only add latency on most devices.
 const THREADS: usize = 4;
 
-/// How long a thread waits for more work.
+/// How long an idle thread waits for work before it exits.
 const IDLE: Duration = Duration::from_secs(5);
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A few threads that do what would block a task. They end when the last clone is dropped.
+/// The pool. Its threads exit when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Threads {
     /// `None` in a simulation, where the calling thread does everything.
     shared: Option<Arc<Handle>>,
 }
 
-/// Held by those who have work.
+/// Shared by the pool's users, but not its threads, so that dropping it can stop the threads.
 #[derive(Default)]
 struct Handle(Arc<Shared>);
 
@@ -73,13 +73,13 @@ impl Threads {
     pub(crate) async fn durable(&self, ticket: Ticket) -> Result<()> {
         match &self.shared {
             Some(_) => ticket.await?,
-            // In a log without threads nobody else would make it so.
+            // A log without threads flushes only on the thread that waits.
             None => ticket.wait()?,
         };
         Ok(())
     }
 
-    /// Does `work` on one of the threads.
+    /// Runs `work` on the pool.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -88,7 +88,7 @@ impl Threads {
         let (send, receive) = oneshot::channel();
         shared.0.push(Box::new(move || {
             if !send.is_canceled() {
-                // Nobody waits for the result if the task was dropped meanwhile.
+                // Sending fails if the task was dropped meanwhile.
                 drop(send.send(work()));
             }
         }))?;
@@ -108,7 +108,7 @@ impl Shared {
         let spawned = std::thread::Builder::new().name("seawall-read".into()).spawn(move || shared.work());
         match spawned {
             Ok(_) => queue.threads += 1,
-            // Another thread does it later.
+            // An existing thread will run the job.
             Err(_) if queue.threads > 0 => {}
             Err(e) => {
                 queue.jobs.clear();
@@ -123,7 +123,7 @@ impl Shared {
         loop {
             if let Some(job) = queue.jobs.pop_front() {
                 MutexGuard::unlocked(&mut queue, || {
-                    // A panic would be a defect here, and is reported as one; the task gets an error.
+                    // A panic here is a bug. The panic hook reports it, and the task gets an error.
                     drop(catch_unwind(AssertUnwindSafe(job)));
                 });
                 continue;
@@ -142,8 +142,8 @@ impl Shared {
     }
 }
 
-/// Does `work` on a thread of its own: for what is done once, such as opening a log.
-pub(crate) async fn on_a_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+/// Runs `work` on a dedicated thread, for one-off calls such as opening a log.
+pub(crate) async fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     let (send, receive) = oneshot::channel();
     let spawned =
         std::thread::Builder::new().name("seawall-open".into()).spawn(move || drop(send.send(work())));

@@ -24,7 +24,8 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogReader<C> for GroupReader<C, K> {
         Ok(self.read_some(start..end).await?)
     }
 
-    /// Reads the entries piece by piece, so that a state machine far behind does not have them all in memory.
+    /// Reads the entries in chunks, so that a lagging state machine does not hold them all in
+    /// memory.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -32,10 +33,10 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogReader<C> for GroupReader<C, K> {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let pieces = Pieces { reader: self.clone(), rest: indexes(&range), read: Vec::new().into_iter() };
-        stream::unfold(pieces, |mut pieces| async move {
-            let next = pieces.next().await.transpose()?;
-            Some((next, pieces))
+        let chunks = Chunks { reader: self.clone(), rest: indexes(&range), read: Vec::new().into_iter() };
+        stream::unfold(chunks, |mut chunks| async move {
+            let next = chunks.next().await.transpose()?;
+            Some((next, chunks))
         })
     }
 
@@ -44,22 +45,22 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogReader<C> for GroupReader<C, K> {
     }
 }
 
-/// The entries of a range, read piece by piece.
-struct Pieces<C: RaftTypeConfig, K: Codec> {
+/// The entries of a range, read in chunks.
+struct Chunks<C: RaftTypeConfig, K: Codec> {
     reader: GroupReader<C, K>,
     rest: Range<u64>,
     read: std::vec::IntoIter<EntryOf<C>>,
 }
 
-impl<C: RaftTypeConfig, K: Codec> Pieces<C, K> {
+impl<C: RaftTypeConfig, K: Codec> Chunks<C, K> {
     async fn next(&mut self) -> io::Result<Option<EntryOf<C>>> {
         if self.read.as_slice().is_empty() && !self.rest.is_empty() {
             let rest = std::mem::take(&mut self.rest);
-            let piece = self.reader.read_some(rest.clone()).await?;
-            if let Some(last) = piece.last() {
+            let chunk = self.reader.read_some(rest.clone()).await?;
+            if let Some(last) = chunk.last() {
                 self.rest = position_of_entry::<C>(last).index.saturating_add(1)..rest.end;
             }
-            self.read = piece.into_iter();
+            self.read = chunk.into_iter();
         }
         Ok(self.read.next())
     }

@@ -1,5 +1,4 @@
-//! What `store` needs to know of openraft's types, as openraft 0.10 has them. Only this file and `traits` name openraft: everything else
-//! is the same for each of its versions.
+//! openraft 0.10's types, under the names that the version-independent files use.
 
 use std::any::Any;
 use std::cmp::Ordering;
@@ -14,8 +13,8 @@ pub(crate) use openraft::storage::RaftLogStorage;
 pub(crate) use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 pub(crate) use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
 
-/// The term of a leader, for the log's index and the tool. The whole log id is stored beside it. 0 if the program has leader ids of its own
-/// from which the term cannot be had.
+/// A leader's term, for the log's index and the CLI; the whole log id is stored beside it. Returns
+/// 0 for application-defined leader ids that expose no term.
 fn term_of<C: RaftTypeConfig>(leader: &CommittedLeaderIdOf<C>) -> u64 {
     let leader: &dyn Any = leader;
     let by_term = || leader.downcast_ref::<leader_id_std::CommittedLeaderId<TermOf<C>>>().map(|id| id.term);
@@ -45,7 +44,7 @@ pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -
     matches!(RaftVote::partial_cmp(vote, stored), Some(Ordering::Greater | Ordering::Equal))
 }
 
-/// The vote that another store has.
+/// Reads the vote of any log store.
 pub(crate) async fn read_vote<C: RaftTypeConfig, S: RaftLogStorage<C>>(
     store: &mut S,
 ) -> io::Result<Option<VoteOf<C>>> {

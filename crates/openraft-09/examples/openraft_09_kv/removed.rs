@@ -2,7 +2,8 @@
 
 use crate::version::{Raft, metrics};
 
-/// Whether this node still leads a group that it was removed from. The next leader changes the members.
+/// Whether this node still leads a group that it was removed from. Membership changes are left to
+/// its successor.
 pub(crate) fn is_removed_leader(raft: &Raft) -> bool {
     let now = metrics(raft);
     now.current_leader == Some(now.id) && now.membership_config.membership().get_node(&now.id).is_none()

@@ -1,7 +1,9 @@
-//! A small service on openraft 0.9 is put on Seawall: `cargo run -p seawall-openraft-09 --example replace_your_store`
+//! Moves a small openraft 0.9 service to Seawall: `cargo run -p seawall-openraft-09 --example
+//! replace_your_store`
 //!
-//! It counts visits, and is started three times on each store. On openraft's usual first store, in memory, each start begins anew. The page
-//! "Replace your store" of Seawall's guide goes through it.
+//! The service counts visits, and is started three times on each store. With the in-memory store
+//! that most openraft projects begin with, each start begins at zero. The guide's page "Replace
+//! your store" explains the change.
 
 mod memory;
 mod service;

@@ -1,4 +1,5 @@
-//! The log store that most services on openraft begin with: everything is in memory, and gone with the process.
+//! The log store that most openraft services begin with: in memory, and lost when the process
+//! exits.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,7 +13,7 @@ use crate::service::Types;
 
 type Stored<T> = Result<T, StorageError<u64>>;
 
-/// A clone is the same store, and serves as its reader.
+/// A clone shares the store's state and serves as its reader.
 #[derive(Clone, Default)]
 pub(crate) struct LogStore(Arc<Mutex<Log>>);
 

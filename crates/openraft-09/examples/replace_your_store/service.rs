@@ -1,4 +1,5 @@
-//! The service: a state machine that counts, and one node that runs it. Nothing here knows its log store.
+//! The service: a counting state machine, and a single node that runs it. This file is independent
+//! of the log store.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -17,7 +18,7 @@ use openraft::{
 };
 
 openraft::declare_raft_types!(
-    /// A command is a visitor's name; the answer is the number of visits.
+    /// A command is a visitor's name; the response is the number of visits.
     pub(crate) Types: D = String, R = u64
 );
 
@@ -36,7 +37,7 @@ pub(crate) async fn visit(log_store: impl RaftLogStorage<Types>) -> Result<u64, 
     Ok(visits)
 }
 
-/// The state machine, in memory: at each start openraft applies the log again.
+/// The state machine. Both its state and its snapshots exist only in memory.
 #[derive(Clone, Default)]
 struct Visits {
     count: u64,
@@ -107,7 +108,7 @@ impl RaftSnapshotBuilder<Types> for Visits {
     }
 }
 
-/// The network of a node that has no others.
+/// The network of a single-node cluster.
 struct Alone;
 
 type Refused<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;

@@ -1,4 +1,4 @@
-//! openraft's own suite passes for both halves of a storage that implements the older trait.
+//! openraft's test suite passes for both halves of a `RaftStorage` behind `Adaptor`.
 #![allow(deprecated)]
 
 use std::fmt::Debug;
@@ -25,7 +25,7 @@ type Stored<T> = Result<T, StorageError<u64>>;
 struct Both {
     log: GroupStore<Nodes>,
     machine: Machine,
-    /// The last entry, if there are some that should have been purged.
+    /// Overrides the last log id, to simulate entries that should have been purged.
     left: Option<Id>,
 }
 
@@ -111,7 +111,7 @@ impl RaftStorage<Nodes> for Both {
     }
 }
 
-/// Makes a group for each case.
+/// Creates a group for each case.
 struct Builder(Log, AtomicU64);
 
 type Half = Adaptor<Nodes, Both>;
@@ -125,15 +125,15 @@ impl StoreBuilder<Nodes, Half, Half, ()> for Builder {
 }
 
 #[test]
-fn a_storage_of_the_older_trait_passes_in_two_halves() {
+fn adapted_raft_storage_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
     Suite::test_all(Builder(Log::open(dir.path()).unwrap(), AtomicU64::new(1))).unwrap();
 }
 
-/// A snapshot replaced the log, and the power failed before the old entries were removed: openraft's example on RocksDB does one after
-/// the other.
+/// A snapshot replaced the log, and the power failed before the old entries were removed.
+/// openraft's RocksDB example does these in two steps.
 #[tokio::test]
-async fn a_log_whose_old_entries_are_still_there_is_copied() {
+async fn copy_ignores_entries_before_the_purge_point() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();

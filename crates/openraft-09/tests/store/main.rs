@@ -1,4 +1,4 @@
-//! What openraft 0.9 and its users rely on. Each file says what it shows.
+//! Tests of the log store for openraft 0.9. Most are shared with `seawall-openraft`.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,6 +1,6 @@
-//! Types of two programs, and a state machine in memory for either.
+//! Two type configurations, and an in-memory state machine for either.
 
-// Each test file uses its part.
+// Each binary uses only a part of this module.
 #![allow(dead_code)]
 
 use std::io::Cursor;
@@ -19,14 +19,15 @@ pub mod version;
 
 openraft::declare_raft_types!(pub Nodes: D = String, R = String);
 
-// A term has one leader if openraft's feature `single-term-leader` says so, and then for both: the tests run with it and without it.
+// In 0.9 the feature `single-term-leader` selects the leader id type for both configurations. The
+// tests run with and without it.
 openraft::declare_raft_types!(pub Terms: D = String, R = String);
 
 type Id = LogId<u64>;
 type Meta = SnapshotMeta<u64, BasicNode>;
 type Stored<T> = Result<T, StorageError<u64>>;
 
-/// What the tests need to know of the types of a program.
+/// The bounds that the tests need on a type configuration.
 pub trait Program:
     RaftTypeConfig<
         D = String,
@@ -42,7 +43,8 @@ pub trait Program:
 impl Program for Nodes {}
 impl Program for Terms {}
 
-/// A state machine that keeps what it applied. A clone is the same one: it survives its node.
+/// A state machine that records the entries it applied. Clones share their state, so it can outlive
+/// its node.
 #[derive(Clone, Default)]
 pub struct Machine {
     state: Arc<Mutex<State>>,
@@ -58,7 +60,7 @@ struct State {
 }
 
 impl Machine {
-    /// Makes it what one is that has applied the entries up to this one.
+    /// Sets the last applied log id.
     pub fn set_applied(&self, last: Id) {
         self.state.lock().unwrap().applied = Some(last);
     }

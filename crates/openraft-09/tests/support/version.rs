@@ -1,4 +1,5 @@
-//! What the tests ask of openraft, as version 0.9 has it. Tests that name only this are the same for each version.
+//! The calls that differ between openraft's versions, for 0.9. Tests that use only these run with
+//! both versions.
 
 use std::convert::Infallible;
 use std::future::Ready;
@@ -15,7 +16,7 @@ use super::{Machine, Nodes, Program};
 pub type Entry = openraft::Entry<Nodes>;
 pub type Id = LogId<u64>;
 pub type Vote = openraft::Vote<u64>;
-/// Entries are durable when openraft 0.9 goes on.
+/// Always ready: openraft 0.9 waits for each append to be durable.
 pub type Callback = Ready<Result<std::io::Result<()>, Infallible>>;
 
 /// A state machine of `Nodes`.
@@ -23,8 +24,9 @@ pub type StateMachine = Machine;
 
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// How many states after crashes the sweep opens: fewer than for openraft 0.10, which has the same code below the traits.
-pub const SWEPT: u64 = 4_000;
+/// The number of crash states that the sweep opens: fewer than for openraft 0.10, which has the
+/// same code below the traits.
+pub const SWEPT_STATES: u64 = 4_000;
 
 pub fn id(term: u64, node: u64, index: u64) -> Id {
     LogId::new(CommittedLeaderId::new(term, node), index)
@@ -34,7 +36,8 @@ pub fn entry(log_id: Id, data: impl Into<String>) -> Entry {
     Entry { log_id, payload: EntryPayload::Normal(data.into()) }
 }
 
-/// Returns when the entries are durable, as openraft waits for it. In a log without threads, the next call that waits makes them so.
+/// Returns when the entries are durable, because openraft waits for that. A log without threads
+/// needs a blocking call to flush them.
 pub async fn append(
     log: &Log,
     store: &mut GroupStore<Nodes>,
@@ -60,20 +63,20 @@ pub async fn read_vote(store: &mut GroupStore<Nodes>) -> Result<Option<Vote>, Fa
     Ok(store.read_vote().await?)
 }
 
-/// Does what `Raft::new` does first.
+/// Loads the initial state, as `Raft::new` does.
 pub async fn start(store: &mut GroupStore<Nodes>, machine: &mut Machine) -> Result<(), Failure> {
     StorageHelper::<Nodes, _, _>::new(store, machine).get_initial_state().await?;
     Ok(())
 }
 
-/// Runs openraft's own suite on stores that are made so. It panics where one is wrong.
+/// Runs openraft's storage test suite on stores from `make`. Panics on a failure.
 pub async fn suite<C, S, F>(make: impl Fn() -> F + Send + Sync + 'static)
 where
     C: Program,
     S: RaftLogStorage<C>,
     F: Future<Output = S> + Send + 'static,
 {
-    // It makes a runtime for each of its cases.
+    // The suite creates a runtime for each case.
     let run = || Suite::<C, _, _, _, _>::test_all(Builder(make)).unwrap();
     tokio::task::spawn_blocking(run).await.unwrap();
 }

@@ -1,6 +1,7 @@
-//! A log store with a mistake: it says at once that entries are durable, keeps them in memory, and writes them many at a time.
+//! A deliberately faulty log store: it acknowledges entries at once, buffers them in memory, and
+//! writes them in batches.
 //!
-//! Nothing shows it while a majority of the nodes lives.
+//! The fault is invisible as long as a majority of the nodes stays up.
 
 use std::fmt::Debug;
 use std::ops::RangeBounds;
@@ -14,11 +15,12 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::version::{Entry, StoreError, Types};
 
 /// Number of entries that are written at once.
-const MANY: usize = 64;
+const BATCH_SIZE: usize = 64;
 
-/// See the module's documentation. A clone is the same store, and serves as its reader. `version` has openraft's names for what it does.
+/// The faulty store. A clone shares its state and serves as its reader. `version` implements
+/// openraft's traits for it.
 #[derive(Clone)]
-pub(crate) struct Early(Arc<Mutex<Inner>>);
+pub(crate) struct EarlyAck(Arc<Mutex<Inner>>);
 
 pub(crate) struct Inner {
     pub(crate) store: GroupStore<Types>,
@@ -26,17 +28,17 @@ pub(crate) struct Inner {
     waiting: Vec<Entry>,
 }
 
-impl Early {
+impl EarlyAck {
     pub(crate) fn new(store: GroupStore<Types>) -> Self {
-        Early(Arc::new(Mutex::new(Inner { store, waiting: Vec::new() })))
+        EarlyAck(Arc::new(Mutex::new(Inner { store, waiting: Vec::new() })))
     }
 
-    /// The store as it is.
+    /// The underlying store, without flushing the buffer.
     pub(crate) async fn unwritten(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().await
     }
 
-    /// The store, after everything that was waiting is written.
+    /// The underlying store, after flushing the buffer.
     pub(crate) async fn written(&self) -> Result<MutexGuard<'_, Inner>, StoreError> {
         let mut inner = self.0.lock().await;
         let waiting = std::mem::take(&mut inner.waiting);
@@ -60,7 +62,7 @@ impl Early {
     pub(crate) async fn add(&self, entries: impl IntoIterator<Item = Entry>) -> Result<(), StoreError> {
         let mut inner = self.0.lock().await;
         inner.waiting.extend(entries);
-        let is_due = inner.waiting.len() >= MANY;
+        let is_due = inner.waiting.len() >= BATCH_SIZE;
         drop(inner);
         if is_due {
             drop(self.written().await?);

@@ -1,4 +1,4 @@
-//! Calls on other nodes: a connection for each of openraft's clients, opened when needed.
+//! Outgoing RPCs: one connection for each of openraft's clients, opened on demand.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use crate::version::BasicNode;
 /// The network of one group.
 pub(crate) struct Network {
     pub(crate) group: u64,
-    /// Where this node reaches the others, if not at the addresses that the group has for them.
+    /// Addresses that override those in the group's membership.
     pub(crate) peers: BTreeMap<u64, SocketAddr>,
 }
 
@@ -26,16 +26,16 @@ impl Network {
     }
 }
 
-/// One member of a group, seen from another.
+/// The client for one other member of a group.
 pub(crate) struct Peer {
     group: u64,
     address: String,
     stream: Option<TcpStream>,
 }
 
-/// Why a call has no answer.
-pub(crate) enum NoAnswer {
-    /// The node is not there. openraft waits a while before it tries again.
+/// The reason why an RPC has no response.
+pub(crate) enum RpcFailure {
+    /// The connection was refused. openraft backs off before it retries.
     Unreachable(io::Error),
     Broken(io::Error),
 }
@@ -45,17 +45,18 @@ impl Peer {
         &mut self,
         call: Call,
         within: Duration,
-    ) -> Result<T, NoAnswer> {
+    ) -> Result<T, RpcFailure> {
         let stream = match self.stream.take() {
             Some(stream) => stream,
-            None => self.connect().await.map_err(NoAnswer::Unreachable)?,
+            None => self.connect().await.map_err(RpcFailure::Unreachable)?,
         };
-        let frame = Frame::Raft { group: self.group, call: encode(&call).map_err(NoAnswer::Broken)? };
-        // What a broken connection still delivers belongs to another call, so it is kept only after an answer.
+        let frame = Frame::Raft { group: self.group, call: encode(&call).map_err(RpcFailure::Broken)? };
+        // A late response would be mistaken for that of the next RPC, so the connection is reused
+        // only after a response.
         let asked = tokio::time::timeout(within, ask(stream, &frame)).await;
-        let (stream, answer) = asked.unwrap_or_else(|e| Err(e.into())).map_err(NoAnswer::Broken)?;
+        let (stream, answer) = asked.unwrap_or_else(|e| Err(e.into())).map_err(RpcFailure::Broken)?;
         self.stream = Some(stream);
-        decode(&answer).map_err(NoAnswer::Broken)
+        decode(&answer).map_err(RpcFailure::Broken)
     }
 
     async fn connect(&self) -> io::Result<TcpStream> {

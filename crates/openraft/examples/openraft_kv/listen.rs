@@ -1,4 +1,4 @@
-//! Connections from clients and from other nodes: a task for each.
+//! Serves connections from clients and other nodes, with one task each.
 
 use std::future::Future;
 use std::io;
@@ -13,20 +13,20 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::link::Network;
 use crate::machine::{Change, Write};
-use crate::membership::{carry_out, is_reached};
+use crate::membership::{execute, is_reached};
 use crate::node::{Member, Node, group_of};
 use crate::removed::is_removed_leader;
 use crate::rpc::decode;
-use crate::version::{Refused, confirm_leader, local_commit, metrics, pass_on, write};
+use crate::version::{Refused, confirm_leader, handle_rpc, local_commit, metrics, write};
 
-/// A request without an outcome after this time is answered with "again".
-const WITHIN: Duration = Duration::from_secs(3);
+/// A request that takes longer is answered with [`Frame::Again`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(listener: &TcpListener, node: Arc<Node>) -> io::Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         let node = Arc::clone(&node);
-        // A broken connection is for its client to notice.
+        // The client notices a broken connection by itself.
         tokio::spawn(async move { node.serve(stream).await });
     }
 }
@@ -52,7 +52,7 @@ impl Node {
     async fn answer(&self, request: Frame) -> Fallible<Frame> {
         match request {
             Frame::Raft { group, call } => {
-                let value = pass_on(&self.member(group)?.raft, decode(&call)?).await?;
+                let value = handle_rpc(&self.member(group)?.raft, decode(&call)?).await?;
                 Ok(Frame::Value { value })
             }
             Frame::Put { key, value } => self.write(key, Change::Put(value.into())).await,
@@ -71,7 +71,7 @@ impl Node {
                     return Ok(Frame::GoTo { leader: 0 });
                 }
                 let network = Network { group, peers: self.peers.clone() };
-                outcome(async { carry_out(order, raft, network).await.map(|()| Frame::Done) }).await
+                outcome(async { execute(order, raft, network).await.map(|()| Frame::Done) }).await
             }
             Frame::Status => Ok(Frame::Text { text: self.status().await }),
             _ => Err("an answer is no request".into()),
@@ -88,13 +88,13 @@ impl Node {
         let member = self.member(group_of(key))?;
         if self.fault != Some(Fault::StaleReads) {
             // Only the leader answers.
-            tokio::time::timeout(WITHIN, confirm_leader(&member.raft)).await??;
+            tokio::time::timeout(REQUEST_TIMEOUT, confirm_leader(&member.raft)).await??;
         }
         let value = member.machine.state().pairs.get(key).cloned();
         Ok(value.map_or(Frame::Nothing, |value| Frame::Value { value: value.into_vec() }))
     }
 
-    /// Every pair, and the members of each group as one more.
+    /// Sends every key-value pair, plus one pair per group that lists its members.
     async fn dump(&self, to: &mut TcpStream) -> Fallible<()> {
         for (group, member) in &self.members {
             let state = member.machine.state().clone();
@@ -133,9 +133,9 @@ impl Node {
     }
 }
 
-/// What becomes of a write or an order.
+/// Maps the result of a write or an admin request to a response.
 async fn outcome(asked: impl Future<Output = Result<Frame, Refused>>) -> Fallible<Frame> {
-    match tokio::time::timeout(WITHIN, asked).await? {
+    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await? {
         Ok(answer) => Ok(answer),
         Err(e) => match e.forward_to_leader() {
             Some(to) => Ok(Frame::GoTo { leader: to.leader_id.unwrap_or(0) }),

@@ -1,7 +1,7 @@
 //! The replicated state: a map in memory for each group, and its snapshot in a file.
 //!
-//! The map is rebuilt at each start from the snapshot and the log. So a snapshot is durable before openraft hears of it, because openraft
-//! then purges the entries that are in it.
+//! The map is rebuilt at each start from the snapshot and the log. A snapshot must therefore be
+//! durable before openraft learns of it, because openraft then purges the entries that it covers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ use serde_bytes::ByteBuf;
 use crate::rpc::{decode, encode};
 use crate::version::{Entry, LogId, Members, SnapshotMeta, meta};
 
-/// A command: what happens to the value of a key.
+/// A command that changes the value of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Write {
     pub(crate) key: String,
@@ -43,7 +43,7 @@ impl fmt::Display for Write {
     }
 }
 
-/// Everything that the applied entries have led to. Encoded, it is a snapshot.
+/// The result of all applied entries. Its encoding is the snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) applied: Option<LogId>,
@@ -52,7 +52,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Returns whether it was done.
+    /// Returns `false` if a swap found another value.
     pub(crate) fn apply(&mut self, entry: Entry) -> bool {
         self.applied = Some(entry.log_id);
         match entry.payload {
@@ -63,7 +63,7 @@ impl State {
         true
     }
 
-    /// Returns whether it was done.
+    /// Returns `false` if a swap found another value.
     fn write(&mut self, write: Write) -> bool {
         let value = self.pairs.entry(write.key).or_default();
         match write.change {
@@ -80,7 +80,7 @@ impl State {
     }
 }
 
-/// One group's state machine. A clone is the same one.
+/// One group's state machine. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Machine {
     state: Arc<Mutex<State>>,
@@ -89,7 +89,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Begins with the snapshot in this file, if there is one.
+    /// Starts from the snapshot in this file, if there is one.
     pub(crate) fn open(file: PathBuf) -> io::Result<Machine> {
         let state = read(&file)?.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
         Ok(Machine { state: Arc::new(Mutex::new(state)), file, received: Arc::default() })
@@ -104,13 +104,13 @@ impl Machine {
         self.received.load(Ordering::Relaxed)
     }
 
-    /// Makes a snapshot and saves it.
+    /// Builds a snapshot and saves it.
     pub(crate) async fn build(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
         let state = self.state().clone();
         Ok((state.meta(), self.save(encode(&state)?).await?))
     }
 
-    /// Saves a snapshot that came from a leader, and goes on with it.
+    /// Saves a snapshot received from a leader, and replaces the state with it.
     pub(crate) async fn install(&self, snapshot: Vec<u8>) -> io::Result<()> {
         let state = decode(&snapshot)?;
         self.save(snapshot).await?;
@@ -138,13 +138,13 @@ fn read(file: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Durably replaces the file's content. After a crash it is the old or the new one.
+/// Durably and atomically replaces the file's content.
 fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     let dir = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let mut new = tempfile::NamedTempFile::new_in(dir)?;
     new.write_all(content)?;
     new.as_file().sync_all()?;
     new.persist(file)?;
-    // Windows opens no directory as a file.
+    // `RealDisk` also handles Windows, where a directory cannot be opened as a file.
     RealDisk::open(dir)?.sync()
 }

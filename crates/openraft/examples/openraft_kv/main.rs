@@ -1,19 +1,23 @@
-//! A replicated key-value store on openraft and Seawall, and a trial of it that kills processes.
+//! A replicated key-value store on openraft and Seawall, with a crash test that kills its
+//! processes.
 //!
-//! `cargo run --release -p seawall-openraft --example openraft_kv` starts three nodes as separate processes and puts them under load.
-//! Meanwhile it kills leaders, keeps a member away until its entries are purged, kills all nodes at once, adds a fourth member, hands leadership
-//! over to it and removes the first one. In the end every member's state is compared with what was acknowledged, byte for byte. The exit
-//! status is 0 only if nothing is lost, wrong or stale.
+//! `cargo run --release -p seawall-openraft --example openraft_kv` starts three nodes as separate
+//! processes and puts them under load. It then kills leaders, keeps a member down until its entries
+//! are purged, kills all nodes at once, adds a fourth member, transfers leadership to it and
+//! removes the first. Finally it compares every member's state with the acknowledged writes, byte
+//! for byte. The exit status is 0 only if nothing is lost, wrong or stale.
 //!
 //! ```text
 //!   trial ──starts, kills──> node 1   node 2   node 3   node 4      each: one Log, four groups, a `Raft` for each
 //!     └── clients ──put, get, order, dump (TCP)──┘   └── openraft's calls (TCP) ──┘
 //! ```
 //!
-//! The trial and its clients are those of Seawall's example `durable_kv`, which is the same service on tikv/raft. A program of your own needs
-//! what is in `node` (the log and its groups), `machine` (the state machine) and `link` (the network), and openraft's traits for them in `version`.
+//! The crash test and its clients are in `examples/kv`, shared with `durable_kv`, the same service
+//! on tikv/raft. Your own application needs the equivalent of `node` (the log and its groups),
+//! `machine` (the state machine), `link` (the network) and `version` (openraft's traits for them).
 //!
-//! `--fault stale-reads` and `--fault early-answers` build a mistake into the nodes. The trial must find it, and fail.
+//! `--fault stale-reads` and `--fault early-answers` inject a bug into the nodes. The test must
+//! detect it and fail.
 
 mod early;
 mod link;

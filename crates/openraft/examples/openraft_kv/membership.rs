@@ -1,4 +1,4 @@
-//! How this node's part of a group carries out an order.
+//! Admin requests: membership changes and leadership transfers.
 
 use std::collections::BTreeSet;
 
@@ -6,9 +6,9 @@ use openraft::ChangeMembers;
 use seawall_example_kv::orders::Order;
 
 use crate::link::Network;
-use crate::version::{BasicNode, Raft, Refused, hand_over, metrics};
+use crate::version::{BasicNode, Raft, Refused, metrics, transfer_leadership};
 
-/// Whether the leader sees it carried out.
+/// Whether the requested state has been reached, as seen by the leader.
 pub(crate) fn is_reached(order: Order, raft: &Raft) -> bool {
     let now = metrics(raft);
     let members = now.membership_config.membership();
@@ -22,8 +22,8 @@ pub(crate) fn is_reached(order: Order, raft: &Raft) -> bool {
     }
 }
 
-/// Does the next step towards it.
-pub(crate) async fn carry_out(order: Order, raft: &Raft, network: Network) -> Result<(), Refused> {
+/// Takes the next step towards the requested state.
+pub(crate) async fn execute(order: Order, raft: &Raft, network: Network) -> Result<(), Refused> {
     match order {
         Order::Learner(id) => {
             let address = network.peers.get(&id).map(ToString::to_string).unwrap_or_default();
@@ -35,7 +35,7 @@ pub(crate) async fn carry_out(order: Order, raft: &Raft, network: Network) -> Re
         Order::Remove(id) => {
             raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false).await?;
         }
-        Order::Lead(id) => hand_over(raft, id, network).await?,
+        Order::Lead(id) => transfer_leadership(raft, id, network).await?,
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One node: a log, and on it a member of each group.
+//! One node: a log, and one member of each group on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -15,7 +15,7 @@ use seawall_example_kv::{Fallible, cluster};
 use seawall_openraft::{Log, LogOptions};
 use tokio::net::TcpListener;
 
-use crate::early::Early;
+use crate::early::EarlyAck;
 use crate::link::Network;
 use crate::listen;
 use crate::machine::Machine;
@@ -49,7 +49,7 @@ fn config() -> Fallible<Arc<Config>> {
         heartbeat_interval: 60,
         election_timeout_min: 300,
         election_timeout_max: 600,
-        // Often, so that the trial sees many of them.
+        // Frequent, so that the crash test covers many snapshots.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(100),
         max_in_snapshot_log_to_keep: 50,
         ..defaults()
@@ -89,13 +89,13 @@ async fn serve(args: NodeArgs) -> Fallible<()> {
     }
 }
 
-/// Starts this node's member of a group, which begins with these members if it is new.
+/// Starts this node's member of a group, and initializes the group if it is new.
 async fn start(args: &NodeArgs, log: &Log, group: u64) -> Fallible<Member> {
     let machine = Machine::open(args.data.join(format!("snapshot-{group}")))?;
     let (store, network) = (log.group::<Types>(group).await?, Network { group, peers: args.peers.clone() });
     let raft = match args.fault {
         Some(Fault::EarlyAnswers) => {
-            Raft::new(args.id, config()?, network, Early::new(store), machine.clone()).await?
+            Raft::new(args.id, config()?, network, EarlyAck::new(store), machine.clone()).await?
         }
         _ => Raft::new(args.id, config()?, network, store, machine.clone()).await?,
     };
@@ -103,7 +103,7 @@ async fn start(args: &NodeArgs, log: &Log, group: u64) -> Fallible<Member> {
         let first: BTreeSet<_> = args.members.iter().collect();
         let first = args.peers.iter().filter(|(id, _)| first.contains(id));
         let first: BTreeMap<_, _> = first.map(|(id, address)| (*id, BasicNode::new(address))).collect();
-        // Another member may have been faster.
+        // Another member may have initialized the group first.
         drop(raft.initialize(first).await);
     }
     Ok(Member { raft, machine })

@@ -5,13 +5,13 @@ use std::io;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::version::{Append, AskForVote, Lead, SnapshotMeta, Vote};
+use crate::version::{Append, Lead, SnapshotMeta, Vote, VoteRequest};
 
-/// What the members of a group call on each other.
+/// An RPC from one member to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
     Append(Append),
-    Vote(AskForVote),
+    Vote(VoteRequest),
     Snapshot {
         vote: Vote,
         meta: SnapshotMeta,

@@ -1,4 +1,4 @@
-//! A crash while the state machine has applied more than the log has durably.
+//! Crashes in which the state machine is ahead of the durable log.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use seawall_openraft::{GroupStore, Log, LogOptions};
 use crate::support::Nodes;
 use crate::support::version::{StateMachine, Vote, append, entry, id, start, truncate_after};
 
-/// On the calling thread alone, so that nothing is durable by chance.
+/// Opens the log without threads, so that nothing becomes durable by chance.
 async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
     let options = options.wal(Options::new().threads(false).mmap(false));
     let log = options.open_on(Arc::new(disk.clone())).unwrap();
@@ -18,11 +18,11 @@ async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
     (log, store)
 }
 
-/// Another leader's entries take the place of the last ones, and the state machine has applied them: a follower's does that before its own log
-/// has them durably, and so does a snapshot. If the power fails then, the old entries must not be back. openraft 0.10 would take the
-/// log for damaged at every start, and 0.9 would keep them.
+/// A new leader's entries replace the tail, and the state machine applies them before they are
+/// durable in the log, as a follower or a snapshot does. The old entries must not reappear after a
+/// power loss: openraft 0.10 would report corruption at every start, and 0.9 would keep them.
 #[tokio::test]
-async fn replaced_entries_do_not_come_back() {
+async fn truncated_entries_do_not_reappear_after_a_crash() {
     let disk = SimDisk::new();
     let (log, mut store) = open(&disk, LogOptions::new()).await;
     let old = (0..=10).map(|index| entry(id(1, 1, index), "old")).collect();
@@ -39,7 +39,7 @@ async fn replaced_entries_do_not_come_back() {
     assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(id(2, 2, 8)));
 }
 
-/// The entry up to which a state machine in memory is after its process was killed. It had applied 10.
+/// The index that an in-memory state machine recovers to after its process is killed at index 10.
 async fn after_a_kill(options: LogOptions) -> Option<u64> {
     let disk = SimDisk::new();
     let (log, mut store) = open(&disk, options.clone()).await;
@@ -56,8 +56,8 @@ async fn after_a_kill(options: LogOptions) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn a_state_machine_in_memory_is_as_new_as_what_was_read_from_it() {
+async fn sync_committed_recovers_every_applied_entry() {
     assert_eq!(after_a_kill(LogOptions::new().sync_committed(true)).await, Some(10));
-    // The reason for the option.
+    // Negative control: without the option, the last commit is lost.
     assert_eq!(after_a_kill(LogOptions::new()).await, Some(5));
 }

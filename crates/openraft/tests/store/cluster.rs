@@ -13,7 +13,7 @@ use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};
 
 const GROUPS: [u64; 3] = [1, 2, 3];
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(30));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(30));
 
 fn config() -> Arc<Config> {
     let config = Config {
@@ -27,7 +27,7 @@ fn config() -> Arc<Config> {
     Arc::new(config.validate().unwrap())
 }
 
-/// A node: its directory and what its state machines keep, and while it runs, its log and members.
+/// A node: its directory and state machines, plus its log and members while it runs.
 struct Node {
     id: u64,
     dir: tempfile::TempDir,
@@ -70,7 +70,7 @@ impl Node {
     }
 }
 
-/// Writes through the present leader.
+/// Writes through the current leader.
 async fn write(nodes: &[Node], group: u64, command: String) -> u64 {
     for _ in 0..300 {
         for node in nodes.iter().filter(|node| node.running.is_some()) {
@@ -80,7 +80,7 @@ async fn write(nodes: &[Node], group: u64, command: String) -> u64 {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("nobody leads group {group}");
+    panic!("group {group} has no leader");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,7 +102,7 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
             write(&nodes, group, format!("{group}: {n} {}", "x".repeat(1000))).await;
         }
     }
-    // One node is away while the others go on and purge what it lacks.
+    // One node is down while the others write and purge the entries that it lacks.
     nodes[2].stop(&network).await;
     let mut last = BTreeMap::new();
     for n in 30..60 {
@@ -114,18 +114,18 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
         for group in GROUPS {
             let member = node.member(group);
             member
-                .wait(PATIENCE)
+                .wait(TIMEOUT)
                 .applied_index_at_least(Some(last[&group]), "before the snapshot")
                 .await
                 .unwrap();
             member.trigger().snapshot().await.unwrap();
             let is_purged =
                 |metrics: &openraft::RaftMetrics<Nodes>| metrics.purged.is_some_and(|id| id.index > 40);
-            member.wait(PATIENCE).metrics(is_purged, "purged").await.unwrap();
+            member.wait(TIMEOUT).metrics(is_purged, "purged").await.unwrap();
         }
     }
     nodes[2].start(&network).await;
-    // And the others are restarted.
+    // Restart the other two.
     for at in [0, 1] {
         nodes[at].stop(&network).await;
         nodes[at].start(&network).await;
@@ -133,7 +133,7 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
     for group in GROUPS {
         let last = write(&nodes, group, "the last one".into()).await;
         for node in &nodes {
-            let wait = node.member(group).wait(PATIENCE);
+            let wait = node.member(group).wait(TIMEOUT);
             wait.applied_index_at_least(Some(last), "everywhere").await.unwrap();
         }
         let data = nodes.each_ref().map(|node| node.machines[&group].data());
@@ -144,7 +144,7 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
     }
 }
 
-/// The disk fails under one group, and every member on it stops.
+/// A failed sync stops every member on the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_disk_stops_every_member() {
     let (disk, network) = (SimDisk::new(), Network::default());
@@ -154,7 +154,7 @@ async fn a_failed_disk_stops_every_member() {
         let store = log.group::<Nodes>(group).await.unwrap();
         let member = Member::new(1, config(), network.of(group), store, Machine::default()).await.unwrap();
         member.initialize(BTreeMap::from([(1, Default::default())])).await.unwrap();
-        member.wait(PATIENCE).current_leader(1, "the only one").await.unwrap();
+        member.wait(TIMEOUT).current_leader(1, "the only one").await.unwrap();
         member.client_write("before".into()).await.unwrap();
         members.push(member);
     }
@@ -162,11 +162,11 @@ async fn a_failed_disk_stops_every_member() {
     for member in &members {
         member.client_write("after".into()).await.unwrap_err();
         let stopped = |metrics: &openraft::RaftMetrics<Nodes>| metrics.running_state.is_err();
-        member.wait(PATIENCE).metrics(stopped, "stopped").await.unwrap();
+        member.wait(TIMEOUT).metrics(stopped, "stopped").await.unwrap();
     }
 }
 
-/// A member can be started again while the log stays open: its store is free once it has shut down.
+/// A member can restart while the log stays open, because its shutdown releases the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_restarts_on_the_open_log() {
     let (dir, network) = (tempfile::tempdir().unwrap(), Network::default());
@@ -177,7 +177,7 @@ async fn a_member_restarts_on_the_open_log() {
         if round == 0 {
             member.initialize(BTreeMap::from([(1, Default::default())])).await.unwrap();
         }
-        member.wait(PATIENCE).current_leader(1, "the only one").await.unwrap();
+        member.wait(TIMEOUT).current_leader(1, "the only one").await.unwrap();
         member.client_write(round.to_string()).await.unwrap();
         member.shutdown().await.unwrap();
     }

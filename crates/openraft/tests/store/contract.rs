@@ -1,4 +1,4 @@
-//! What openraft asks of a log store, and what its suite does not test.
+//! The parts of openraft's log store contract that its own test suite does not cover.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,11 +55,11 @@ fn reason(e: &std::io::Error) -> &Error {
 }
 
 #[tokio::test]
-async fn log_ids_and_votes_come_back_exactly() {
+async fn log_ids_and_votes_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
-    // Two leaders of one term, one after the other.
+    // Two successive leaders in one term.
     store.blocking_append([entry(3, 8, 0, 1), entry(3, 9, 1, 1), entry(3, 9, 2, 1)]).await.unwrap();
     store.purge(id(3, 8, 0)).await.unwrap();
     store.save_committed(Some(id(3, 9, 1))).await.unwrap();
@@ -72,7 +72,7 @@ async fn log_ids_and_votes_come_back_exactly() {
     assert_eq!(state(&mut store).await, (Some(id(3, 8, 0)), Some(id(3, 9, 2))));
     assert_eq!(store.read_committed().await.unwrap(), Some(id(3, 9, 1)));
     assert_eq!(store.get_log_reader().await.read_vote().await.unwrap(), Some(Vote::new_committed(3, 9)));
-    // All purged, and more: the last purged log id is what remains.
+    // Purge beyond the end: only the last purged log id remains.
     store.purge(id(4, 7, 10)).await.unwrap();
     store.save_committed(None).await.unwrap();
     store.save_vote(&Vote::new(5, 1)).await.unwrap();
@@ -87,7 +87,7 @@ async fn log_ids_and_votes_come_back_exactly() {
 }
 
 #[tokio::test]
-async fn a_vote_never_goes_back() {
+async fn a_vote_never_regresses() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path()).unwrap();
     let mut nodes = log.group::<Nodes>(1).await.unwrap();
@@ -98,7 +98,8 @@ async fn a_vote_never_goes_back() {
     }
     nodes.save_vote(&Vote::new(2, 6)).await.unwrap();
 
-    // Where a term has one leader, its candidates cannot be compared: one vote in a term, until a leader is chosen.
+    // With one leader per term, candidates are incomparable: only one vote per term, until a leader
+    // is elected.
     let mut terms = log.group::<Terms>(2).await.unwrap();
     terms.save_vote(&VoteOf::<Terms>::new(2, 5)).await.unwrap();
     terms.save_vote(&VoteOf::<Terms>::new(2, 6)).await.unwrap_err();
@@ -114,7 +115,7 @@ async fn truncating_with_and_without_replacement() {
     store.blocking_append(entries(0..10, 1)).await.unwrap();
     store.truncate_after(Some(id(1, 1, 6))).await.unwrap();
     assert_eq!((state(&mut store).await.1, indexes(&mut store).await.len()), (Some(id(1, 1, 6)), 7));
-    // openraft truncates before it replaces; a store may be asked without.
+    // openraft truncates before it overwrites, but the store must also handle an overwrite alone.
     store.blocking_append([entry(2, 2, 4, 1), entry(2, 2, 5, 1)]).await.unwrap();
     assert_eq!((state(&mut store).await.1, indexes(&mut store).await.len()), (Some(id(2, 2, 5)), 6));
     store.purge(id(1, 1, 2)).await.unwrap();
@@ -125,7 +126,7 @@ async fn truncating_with_and_without_replacement() {
 }
 
 #[tokio::test]
-async fn holes_are_refused_and_the_callback_is_told() {
+async fn gaps_are_rejected_and_reported_to_the_callback() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
@@ -139,12 +140,12 @@ async fn holes_are_refused_and_the_callback_is_told() {
     store.purge(id(1, 1, 2)).await.unwrap();
     assert!(store.blocking_append([entry(1, 1, 4, 1)]).await.is_err(), "after the last purged one comes 3");
     store.blocking_append([entry(1, 1, 3, 1)]).await.unwrap();
-    // What is purged stays purged.
+    // Purged entries stay purged.
     store.blocking_append(entries(1..5, 1)).await.unwrap();
     assert_eq!(indexes(&mut store).await, [3, 4]);
 }
 
-/// One append takes several segments, and is acknowledged once.
+/// One append spans several segments, and is acknowledged once.
 #[tokio::test]
 async fn an_append_may_be_larger_than_a_segment() {
     let dir = tempfile::tempdir().unwrap();
@@ -165,7 +166,7 @@ async fn an_append_may_be_larger_than_a_segment() {
 }
 
 #[tokio::test]
-async fn an_entry_that_no_segment_holds_is_refused_and_harms_nobody_else() {
+async fn an_oversized_entry_is_rejected_without_affecting_other_groups() {
     let dir = tempfile::tempdir().unwrap();
     let log = small().open(dir.path()).unwrap();
     let (mut one, mut other) = (log.group::<Nodes>(1).await.unwrap(), log.group::<Nodes>(2).await.unwrap());
@@ -185,7 +186,7 @@ async fn reads_are_limited_by_bytes() {
     let some = reader.limited_get_log_entries(20, 100).await.unwrap();
     assert!((5..10).contains(&some.len()) && some[0].index() == 20, "{}", some.len());
     assert_eq!(reader.limited_get_log_entries(100, 101).await.unwrap().len(), 1, "at least one");
-    // A state machine gets them all, piece by piece.
+    // The stream for a state machine returns all entries, in chunks.
     store.purge(id(1, 1, 9)).await.unwrap();
     let all: Vec<Entry> = reader.entries_stream(5..200).await.try_collect().await.unwrap();
     assert!(all.iter().map(|entry| entry.index()).eq(10..101));
@@ -228,9 +229,10 @@ async fn a_group_has_one_store_one_codec_and_one_node() {
     Log::open(dir.path()).unwrap();
 }
 
-/// A group that idles since the beginning, and one that is purged as it grows: the idle one pins nothing.
+/// One group is idle from the start, and another is purged as it grows. The idle group must not pin
+/// old segments.
 #[tokio::test]
-async fn purged_entries_are_freed_whoever_idles() {
+async fn an_idle_group_does_not_pin_segments() {
     let dir = tempfile::tempdir().unwrap();
     let log = small().open(dir.path()).unwrap();
     let mut idle = log.group::<Nodes>(1).await.unwrap();
@@ -260,10 +262,10 @@ async fn purged_entries_are_freed_whoever_idles() {
     assert_eq!(indexes(&mut idle).await, [0, 1, 2]);
 }
 
-/// The end of the log is replaced again and again, always by one leader: no read has entries of two of them. There are more threads
-/// than cores, so that some are stopped in the middle of a read.
+/// The tail is overwritten repeatedly, each time by one leader, and no read may mix two leaders'
+/// entries. With more threads than cores, some are preempted in the middle of a read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 12)]
-async fn a_read_sees_one_moment() {
+async fn reads_are_atomic_during_truncation() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
@@ -292,7 +294,7 @@ async fn a_read_sees_one_moment() {
     }
 }
 
-/// The log purges in the background, which would free every record of another program.
+/// The background purge would otherwise free all of another application's records.
 #[test]
 fn another_programs_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A group comes from another log store whole, or not at all.
+//! Copying a group from another log store is atomic.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use seawall_openraft::{Error, GroupStore, Log, LogOptions};
 use crate::support::Nodes;
 use crate::support::version::{Entry, Id, Vote, append, entry, id, read_vote};
 
-/// Everything that a group has.
+/// A group's entries, vote, and committed, purged and last log ids.
 type Group = (Vec<Entry>, Option<Vote>, Option<Id>, Option<Id>, Option<Id>);
 
 async fn read(store: &mut GroupStore<Nodes>) -> Group {
@@ -26,7 +26,7 @@ fn open(disk: &SimDisk) -> Result<Log, Error> {
     LogOptions::new().wal(options).open_on(Arc::new(disk.clone()))
 }
 
-/// The other store: here one of the same kind, with more entries than are read at once.
+/// The source store, with more entries than a copy reads at once.
 async fn other(log: &Log) -> GroupStore<Nodes> {
     let mut store = log.group(1).await.unwrap();
     let entries = (0..700).map(|index| entry(id(1 + index / 300, 5, index), format!("{index}").repeat(20)));
@@ -37,9 +37,9 @@ async fn other(log: &Log) -> GroupStore<Nodes> {
     store
 }
 
-/// The power goes off at each call that a copy makes.
+/// Cuts the power at each disk call of a copy.
 #[tokio::test]
-async fn a_group_is_copied_whole_or_not_at_all() {
+async fn copy_is_atomic_across_power_loss() {
     let from = open(&SimDisk::new()).unwrap();
     let mut other = other(&from).await;
     let all = read(&mut other).await;
@@ -70,7 +70,7 @@ async fn a_group_is_copied_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_group_that_is_there_is_not_copied_over() {
+async fn copy_does_not_overwrite_an_existing_group() {
     let (from, log) = (open(&SimDisk::new()).unwrap(), open(&SimDisk::new()).unwrap());
     let mut other = other(&from).await;
     let store = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap();

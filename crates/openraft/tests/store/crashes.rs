@@ -1,7 +1,8 @@
-//! Whatever crashes or fails: votes never go back, what a callback acknowledged is there, and each group is as some call left it.
+//! After any crash or I/O failure, votes have not regressed, acknowledged entries are present, and
+//! each group is in a state that some call left it in.
 //!
-//! The oracle knows the states that the groups had, one after the other. After a crash the log has one of them, all groups
-//! together, and none older than what was acknowledged.
+//! The oracle records the sequence of states of all groups. After a crash the log must be in one of
+//! them, and not in one older than the last acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,14 +24,14 @@ use seawall_test_support::crash::{Kind, NotOpened, Step, Subject, Wrong};
 
 use crate::support::Nodes;
 use crate::support::version::{
-    Callback, Entry, Failure, Id, SWEPT, Vote, append, entry, id, read_vote, truncate_after,
+    Callback, Entry, Failure, Id, SWEPT_STATES, Vote, append, entry, id, read_vote, truncate_after,
 };
 
 const FORM: Form = Form { steps: 25, faults: 4, ..Form::QUICK };
 
 const GROUPS: u64 = 3;
 
-/// Everything that openraft can ask a group for.
+/// A group's state, as openraft can observe it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Group {
     vote: Option<Vote>,
@@ -51,19 +52,19 @@ impl Group {
     }
 }
 
-/// What is known about the log.
+/// The oracle.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct Oracle {
     /// The states that the groups had since the log was opened.
     states: Vec<Arc<Groups>>,
-    /// States before this one are impossible.
-    promised: usize,
+    /// The index of the last acknowledged state; earlier states must not come back.
+    acknowledged_state: usize,
     poisoned: bool,
-    /// Tells what led here.
-    trail: u64,
+    /// A hash of the steps so far.
+    history_hash: u64,
 }
 
-impl Known {
+impl Oracle {
     fn now(&self) -> Groups {
         self.states.last().map_or_else(Groups::default, |now| (**now).clone())
     }
@@ -76,16 +77,16 @@ impl Known {
 struct Open {
     log: Log,
     stores: Mutex<BTreeMap<u64, GroupStore<Nodes>>>,
-    /// Callbacks that were not called yet, with the state that each will acknowledge.
+    /// Pending callbacks, each with the state that it will acknowledge.
     callbacks: Mutex<Vec<(usize, Callback)>>,
 }
 
-/// On a log without threads nothing is ever pending.
+/// In a log without threads, no future is ever pending.
 fn now<T>(future: impl Future<Output = T>) -> T {
-    future.now_or_never().expect("a call waits although nobody else could end that")
+    future.now_or_never().expect("a call is pending in a log without threads")
 }
 
-fn see(open: &Open) -> Result<Groups, Failure> {
+fn observe(open: &Open) -> Result<Groups, Failure> {
     let mut seen = Groups::new();
     for (id, store) in &mut *open.stores.lock().unwrap() {
         let mut reader = now(store.get_log_reader());
@@ -102,13 +103,13 @@ fn see(open: &Open) -> Result<Groups, Failure> {
     Ok(seen)
 }
 
-/// Takes the step that follows from the seed. The states that it leads to are noted before it is taken.
-fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure> {
-    let (group_id, mut groups) = (1 + rng.below(GROUPS), known.now());
+/// Takes a random step. The states that it can produce are recorded first.
+fn operate(open: &Open, oracle: &mut Oracle, rng: &mut Rng) -> Result<(), Failure> {
+    let (group_id, mut groups) = (1 + rng.below(GROUPS), oracle.now());
     let mut stores = open.stores.lock().unwrap();
     let Some(group) = groups.get_mut(&group_id) else {
         groups.insert(group_id, Group::default());
-        known.add(&groups);
+        oracle.add(&groups);
         stores.insert(group_id, now(open.log.group(group_id))?);
         return Ok(());
     };
@@ -117,10 +118,10 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
     match rng.below(16) {
         0 if rng.below(3) == 0 => {
             groups.remove(&group_id);
-            known.add(&groups);
+            oracle.add(&groups);
             stores.remove(&group_id);
             now(open.log.remove_group(group_id))?;
-            known.promised = known.states.len() - 1;
+            oracle.acknowledged_state = oracle.states.len() - 1;
         }
         0..=2 => {
             let vote = match group.vote {
@@ -131,14 +132,14 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
                 _ => Vote::new(term + 1, rng.below(5)),
             };
             group.vote = Some(vote);
-            known.add(&groups);
+            oracle.add(&groups);
             now(store.save_vote(&vote))?;
-            known.promised = known.states.len() - 1;
+            oracle.acknowledged_state = oracle.states.len() - 1;
         }
         3 => {
             group.committed = group.last();
             let committed = group.committed;
-            known.add(&groups);
+            oracle.add(&groups);
             now(store.save_committed(committed))?;
         }
         4 => {
@@ -146,10 +147,10 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
             let removes = keep < group.entries.len();
             group.entries.truncate(keep);
             let last = group.last();
-            known.add(&groups);
+            oracle.add(&groups);
             now(truncate_after(store, last))?;
             if removes {
-                known.promised = known.states.len() - 1;
+                oracle.acknowledged_state = oracle.states.len() - 1;
             }
         }
         5 | 6 if group.next() > 0 => {
@@ -159,7 +160,7 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
             };
             group.entries.retain(|entry| entry.log_id.index > upto.index);
             group.purged = Some(upto);
-            known.add(&groups);
+            oracle.add(&groups);
             now(store.purge(upto))?;
         }
         7 => drop(open.log.group_log().purge()?),
@@ -167,7 +168,7 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
             let replaced = if rng.below(4) == 0 { rng.below(group.entries.len() as u64 + 1) } else { 0 };
             group.entries.truncate(group.entries.len() - replaced as usize);
             let (first, count) = (group.next(), 1 + rng.below(5));
-            known.add(&groups);
+            oracle.add(&groups);
             let leader = rng.below(3);
             let entries: Vec<Entry> = (first..first + count)
                 .map(|index| {
@@ -175,19 +176,19 @@ fn operate(open: &Open, known: &mut Known, rng: &mut Rng) -> Result<(), Failure>
                     entry(id(term, leader, index), data.repeat(rng.below(1500) as usize))
                 })
                 .collect();
-            // A large append is several batches; any of them may be the last that is there.
+            // A large append takes several batches, and a crash may keep any prefix of them.
             for entry in &entries {
                 groups.get_mut(&group_id).unwrap().entries.push(entry.clone());
-                known.add(&groups);
+                oracle.add(&groups);
             }
             let callback = now(append(&open.log, store, entries))?;
-            open.callbacks.lock().unwrap().push((known.states.len() - 1, callback));
+            open.callbacks.lock().unwrap().push((oracle.states.len() - 1, callback));
         }
     }
     Ok(())
 }
 
-/// Appends of three groups in one log, with everything else that openraft does to it.
+/// The subject of the sweep: three groups in one log, with every operation that openraft uses.
 struct Adapter {
     options: LogOptions,
 }
@@ -204,31 +205,31 @@ impl Adapter {
 }
 
 impl Open {
-    /// Hears which appends are acknowledged.
-    fn listen(&self, known: &mut Known) -> Result<(), Wrong> {
+    /// Collects the appends that have been acknowledged.
+    fn collect_acks(&self, oracle: &mut Oracle) -> Result<(), Wrong> {
         let mut acknowledged = false;
         self.callbacks.lock().unwrap().retain_mut(|(state, callback)| match callback.now_or_never() {
             Some(outcome) => {
                 if outcome.expect("a callback was dropped without being called").is_ok() {
-                    known.promised = known.promised.max(*state);
+                    oracle.acknowledged_state = oracle.acknowledged_state.max(*state);
                     acknowledged = true;
                 }
                 false
             }
             None => true,
         });
-        if acknowledged && known.poisoned {
+        if acknowledged && oracle.poisoned {
             return Err(Wrong::new(Kind::AckAfterFailure, "a callback"));
         }
         Ok(())
     }
 
-    /// After an error that harmed nothing the groups are as one of the steps on the way left them.
-    fn refused(&self, known: &mut Known, before: usize) -> Result<Step, Wrong> {
-        let seen = see(self).map_err(|e| Wrong::new(Kind::Refused, e))?;
-        let at = known.states.iter().rposition(|state| **state == seen);
+    /// After a non-fatal error, the groups must be in one of the step's intermediate states.
+    fn refused(&self, oracle: &mut Oracle, before: usize) -> Result<Step, Wrong> {
+        let seen = observe(self).map_err(|e| Wrong::new(Kind::Refused, e))?;
+        let at = oracle.states.iter().rposition(|state| **state == seen);
         match at.filter(|at| at + 1 >= before) {
-            Some(at) => known.states.truncate(at + 1),
+            Some(at) => oracle.states.truncate(at + 1),
             None => return Err(Wrong::new(Kind::Half, "after an error that is not final")),
         }
         Ok(Step::Refused)
@@ -237,7 +238,7 @@ impl Open {
 
 impl Subject for Adapter {
     type Log = Open;
-    type Oracle = Known;
+    type Oracle = Oracle;
 
     fn open(&self, disk: Arc<dyn Disk>) -> Result<Open, NotOpened> {
         let refused = |e: Error| {
@@ -257,71 +258,75 @@ impl Subject for Adapter {
         open.log.group_log().wal()
     }
 
-    fn step(&self, open: &Open, known: &mut Known, seed: u64) -> Result<Step, Wrong> {
+    fn step(&self, open: &Open, oracle: &mut Oracle, seed: u64) -> Result<Step, Wrong> {
         let mut rng = Rng::new(seed);
-        known.trail = Rng::new(known.trail ^ seed).draw();
-        if known.poisoned {
+        oracle.history_hash = Rng::new(oracle.history_hash ^ seed).draw();
+        if oracle.poisoned {
             for store in open.stores.lock().unwrap().values_mut() {
                 if now(store.save_vote(&Vote::new(1000, 1))).is_ok() {
                     return Err(Wrong::new(Kind::AckAfterFailure, "a vote"));
                 }
             }
-            open.listen(known)?;
+            open.collect_acks(oracle)?;
             return Ok(Step::Refused);
         }
-        let before = known.states.len();
-        let done = operate(open, known, &mut rng);
-        open.listen(known)?;
+        let before = oracle.states.len();
+        let done = operate(open, oracle, &mut rng);
+        open.collect_acks(oracle)?;
         match done {
             Ok(()) => Ok(Step::Done),
             Err(_) if open.log.health().poisoned.is_some() => {
-                known.poisoned = true;
+                oracle.poisoned = true;
                 Ok(Step::InDoubt)
             }
-            Err(_) => open.refused(known, before),
+            Err(_) => open.refused(oracle, before),
         }
     }
 
-    fn check(&self, open: &Open, known: &mut Known) -> Result<(), Wrong> {
-        let seen = see(open).map_err(|e| Wrong::new(Kind::Refused, e))?;
-        let at = known.states.iter().rposition(|state| **state == seen);
-        let fresh = known.states.is_empty() && seen.is_empty();
-        if !fresh && at.is_none_or(|at| at < known.promised) {
+    fn check(&self, open: &Open, oracle: &mut Oracle) -> Result<(), Wrong> {
+        let seen = observe(open).map_err(|e| Wrong::new(Kind::Refused, e))?;
+        let at = oracle.states.iter().rposition(|state| **state == seen);
+        let fresh = oracle.states.is_empty() && seen.is_empty();
+        if !fresh && at.is_none_or(|at| at < oracle.acknowledged_state) {
             let kind = if at.is_some() || seen.is_empty() { Kind::Lost } else { Kind::Phantom };
-            let promised = known.states.get(known.promised);
-            return Err(Wrong::new(kind, format!("found: {seen:#?}\npromised: {promised:#?}")));
+            let acknowledged_state = oracle.states.get(oracle.acknowledged_state);
+            return Err(Wrong::new(kind, format!("found: {seen:#?}\npromised: {acknowledged_state:#?}")));
         }
-        *known = Known { states: vec![Arc::new(seen)], trail: known.trail, ..Known::default() };
+        *oracle =
+            Oracle { states: vec![Arc::new(seen)], history_hash: oracle.history_hash, ..Oracle::default() };
         Ok(())
     }
 
-    fn during(&self, before: &Known, after: &Known) -> Known {
-        Known { promised: before.promised, ..after.clone() }
+    fn during(&self, before: &Oracle, after: &Oracle) -> Oracle {
+        Oracle { acknowledged_state: before.acknowledged_state, ..after.clone() }
     }
 
-    fn key(&self, known: &Known) -> u64 {
-        Rng::new(known.trail ^ ((known.promised as u64) << 32) ^ known.states.len() as u64).draw()
+    fn key(&self, oracle: &Oracle) -> u64 {
+        Rng::new(
+            oracle.history_hash ^ ((oracle.acknowledged_state as u64) << 32) ^ oracle.states.len() as u64,
+        )
+        .draw()
     }
 }
 
 #[test]
-fn groups_are_as_promised_after_a_crash_or_a_failure_at_every_call() {
+fn acknowledged_state_survives_a_crash_or_failure_at_every_call() {
     let adapter = Adapter::new();
-    let (tally, finding) = run(&adapter, &FORM, 1, |states| states >= SWEPT);
+    let (tally, finding) = run(&adapter, &FORM, 1, |states| states >= SWEPT_STATES);
     assert!(finding.is_none(), "{}", report(&adapter, &finding.unwrap()));
     println!("{tally:?}");
     assert!(tally.clean(), "{tally:?}");
     for n in [tally.cut, tally.rewritten, tally.double_crashes, tally.written_on, tally.failures] {
-        assert!(n > SWEPT / 200, "{tally:?}");
+        assert!(n > SWEPT_STATES / 200, "{tally:?}");
     }
 }
 
-/// The control: without one of the log's syncs, the sweep finds what is lost.
+/// Negative control: if the disk drops one kind of sync, the sweep finds the data loss.
 #[test]
-fn a_sync_that_is_left_out_is_found() {
+fn the_sweep_detects_a_dropped_sync() {
     for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
         let forgetful = Forgetful(Adapter::new(), forgotten);
         let found = (1..20).find_map(|seed| sweep_seed(&forgetful, &FORM, seed).1);
-        println!("{forgotten:?}: {:?}", found.expect("what is broken goes unnoticed").wrong.kind);
+        println!("{forgotten:?}: {:?}", found.expect("the sweep missed the dropped sync").wrong.kind);
     }
 }

@@ -1,4 +1,4 @@
-//! A disk that hangs stops no task, and one that fails stops every group.
+//! A stalled disk blocks no task, and a failed disk stops every group.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,7 +28,7 @@ fn hanging(options: Options) -> (tempfile::TempDir, Log, Arc<Gate>) {
     (dir, LogOptions::new().wal(options).open_on(disk).unwrap(), gate)
 }
 
-/// On a single thread: one call that waited for the disk there would stop everything for ever.
+/// Runs on a single thread, where any call that blocked on the disk would deadlock.
 #[tokio::test]
 async fn appended_is_readable_and_not_yet_durable() {
     let (_dir, log, gate) = hanging(Options::new());
@@ -52,14 +52,14 @@ async fn appended_is_readable_and_not_yet_durable() {
     });
     let voted_early = tokio::time::timeout(Duration::from_millis(200), &mut saving).await.is_ok();
     let truncated_early = truncated.load(Ordering::Relaxed);
-    // First, because a log cannot be closed while its disk hangs.
+    // Before the assertions, because a log cannot close while its disk is stalled.
     gate.open();
     assert!(!appended_early && !truncated_early && !voted_early, "acknowledged before the sync returned");
     saving.await;
     receive.await.unwrap().unwrap();
 }
 
-/// Ten thousand groups on two threads, all of them waiting for a disk that hangs, most of them for room.
+/// Ten thousand groups on two threads wait for a stalled disk, most of them under backpressure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_groups_wait_without_a_thread() {
     const GROUPS: u64 = 10_000;
@@ -93,13 +93,13 @@ async fn ten_thousand_groups_wait_without_a_thread() {
         tokio::time::timeout(DEADLINE, task).await.unwrap().unwrap();
     }
     let syncs = log.group_log().wal().stats().syncs - syncs;
-    // Each waits for two. How many share one depends on how many tasks the machine runs meanwhile.
+    // Each group waits for two syncs. How many groups share one depends on the scheduler.
     assert!(syncs < GROUPS, "{syncs} syncs for {GROUPS} groups");
 }
 
-/// Entries and votes go on in the other directory, and both are found by the next open.
+/// Entries and votes fail over to the standby, and the next open finds them.
 #[tokio::test]
-async fn a_second_disk_takes_over() {
+async fn writes_fail_over_to_the_standby() {
     let dir = quick_dir();
     let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
     let disk = |dir| Arc::new(RealDisk::open_or_create(dir).unwrap()) as Arc<dyn Disk>;
@@ -123,9 +123,9 @@ async fn a_second_disk_takes_over() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_ends_all_groups() {
+async fn a_failed_sync_poisons_all_groups() {
     let disk = SimDisk::new();
-    // Its marker block would meet the failed sync first on a slow machine.
+    // On a slow machine, the idle marker would otherwise hit the failing sync first.
     let wal = Options::new().idle_marker(Duration::from_secs(3600));
     let log = LogOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let (mut one, mut other) = (log.group::<Nodes>(1).await.unwrap(), log.group::<Nodes>(2).await.unwrap());
@@ -139,7 +139,7 @@ async fn a_failed_sync_ends_all_groups() {
     receive.await.unwrap().unwrap_err();
     disk.plan(FaultPlan::none());
 
-    // Also what only reads, and what was durable before.
+    // Reads fail too, even of data that was already durable.
     let mut reader = other.get_log_reader().await;
     assert!(reader.read_vote().await.is_err());
     assert!(reader.try_get_log_entries(..).await.is_err());

@@ -1,4 +1,5 @@
-//! A log that a released version wrote opens whole: every entry, vote and log id is what it was, and the groups go on.
+//! A log written by a released version opens with every entry, vote and log id intact, and accepts
+//! new writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -32,7 +33,7 @@ impl Codec for Json {
     }
 }
 
-/// What a group contains, in text.
+/// A group's contents as text.
 async fn group<C: RaftTypeConfig, K: Codec>(log: &Log, id: u64) -> String {
     let mut store: GroupStore<C, K> = log.group_with_codec(id).await.unwrap();
     let (state, committed) = (store.get_log_state().await.unwrap(), store.read_committed().await.unwrap());
@@ -57,7 +58,7 @@ async fn see(log: &Log) -> String {
     text + &group::<Nodes, Json>(log, 3).await
 }
 
-/// What an open of this directory finds, with what `verify` says before it.
+/// Opens the directory, and returns the verdict of `verify` and the contents as text.
 async fn open(dir: &Path) -> (Log, String) {
     let verdict = groups::verify(dir).unwrap().verdict();
     let options = LogOptions::new().node_id(1).wal(Options::new().segment_size(32 << 10));
@@ -67,7 +68,7 @@ async fn open(dir: &Path) -> (Log, String) {
 }
 
 #[tokio::test]
-async fn groups_of_released_versions_open_whole_and_go_on() {
+async fn golden_logs_open_intact_and_accept_writes() {
     for name in golden::logs_of("openraft") {
         let dir = golden::copy_of(&name);
         let (log, found) = open(dir.path()).await;
@@ -91,7 +92,8 @@ fn golden_files_never_change() {
     golden::check_that_none_changed();
 }
 
-/// Run by hand, once, when a version of the format is made: `cargo test -p seawall-openraft --test store golden_ -- --ignored`.
+/// Run by hand, once per format version: `cargo test -p seawall-openraft --test store golden_ --
+/// --ignored`.
 #[tokio::test]
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 async fn write_golden_logs() {
@@ -118,8 +120,8 @@ fn members() -> Membership<u64, BasicNode> {
     Membership::new(vec![BTreeSet::from([1, 2]), BTreeSet::from([2])], nodes).unwrap()
 }
 
-/// Groups whose log ids have the leader's node, or the term only; entries of all kinds, truncated and purged; another codec. What a
-/// killed process leaves is what its files contain while it runs.
+/// Writes groups with both kinds of leader id, all kinds of entries, a truncation, a purge, and a
+/// second codec. The files of a killed process are copied from the open log.
 async fn written(closed: bool) -> Files {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));

@@ -1,4 +1,4 @@
-//! What openraft and its users rely on. Each file says what it shows.
+//! Tests of the log store for openraft 0.10.
 
 #[path = "../support/mod.rs"]
 mod support;

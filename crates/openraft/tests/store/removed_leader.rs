@@ -1,4 +1,4 @@
-//! A leader that was removed from its group leads for a moment longer, and must not be asked for another change of the members.
+//! A removed leader keeps leading briefly, and must not be asked for another membership change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +19,11 @@ mod removed;
 use removed::is_removed_leader;
 
 const GROUP: u64 = 1;
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(30));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(30));
 
 async fn start(id: u64, network: &Network) -> Member {
-    // The moment lasts until the test ends, and nobody else is elected, however busy the machine is.
+    // The removed leader never steps down, and no other node is elected, however busy the machine
+    // is.
     let config = Config {
         removed_leader_step_down: StepDownPolicy::Never,
         heartbeat_interval: 200,
@@ -38,15 +39,15 @@ async fn start(id: u64, network: &Network) -> Member {
     member
 }
 
-/// The first of three members, which led them and was removed.
+/// Returns the removed leader of a group of three, and the other two members.
 async fn removed_leader() -> (Member, [Member; 2]) {
     let network = Network::default();
     let leader = start(1, &network).await;
     let others = [start(2, &network).await, start(3, &network).await];
     let members: BTreeMap<u64, _> = [1, 2, 3].map(|id| (id, Default::default())).into();
     leader.initialize(members).await.unwrap();
-    leader.wait(PATIENCE).current_leader(1, "the first leader").await.unwrap();
-    // Afterwards the first members are committed, too.
+    leader.wait(TIMEOUT).current_leader(1, "the first leader").await.unwrap();
+    // This also commits the initial membership.
     write([&leader], "first").await;
     assert!(!is_removed_leader(&leader) && !is_removed_leader(&others[0]));
     leader.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([1])), false).await.unwrap();
@@ -54,13 +55,14 @@ async fn removed_leader() -> (Member, [Member; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_leader_is_told_from_others() {
+async fn a_removed_leader_is_detected() {
     let (leader, others) = removed_leader().await;
     assert!(is_removed_leader(&leader));
     assert!(!others.iter().any(is_removed_leader));
 }
 
-/// The reason why the example leaves the next change to the next leader. When this fails, openraft no longer needs it.
+/// Shows why the example leaves the next change to the next leader. If this test fails, openraft no
+/// longer needs the workaround.
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_leader_panics_when_it_is_asked_to_change_the_members() {

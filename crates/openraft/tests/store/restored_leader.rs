@@ -1,5 +1,6 @@
-//! openraft sends entries to the followers while its own log writes them. A leader that crashes meanwhile lacks what the others have.
-//! Then it must not lead on in the same term, which is what openraft does by default: it would give the same log id to two entries.
+//! openraft replicates entries while the leader's own log is still writing them, so a leader that
+//! crashes may lack entries that its followers have. It must not resume its term, as openraft does
+//! by default: it would give the same log id to two entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};
 
 const GROUP: u64 = 1;
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(30));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(30));
 
 /// A cluster whose leader can crash.
 struct Cluster {
@@ -35,7 +36,7 @@ impl Cluster {
     }
 }
 
-/// Writes through the one that leads, as soon as there is one.
+/// Writes through the leader, as soon as there is one.
 pub(crate) async fn write<const N: usize>(members: [&Member; N], command: &str) -> u64 {
     let begun = Instant::now();
     for member in members.iter().cycle().take_while(|_| begun.elapsed() < Duration::from_secs(60)) {
@@ -45,12 +46,13 @@ pub(crate) async fn write<const N: usize>(members: [&Member; N], command: &str) 
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("nobody leads");
+    panic!("no leader was elected");
 }
 
-/// What each member has applied after its leader crashed before its disk had an entry that the others have.
+/// The entries that each member has applied after the leader crashed with an entry that only its
+/// followers had durably.
 async fn applied_after_a_crash(enable_leader_restore: Option<bool>) -> [Vec<String>; 3] {
-    // A busy machine may stop a leader for a while, and only the crash is to end its term.
+    // Long timeouts: only the crash should end the leader's term, even on a busy machine.
     let config = Config {
         heartbeat_interval: 200,
         election_timeout_min: 3000,
@@ -66,7 +68,7 @@ async fn applied_after_a_crash(enable_leader_restore: Option<bool>) -> [Vec<Stri
     let third = cluster.start(3, Arc::new(SimDisk::new())).await;
     let members: BTreeMap<u64, _> = [1, 2, 3].map(|id| (id, Default::default())).into();
     leader.initialize(members).await.unwrap();
-    leader.wait(PATIENCE).current_leader(1, "the first leader").await.unwrap();
+    leader.wait(TIMEOUT).current_leader(1, "the first leader").await.unwrap();
     let before = write([&leader], "before").await;
 
     gate.close("fdatasync", ".seg");
@@ -74,7 +76,7 @@ async fn applied_after_a_crash(enable_leader_restore: Option<bool>) -> [Vec<Stri
     let written = tokio::spawn(async move { writing.client_write("in both followers".into()).await });
     for (follower, _) in [&second, &third] {
         let has_it = |now: &RaftMetrics<Nodes>| now.last_log_index > Some(before);
-        follower.wait(PATIENCE).metrics(has_it, "the entry").await.unwrap();
+        follower.wait(TIMEOUT).metrics(has_it, "the entry").await.unwrap();
     }
     let left = disk.crash(CrashStyle::LoseAll);
     cluster.network.leave(GROUP, 1);
@@ -85,7 +87,7 @@ async fn applied_after_a_crash(enable_leader_restore: Option<bool>) -> [Vec<Stri
     let all = [first, second, third];
     let last = write(all.each_ref().map(|(member, _)| member), "after").await;
     for (member, _) in &all {
-        member.wait(PATIENCE).applied_index_at_least(Some(last), "everywhere").await.unwrap();
+        member.wait(TIMEOUT).applied_index_at_least(Some(last), "everywhere").await.unwrap();
     }
     gate.open();
     ended.await.unwrap().unwrap();
@@ -104,7 +106,7 @@ async fn members_agree_after_a_leader_crashed_before_its_disk_had_an_entry() {
     assert!(has_the_entry(&first), "{first:#?}");
 }
 
-/// The reason why the guide sets the option. When this fails, openraft no longer needs it.
+/// Shows why the guide sets the option. If this test fails, openraft no longer needs it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_disagree_if_the_leader_restores_itself() {
     let [first, second, _] = applied_after_a_crash(None).await;

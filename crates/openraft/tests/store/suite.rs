@@ -1,4 +1,4 @@
-//! openraft's own suite for log stores passes, whatever happens to the log around its calls.
+//! openraft's storage test suite passes under concurrent load, restarts and power losses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,7 +17,7 @@ fn options(mmap: bool) -> LogOptions {
     LogOptions::new().wal(Options::new().segment_size(256 << 10).mmap(mmap)).purge_in_background(256 << 10)
 }
 
-/// Makes a group for each case, all in one log.
+/// Creates a group for each case, all in one log.
 fn groups<C: RaftTypeConfig>(log: Log) -> impl Fn() -> BoxFuture<GroupStore<C>> + Send + Sync {
     let next = AtomicU64::new(1000);
     move || {
@@ -26,7 +26,7 @@ fn groups<C: RaftTypeConfig>(log: Log) -> impl Fn() -> BoxFuture<GroupStore<C>> 
     }
 }
 
-/// Makes a log for each case, which ends before each call.
+/// Creates a log for each case, which is reopened before each call.
 fn restarts<C: RaftTypeConfig>(
     options: LogOptions,
     end: End,
@@ -37,16 +37,16 @@ fn restarts<C: RaftTypeConfig>(
 
 type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The suite sleeps for most of its time, so two of them run at once.
+/// The suite mostly sleeps, so two run at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn on_fresh_logs_with_and_without_a_mapping() {
+async fn on_fresh_logs_with_and_without_mmap() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let mapped = options(true).open(dirs[0].path()).unwrap();
     let unmapped = options(false).open(dirs[1].path()).unwrap();
     tokio::join!(suite::<Nodes, _, _>(groups(mapped)), suite::<Terms, _, _>(groups(unmapped)));
 }
 
-/// Appends to a group, and purges it, until there is nothing more to disturb.
+/// Appends to a group and purges it, until `ended` is set.
 async fn write(mut store: GroupStore<Nodes>, ended: Arc<AtomicBool>) -> u64 {
     let mut next = 0;
     while !ended.load(Ordering::Relaxed) {
@@ -83,9 +83,9 @@ async fn closed_or_with_the_power_off_before_each_call() {
     tokio::join!(suite::<Nodes, _, _>(closed), suite::<Terms, _, _>(off));
 }
 
-/// The control of the test above: on a disk that loses what it says it has synced, the suite fails.
+/// Negative control for the test above: the suite fails on a disk that loses synced data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_lies_is_found_out() {
+async fn the_suite_detects_a_disk_that_drops_syncs() {
     let lies = FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Lie);
     let restarts = restarts(options(false), End::PowerOff, lies);
     assert!(tokio::spawn(suite::<Terms, _, _>(restarts)).await.is_err());

@@ -1,6 +1,6 @@
-//! Types of two programs, and a state machine in memory for either.
+//! Two type configurations, and an in-memory state machine for either.
 
-// Each test file uses its part.
+// Each binary uses only a part of this module.
 #![allow(dead_code)]
 
 use std::io;
@@ -30,7 +30,8 @@ openraft::declare_raft_types!(
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>
 );
 
-/// A state machine that keeps what it applied. A clone is the same one: it survives its node.
+/// A state machine that records the entries it applied. Clones share their state, so it can outlive
+/// its node.
 pub struct Machine<C: RaftTypeConfig> {
     state: Arc<Mutex<State<C>>>,
 }
@@ -57,7 +58,7 @@ impl<C: RaftTypeConfig> Clone for Machine<C> {
 }
 
 impl<C: RaftTypeConfig> Machine<C> {
-    /// Makes it what one is that has applied the entries up to this one.
+    /// Sets the last applied log id.
     pub fn set_applied(&self, last: LogIdOf<C>) {
         self.state.lock().unwrap().applied = Some(last);
     }

@@ -1,4 +1,4 @@
-//! Nodes of one process that call each other.
+//! An in-process network.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! A log store whose log ends and is opened again before each call. `version` has the calls.
+//! A log store whose log is reopened before each call. `restarted_calls` implements openraft's
+//! traits for it.
 
 use std::sync::Arc;
 
@@ -9,16 +10,16 @@ use tokio::sync::{Mutex, MutexGuard};
 
 const GROUP: u64 = 7;
 
-/// How the log ends.
+/// How the log stops before it is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It is closed.
+    /// An orderly close.
     Closed,
-    /// The power fails: everything is lost that no sync covered.
+    /// A power loss, which drops all unsynced data.
     PowerOff,
 }
 
-/// See the module's documentation. A clone is the same store, and serves as its reader.
+/// The restarting store. A clone shares its state and serves as its reader.
 pub struct Restarted<C: RaftTypeConfig> {
     machine: Arc<Mutex<Machine<C>>>,
 }
@@ -29,14 +30,14 @@ impl<C: RaftTypeConfig> Clone for Restarted<C> {
     }
 }
 
-/// Where the log runs.
+/// The simulated machine that runs the log.
 pub struct Machine<C: RaftTypeConfig> {
     options: LogOptions,
     end: End,
     faults: FaultPlan,
     disk: SimDisk,
     log: Log,
-    /// `None` for a moment, while the log is opened again.
+    /// `None` while the log is being reopened.
     store: Option<GroupStore<C>>,
 }
 
@@ -45,7 +46,7 @@ impl<C: RaftTypeConfig> Machine<C> {
         self.store.as_mut().unwrap()
     }
 
-    /// What no caller may rely on yet becomes durable with the next thing that is.
+    /// Makes unsynced writes durable, by syncing an unrelated record after them.
     pub async fn cover(&mut self) {
         let below = self.log.group_log().clone();
         tokio::task::spawn_blocking(move || below.wal().append(b"something else").unwrap()).await.unwrap();
@@ -62,7 +63,7 @@ impl<C: RaftTypeConfig> Restarted<C> {
         Restarted { machine: Arc::new(Mutex::new(Machine { options, end, faults, disk, log, store })) }
     }
 
-    /// The machine with the log opened again.
+    /// Reopens the log and returns the machine.
     pub async fn restart(&self) -> MutexGuard<'_, Machine<C>> {
         let mut machine = self.machine.lock().await;
         machine.store = None;

@@ -54,7 +54,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for Restarted<C> {
         self.restart().await.store().read_committed().await
     }
 
-    /// The next call comes after the callback: until then nothing is promised.
+    /// Waits for the callback, because nothing is guaranteed to survive the next restart before it.
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> io::Result<()>
     where
         I: IntoIterator<Item = C::Entry> + OptionalSend,

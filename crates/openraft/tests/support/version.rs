@@ -1,4 +1,5 @@
-//! What the tests ask of openraft, as version 0.10 has it. Tests that name only this are the same for each version.
+//! The calls that differ between openraft's versions, for 0.10. Tests that use only these run with
+//! both versions.
 
 use std::future::Future;
 
@@ -17,7 +18,7 @@ use super::{Machine, Nodes};
 pub type Entry = EntryOf<Nodes>;
 pub type Id = LogIdOf<Nodes>;
 pub type Vote = VoteOf<Nodes>;
-/// Tells whether entries became durable.
+/// Resolves when the entries are durable, or with the error.
 pub type Callback = OneshotReceiverOf<Nodes, std::io::Result<()>>;
 
 /// A state machine of `Nodes`.
@@ -25,8 +26,8 @@ pub type StateMachine = Machine<Nodes>;
 
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// How many states after crashes the sweep opens.
-pub const SWEPT: u64 = 8_000;
+/// The number of crash states that the sweep opens.
+pub const SWEPT_STATES: u64 = 8_000;
 
 pub fn id(term: u64, node_id: u64, index: u64) -> Id {
     LogId::new(LeaderId { term, node_id }, index)
@@ -55,13 +56,13 @@ pub async fn read_vote(store: &mut GroupStore<Nodes>) -> Result<Option<Vote>, Fa
     Ok(store.get_log_reader().await.read_vote().await?)
 }
 
-/// Does what `Raft::new` does first.
+/// Loads the initial state, as `Raft::new` does.
 pub async fn start(store: &mut GroupStore<Nodes>, machine: &mut Machine<Nodes>) -> Result<(), Failure> {
     StorageHelper::new(store, machine).with_id(1).get_initial_state().await?;
     Ok(())
 }
 
-/// Runs openraft's own suite on stores that are made so. It panics where one is wrong.
+/// Runs openraft's storage test suite on stores from `make`. Panics on a failure.
 pub async fn suite<C, S, F>(make: impl Fn() -> F + Send + Sync)
 where
     C: RaftTypeConfig<R = String, Term = u64, NodeId = u64, Node = BasicNode>,

@@ -1,4 +1,4 @@
-//! What the service needs of openraft, as version 0.9 has it. The rest of the example is the same for each version.
+//! The parts of the example that are specific to openraft 0.9.
 
 mod early;
 mod machine;
@@ -17,7 +17,7 @@ use crate::link::Network;
 use crate::machine::Write;
 use crate::rpc::{Call, encode};
 
-// The answer to a write is whether it was done.
+// The response to a write is `false` if a swap found another value.
 openraft::declare_raft_types!(pub(crate) Types: D = Write, R = bool);
 
 pub(crate) use openraft::BasicNode;
@@ -29,8 +29,8 @@ pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type Members = StoredMembership<u64, BasicNode>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, BasicNode>;
 pub(crate) type Append = openraft::raft::AppendEntriesRequest<Types>;
-pub(crate) type AskForVote = openraft::raft::VoteRequest<u64>;
-/// Why a write or a change of the members was not carried out.
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<u64>;
+/// The error of a write or a membership change.
 pub(crate) type Refused = RaftError<u64, ClientWriteError<u64, BasicNode>>;
 pub(crate) type StoreError = StorageError<u64>;
 
@@ -38,7 +38,7 @@ pub(crate) type StoreError = StorageError<u64>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lead;
 
-/// Held by each request, and for writing while this node hands its leadership over.
+/// Held by each request, and for writing while this node transfers its leadership.
 static REQUESTS: RwLock<()> = RwLock::const_new(());
 
 pub(crate) fn defaults() -> Config {
@@ -60,21 +60,21 @@ pub(crate) async fn local_commit(raft: &Raft) -> u64 {
     committed.ok().flatten().map_or(0, |id| id.index)
 }
 
-/// Returns whether it was done.
+/// Returns `false` if a swap found another value.
 pub(crate) async fn write(raft: &Raft, write: Write) -> Result<bool, Refused> {
     let _request = REQUESTS.read().await;
     Ok(raft.client_write(write).await?.data)
 }
 
-/// Returns once this node is known to lead, and has applied what was committed before.
+/// Returns once this node has confirmed its leadership and applied all earlier commits.
 pub(crate) async fn confirm_leader(raft: &Raft) -> Fallible<()> {
     let _request = REQUESTS.read().await;
     raft.ensure_linearizable().await?;
     Ok(())
 }
 
-/// Hands openraft another node's call; returns the answer, encoded.
-pub(crate) async fn pass_on(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
+/// Passes another node's RPC to openraft, and returns the encoded response.
+pub(crate) async fn handle_rpc(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
     Ok(match call {
         Call::Append(request) => encode(&raft.append_entries(request).await?)?,
         Call::Vote(request) => encode(&raft.vote(request).await?)?,
@@ -86,15 +86,16 @@ pub(crate) async fn pass_on(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
     })
 }
 
-/// Has this leader hand its leadership over. openraft 0.9 has no call for it, and nobody votes for another as long as he hears of a leader. So
-/// this one keeps silent for that long, and then asks the other to stand.
-pub(crate) async fn hand_over(raft: &Raft, to: u64, network: Network) -> Result<(), Refused> {
+/// Transfers leadership from this node. openraft 0.9 has no call for that, and followers grant no
+/// votes while they hear from a leader. So the leader stops its heartbeats for one lease, and then
+/// asks the target to campaign.
+pub(crate) async fn transfer_leadership(raft: &Raft, to: u64, network: Network) -> Result<(), Refused> {
     let _silence = REQUESTS.write().await;
     raft.runtime_config().heartbeat(false);
     let lease = Duration::from_millis(raft.config().election_timeout_max);
     tokio::time::sleep(lease + lease / 20).await;
     let mut peer = network.peer(to, &BasicNode::default());
-    // Who orders it repeats it until it is done.
+    // The client repeats the request until it succeeds.
     drop(peer.call::<()>(Call::Lead(Lead), lease).await);
     drop(raft.wait(Some(lease)).metrics(|now| now.current_leader == Some(to), "the other leads").await);
     raft.runtime_config().heartbeat(true);

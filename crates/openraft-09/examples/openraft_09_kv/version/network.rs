@@ -13,17 +13,17 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot};
 
-use super::{Append, AskForVote, BasicNode, Types, Vote};
-use crate::link::{Network, NoAnswer, Peer};
+use super::{Append, BasicNode, Types, Vote, VoteRequest};
+use crate::link::{Network, Peer, RpcFailure};
 use crate::rpc::Call;
 
 type Failed<E = Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
-impl<E: Error> From<NoAnswer> for RPCError<u64, BasicNode, E> {
-    fn from(why: NoAnswer) -> Self {
+impl<E: Error> From<RpcFailure> for RPCError<u64, BasicNode, E> {
+    fn from(why: RpcFailure) -> Self {
         match why {
-            NoAnswer::Unreachable(e) => Unreachable::new(&e).into(),
-            NoAnswer::Broken(e) => NetworkError::new(&e).into(),
+            RpcFailure::Unreachable(e) => Unreachable::new(&e).into(),
+            RpcFailure::Broken(e) => NetworkError::new(&e).into(),
         }
     }
 }
@@ -45,11 +45,11 @@ impl RaftNetwork<Types> for Peer {
         Ok(self.call(Call::Append(request), option.soft_ttl()).await?)
     }
 
-    async fn vote(&mut self, request: AskForVote, option: RPCOption) -> Result<VoteResponse<u64>, Failed> {
+    async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse<u64>, Failed> {
         Ok(self.call(Call::Vote(request), option.soft_ttl()).await?)
     }
 
-    /// Sends a snapshot whole.
+    /// Sends a snapshot in one message.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -59,12 +59,12 @@ impl RaftNetwork<Types> for Peer {
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
         let call = Call::Snapshot { vote, meta: snapshot.meta, data: snapshot.snapshot.into_inner() };
         self.call(call, option.soft_ttl()).await.map_err(|why| match why {
-            NoAnswer::Unreachable(e) => Unreachable::new(&e).into(),
-            NoAnswer::Broken(e) => NetworkError::new(&e).into(),
+            RpcFailure::Unreachable(e) => Unreachable::new(&e).into(),
+            RpcFailure::Broken(e) => NetworkError::new(&e).into(),
         })
     }
 
-    /// Would send it in pieces; nobody calls this.
+    /// Chunked transfer, which this example does not use.
     async fn install_snapshot(
         &mut self,
         _: InstallSnapshotRequest<Types>,

@@ -1,4 +1,4 @@
-//! openraft's traits for the log store with a mistake.
+//! openraft's traits for the faulty log store.
 
 use std::fmt::Debug;
 use std::io;
@@ -8,9 +8,9 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 
 use super::{Entry, LogId, Types, Vote};
-use crate::early::Early;
+use crate::early::EarlyAck;
 
-impl RaftLogReader<Types> for Early {
+impl RaftLogReader<Types> for EarlyAck {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -23,14 +23,14 @@ impl RaftLogReader<Types> for Early {
     }
 }
 
-impl RaftLogStorage<Types> for Early {
-    type LogReader = Early;
+impl RaftLogStorage<Types> for EarlyAck {
+    type LogReader = EarlyAck;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         self.written().await?.store.get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> Early {
+    async fn get_log_reader(&mut self) -> EarlyAck {
         self.clone()
     }
 

@@ -1,4 +1,4 @@
-//! What the service needs of openraft, as version 0.10 has it. The rest of the example is the same for each version.
+//! The parts of the example that are specific to openraft 0.10.
 
 mod early;
 mod machine;
@@ -18,12 +18,13 @@ use crate::link::Network;
 use crate::machine::{Machine, Write};
 use crate::rpc::{Call, encode};
 
-// The answer to a write is whether it was done.
+// The response to a write is `false` if a swap found another value.
 openraft::declare_raft_types!(
     pub(crate) Types:
         D = Write,
         R = bool,
-        // One leader in a term, as in the Raft paper. By default openraft lets several nodes lead in the same term, one after the other.
+        // One leader per term, as in the Raft paper. By default openraft allows several successive
+        // leaders in one term.
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
 );
 
@@ -36,15 +37,16 @@ pub(crate) type Vote = VoteOf<Types>;
 pub(crate) type Members = StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = SnapshotMetaOf<Types>;
 pub(crate) type Append = AppendEntriesRequest<Types>;
-pub(crate) type AskForVote = openraft::raft::VoteRequest<Types>;
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 pub(crate) type Lead = TransferLeaderRequest<Types>;
-/// Why a write or a change of the members was not carried out.
+/// The error of a write or a membership change.
 pub(crate) type Refused = RaftError<Types, ClientWriteError<Types>>;
 pub(crate) type StoreError = io::Error;
 
 pub(crate) fn defaults() -> Config {
-    // A leader replicates entries while its own log writes them. If it crashes, the others may have entries that it has not. It must not
-    // go on in the same term then, as the pre-releases of 0.10 do: it would give their log ids to other entries.
+    // A leader replicates entries while its own log is still writing them, so after a crash its
+    // followers may have entries that it lacks. It must not resume its term then, as the
+    // pre-releases of 0.10 do by default: it would reuse those log ids for other entries.
     Config { enable_leader_restore: Some(false), ..Config::default() }
 }
 
@@ -61,19 +63,19 @@ pub(crate) async fn local_commit(raft: &Raft) -> u64 {
     metrics(raft).local_committed.map_or(0, |id| id.index)
 }
 
-/// Returns whether it was done.
+/// Returns `false` if a swap found another value.
 pub(crate) async fn write(raft: &Raft, write: Write) -> Result<bool, Refused> {
     Ok(raft.client_write(write).await?.data)
 }
 
-/// Returns once this node is known to lead, and has applied what was committed before.
+/// Returns once this node has confirmed its leadership and applied all earlier commits.
 pub(crate) async fn confirm_leader(raft: &Raft) -> Fallible<()> {
     raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
     Ok(())
 }
 
-/// Hands openraft another node's call; returns the answer, encoded.
-pub(crate) async fn pass_on(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
+/// Passes another node's RPC to openraft, and returns the encoded response.
+pub(crate) async fn handle_rpc(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
     Ok(match call {
         Call::Append(request) => encode(&raft.append_entries(request).await?)?,
         Call::Vote(request) => encode(&raft.vote(request).await?)?,
@@ -84,7 +86,7 @@ pub(crate) async fn pass_on(raft: &Raft, call: Call) -> Fallible<Vec<u8>> {
     })
 }
 
-/// Has this leader hand its leadership over.
-pub(crate) async fn hand_over(raft: &Raft, to: u64, _: Network) -> Result<(), Refused> {
+/// Transfers leadership from this node.
+pub(crate) async fn transfer_leadership(raft: &Raft, to: u64, _: Network) -> Result<(), Refused> {
     Ok(raft.trigger().transfer_leader(to).await?)
 }

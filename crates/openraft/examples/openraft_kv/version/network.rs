@@ -8,15 +8,15 @@ use openraft::raft::{AppendEntriesResponse, SnapshotResponse, TransferLeaderResp
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
-use super::{Append, AskForVote, BasicNode, Lead, Types, Vote};
-use crate::link::{Network, NoAnswer, Peer};
+use super::{Append, BasicNode, Lead, Types, Vote, VoteRequest};
+use crate::link::{Network, Peer, RpcFailure};
 use crate::rpc::Call;
 
-impl From<NoAnswer> for RPCError<Types> {
-    fn from(why: NoAnswer) -> Self {
+impl From<RpcFailure> for RPCError<Types> {
+    fn from(why: RpcFailure) -> Self {
         match why {
-            NoAnswer::Unreachable(e) => Unreachable::new(&e).into(),
-            NoAnswer::Broken(e) => NetworkError::new(&e).into(),
+            RpcFailure::Unreachable(e) => Unreachable::new(&e).into(),
+            RpcFailure::Broken(e) => NetworkError::new(&e).into(),
         }
     }
 }
@@ -42,7 +42,7 @@ impl RaftNetworkV2<Types> for Peer {
 
     async fn vote(
         &mut self,
-        request: AskForVote,
+        request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         Ok(self.call(Call::Vote(request), option.soft_ttl()).await?)
