@@ -48,4 +48,7 @@ jobs:
         machine: [macos-latest, windows-latest, ubuntu-24.04-arm]
     steps:
       - uses: actions/checkout@v4
+      # The raft crate bundles no protoc for Apple silicon.
+      - if: runner.os == 'macOS'
+        run: brew install protobuf && echo "PROTOC=$PWD/.ci/protoc" >> "$GITHUB_ENV"
       - run: cargo test

@@ -150,7 +150,12 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The payload as JSON, if all of it is one value of MessagePack. Bytes become lists of numbers, and keys strings.
 fn messagepack(payload: &[u8]) -> Option<serde_json::Value> {
-    let mut rest = payload;
+    // The default codec of `seawall-openraft` marks its two other forms with a prefix.
+    let mut rest = match payload {
+        [0xc1, 1, rest @ ..] => rest,
+        [0xc1, 2, json @ ..] => return serde_json::from_slice(json).ok(),
+        _ => payload,
+    };
     let mut json = Vec::new();
     let mut decoder = rmp_serde::Deserializer::new(&mut rest);
     serde_transcode::transcode(&mut decoder, &mut serde_json::Serializer::new(&mut json)).ok()?;

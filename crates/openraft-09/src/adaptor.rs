@@ -5,7 +5,7 @@
 
 use std::fmt::Debug;
 use std::marker::PhantomData;
-use std::ops::RangeBounds;
+use std::ops::{Deref, DerefMut, RangeBounds};
 use std::sync::Arc;
 
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine, RaftStorage, Snapshot};
@@ -28,24 +28,27 @@ type Applied<C> =
 ///
 /// ```
 /// use openraft::storage::{RaftLogStorage, RaftStateMachine, RaftStorage};
-/// use seawall_openraft::{Adaptor, Error, Log, Result};
+/// use seawall_openraft::{Adaptor, Log, Result};
 /// # use std::io::Cursor;
 /// # openraft::declare_raft_types!(pub Types: D = String, R = u64);
 ///
-/// /// What `Raft::new` is given: a log store that the first start copies from the storage, and the storage's state machine.
-/// # #[allow(deprecated)]
+/// /// Returns the log store and the state machine for `Raft::new`.
+/// #[allow(deprecated)]
 /// async fn open(
 ///     storage: impl RaftStorage<Types>,
+///     storage_dir: &std::path::Path,
 ///     log: &Log,
 /// ) -> Result<(impl RaftLogStorage<Types>, impl RaftStateMachine<Types>)> {
 ///     let (mut old_log, state_machine) = Adaptor::new(storage);
-///     let store = match log.copy_group(1, &mut old_log).await {
-///         Err(Error::Exists { .. }) => log.group(1).await?,
-///         copied => copied?,
-///     };
+///     let store = log.migrate_group(1, &mut old_log, storage_dir).await?;
 ///     Ok((store, state_machine))
 /// }
 /// ```
+///
+/// After the migration openraft no longer calls the storage's log methods. Its `read_vote`,
+/// `get_log_state` and `try_get_log_entries` keep returning the state at the time of the migration,
+/// so neither the application nor the state machine may rely on them. Its entries are not purged
+/// either: call `old_log.purge` with their last log id to free their space.
 #[derive(Debug)]
 pub struct Adaptor<C, S> {
     storage: Arc<Mutex<S>>,
@@ -61,6 +64,22 @@ impl<C: RaftTypeConfig, S: RaftStorage<C>> Adaptor<C, S> {
             Adaptor { storage: Arc::clone(&storage), types: PhantomData },
             Adaptor { storage, types: PhantomData },
         )
+    }
+
+    /// Locks the storage for reading. Both halves wait until the guard is dropped.
+    pub async fn storage(&self) -> impl Deref<Target = S> + '_ {
+        self.storage.lock().await
+    }
+
+    /// Locks the storage for writing. Both halves wait until the guard is dropped.
+    pub async fn storage_mut(&self) -> impl DerefMut<Target = S> + '_ {
+        self.storage.lock().await
+    }
+}
+
+impl<C, S> Clone for Adaptor<C, S> {
+    fn clone(&self) -> Self {
+        Adaptor { storage: Arc::clone(&self.storage), types: PhantomData }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use seawall::groups;
@@ -111,6 +112,50 @@ pub enum Error {
     /// A worker thread could not be started, or died.
     #[error("a worker thread is unavailable: {0}")]
     Thread(Arc<io::Error>),
+
+    /// The group was migrated earlier, but this log is not the one that received it, or no longer
+    /// has it. The old store is stale.
+    #[error(
+        "group {group} was already migrated to {target}, and this log does not hold that copy: check that \
+         the log's volume is mounted. The old store is stale, as {} records",
+        record.display()
+    )]
+    AlreadyMigrated {
+        /// The group.
+        group: u64,
+        /// The identity and former path of the log that received the group.
+        target: String,
+        /// The migration record.
+        record: PathBuf,
+    },
+
+    /// The old store has a vote or entries that the migrated group lacks.
+    #[error(
+        "the old store of group {group} was written after the migration, so neither store is complete: \
+         remove this node from the group and add it under a new id"
+    )]
+    SourceChanged {
+        /// The group.
+        group: u64,
+    },
+
+    /// The migration record cannot be read or written.
+    #[error("the migration record {} is not usable: {source}", path.display())]
+    MigrationRecord {
+        /// The record's path.
+        path: PathBuf,
+        /// The cause.
+        source: Arc<io::Error>,
+    },
+
+    /// A state machine's snapshot cannot be saved or restored.
+    #[error("snapshot of group {group}: {why}")]
+    Snapshot {
+        /// The group.
+        group: u64,
+        /// The cause.
+        why: String,
+    },
 }
 
 /// Prints the message, as `seawall::Error` does, so that `unwrap` and `main` show what to do.

@@ -22,8 +22,12 @@ mod error;
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 mod log;
+mod machine;
+mod migrate;
 mod options;
+mod purge_gate;
 mod raw;
+mod snapshots;
 mod store;
 mod threads;
 mod traits;
@@ -33,8 +37,10 @@ pub use adaptor::Adaptor;
 pub use codec::{Codec, MessagePack};
 pub use error::{Error, Result};
 pub use log::Log;
+pub use machine::DurableSnapshots;
 pub use options::LogOptions;
 pub use seawall;
+pub use snapshots::SnapshotBytes;
 pub use store::{GroupReader, GroupStore};
 
 /// The README's code is compiled with the tests.

@@ -51,6 +51,8 @@ pub(crate) const CODEC: Field = Field::ALL[9];
 pub(crate) const PROTOCOL: &str = "openraft/";
 /// The prefix of [`CODEC`] while the group is being copied.
 pub(crate) const UNFINISHED: &str = "openraft copy/";
+/// The prefix of [`CODEC`] in a group that holds another group's snapshot.
+pub(crate) const SNAPSHOT: &str = "openraft snapshot/";
 
 /// An upper bound on a record's size in the log beyond its payload.
 const RECORD: u64 = 64;
@@ -141,6 +143,17 @@ impl RawLog {
             }
         }
         batch.set(self.id(), CODEC, Position::default(), [PROTOCOL, codec].concat().as_bytes())?;
+        self.submit_durably(batch).await
+    }
+
+    /// Atomically and durably sets [`COMMITTED`] and removes the entries before `first`, which must
+    /// have term 0. This replaces one snapshot with the next.
+    pub(crate) async fn commit_snapshot(&self, first: u64, manifest: &[u8]) -> Result<()> {
+        let mut batch = self.log.batch();
+        if let Some(index) = first.checked_sub(1) {
+            batch.purge(self.id(), Position { index, term: 0 })?;
+        }
+        batch.set(self.id(), COMMITTED, Position::default(), manifest)?;
         self.submit_durably(batch).await
     }
 

@@ -8,6 +8,8 @@ use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
+use futures_util::lock::Mutex as AsyncMutex;
+use parking_lot::Mutex;
 use seawall::groups::{Entry, Position};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,10 +18,12 @@ use crate::codec::{Codec, MessagePack};
 use crate::error::{Error, Result};
 use crate::log::{Log, WriterLease};
 use crate::options::StoreOptions;
+use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
+use crate::snapshots::Snapshots;
 use crate::version::{
-    EntryOf, LogIdOf, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, position, position_of_entry,
-    term_of_vote,
+    EntryOf, LogIdOf, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, on_durable, position,
+    position_of_entry, term_of_vote,
 };
 
 impl Log {
@@ -40,6 +44,26 @@ impl Log {
     pub async fn group_with_codec<C: RaftTypeConfig, K: Codec>(&self, id: u64) -> Result<GroupStore<C, K>> {
         Ok(GroupStore::new(self, self.raw(id, K::NAME).await?))
     }
+
+    /// Like [`Log::group`], for code that is not async. It blocks only if it has to create the group
+    /// while the log is under backpressure.
+    ///
+    /// # Errors
+    /// As [`Log::group`].
+    pub fn group_blocking<C: RaftTypeConfig>(&self, id: u64) -> Result<GroupStore<C>> {
+        self.group_blocking_with_codec(id)
+    }
+
+    /// Like [`Log::group_blocking`], with another [`Codec`].
+    ///
+    /// # Errors
+    /// As [`Log::group`].
+    pub fn group_blocking_with_codec<C: RaftTypeConfig, K: Codec>(
+        &self,
+        id: u64,
+    ) -> Result<GroupStore<C, K>> {
+        Ok(GroupStore::new(self, self.raw_blocking(id, K::NAME)?))
+    }
 }
 
 /// One group's `RaftLogStorage`, returned by [`Log::group`].
@@ -56,7 +80,23 @@ impl Log {
 /// stays in use until the last clone is dropped.
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
+    writer: Arc<Writer>,
+}
+
+/// The state that the clones of a [`GroupStore`] share.
+struct Writer {
+    /// Held during each write, because [`RawLog`] expects one at a time.
+    lock: AsyncMutex<()>,
+    /// Set if the log stores the state machine's snapshots.
+    purge_gate: Mutex<Option<Arc<PurgeGate>>>,
+    log: Log,
     _lease: WriterLease,
+}
+
+impl<C: RaftTypeConfig, K: Codec> Clone for GroupStore<C, K> {
+    fn clone(&self) -> Self {
+        GroupStore { reader: self.reader.clone(), writer: Arc::clone(&self.writer) }
+    }
 }
 
 /// One group's `RaftLogReader`. It sees appended entries immediately.
@@ -104,9 +144,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
         move |source| Error::Codec { group, what, source: Arc::new(source) }
     }
 
-    fn encode<T: Serialize>(&self, what: &'static str, at: Position, value: &T) -> Result<Encoded> {
+    fn encode<T: Serialize + DeserializeOwned>(
+        &self,
+        what: &'static str,
+        at: Position,
+        value: &T,
+    ) -> Result<Encoded> {
         let mut bytes = Vec::new();
-        K::encode(value, &mut bytes).map_err(self.failed(what))?;
+        K::encode_verified(value, &mut bytes).map_err(self.failed(what))?;
         Ok(Encoded { at, bytes })
     }
 
@@ -135,7 +180,23 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
 impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     pub(crate) fn new(log: &Log, (raw, lease): (RawLog, WriterLease)) -> Self {
         let reader = GroupReader { raw: Arc::new(raw), options: log.store_options(), types: PhantomData };
-        GroupStore { reader, _lease: lease }
+        let writer = Writer {
+            lock: AsyncMutex::new(()),
+            purge_gate: Mutex::new(None),
+            log: log.clone(),
+            _lease: lease,
+        };
+        GroupStore { reader, writer: Arc::new(writer) }
+    }
+
+    /// Opens the group's snapshot store. From now on a purge waits until a snapshot covers it.
+    #[allow(dead_code)] // Unused if `machine` is not compiled.
+    pub(crate) async fn open_snapshots(&self) -> Result<Snapshots> {
+        let _writing = self.writer.lock.lock().await;
+        let store = self.writer.log.snapshot_store(self.reader.raw.id(), K::NAME).await?;
+        let gate = Arc::new(PurgeGate::default());
+        *self.writer.purge_gate.lock() = Some(Arc::clone(&gate));
+        Ok(Snapshots::new(store, gate))
     }
 
     pub(crate) fn reader(&self) -> GroupReader<C, K> {
@@ -158,6 +219,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
 
     /// Saves a vote durably, unless it is lower than the stored one.
     pub(crate) async fn set_vote(&self, vote: &VoteOf<C>) -> Result<()> {
+        let _writing = self.writer.lock.lock().await;
         if let Some(stored) = self.reader.vote()?.filter(|stored| !follows::<C>(vote, stored)) {
             let (stored, offered) = (stored.to_string(), vote.to_string());
             return Err(Error::VoteFalls { group: self.reader.raw.id(), stored, offered });
@@ -174,6 +236,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             Some(id) => self.encode_log_id(id)?,
             None => Encoded { at: Position::default(), bytes: Vec::new() },
         };
+        let _writing = self.writer.lock.lock().await;
         self.reader.raw.save_committed(&committed, self.reader.options.sync_committed).await
     }
 
@@ -187,18 +250,21 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     pub(crate) async fn add<I>(
         &self,
         entries: I,
-        done: impl FnOnce(io::Result<()>) + Send + 'static,
+        done: impl FnOnce(io::Result<()>) + OptionalSend + 'static,
     ) -> Result<()>
     where
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
     {
         let submitted = match self.new_entries(entries) {
-            Ok(entries) => self.reader.raw.append(&entries).await,
+            Ok(entries) => {
+                let _writing = self.writer.lock.lock().await;
+                self.reader.raw.append(&entries).await
+            }
             Err(e) => Err(e),
         };
         match submitted {
             Ok(Some(ticket)) => {
-                ticket.on_done(move |outcome| done(outcome.map(|_| ()).map_err(|e| Error::from(e).into())));
+                on_durable::<C>(ticket, move |outcome| done(outcome.map_err(|e| Error::from(e).into())));
             }
             Ok(None) => done(Ok(())),
             Err(e) => {
@@ -216,7 +282,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         let mut new = NewEntries::default();
         for entry in entries {
             let entry: &EntryOf<C> = entry.borrow();
-            K::encode(entry, &mut new.bytes).map_err(self.reader.failed("entries"))?;
+            K::encode_verified(entry, &mut new.bytes).map_err(self.reader.failed("entries"))?;
             new.ends.push((position_of_entry::<C>(entry), new.bytes.len()));
         }
         Ok(new)
@@ -242,11 +308,21 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
 
     /// Durably removes the entries from this index on.
     pub(crate) async fn remove_from(&self, index: u64) -> Result<()> {
+        let _writing = self.writer.lock.lock().await;
         self.reader.raw.truncate(index).await
     }
 
     /// Removes the entries up to and including this one.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
+        let (gate, index) = (self.writer.purge_gate.lock().clone(), position::<C>(id).index);
+        if let Some(gate) = gate
+            && !gate.wait(index).await
+        {
+            let why =
+                format!("the entries up to {index} were not purged, because no saved snapshot covers them");
+            return Err(Error::Snapshot { group: self.reader.raw.id(), why });
+        }
+        let _writing = self.writer.lock.lock().await;
         self.reader.raw.purge(&self.encode_log_id(id)?).await
     }
 }

@@ -16,7 +16,7 @@ use crate::version::{EntryOf, LogIdOf, VoteOf};
 pub(crate) type Stored<C, T> = std::result::Result<T, StorageError<<C as RaftTypeConfig>::NodeId>>;
 
 /// Converts this crate's errors to openraft's.
-trait IntoStorageResult<T> {
+pub(crate) trait IntoStorageResult<T> {
     #[allow(clippy::result_large_err)] // it is openraft's
     fn or_failed<C: RaftTypeConfig>(self, subject: ErrorSubject<C::NodeId>, verb: ErrorVerb) -> Stored<C, T>;
 }

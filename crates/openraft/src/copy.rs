@@ -5,7 +5,6 @@
 //!   └── after a crash here, the group is refused until it is recopied ──┘   one durable batch
 //! ```
 
-use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use crate::codec::Codec;
 use crate::error::{Error, Result};
 use crate::log::Log;
 use crate::store::GroupStore;
-use crate::version::{LogIdOf, RaftLogReader as _, RaftLogStorage, RaftTypeConfig, position, read_vote};
+use crate::version::{RaftLogReader as _, RaftLogStorage, RaftTypeConfig, next_index, read_vote};
 
 /// Number of entries read at once.
 const CHUNK: u64 = 256;
@@ -56,7 +55,7 @@ impl Log {
         // A snapshot may have replaced the source's log, with a power loss before the source
         // removed its old entries.
         let is_behind =
-            after::<C>(state.last_log_id.as_ref()) < after::<C>(state.last_purged_log_id.as_ref());
+            next_index::<C>(state.last_log_id.as_ref()) < next_index::<C>(state.last_purged_log_id.as_ref());
         let purged = state.last_purged_log_id;
         let last = if is_behind { purged.clone() } else { state.last_log_id };
         let vote = read_vote::<C, S>(from).await.map_err(|e| failed(id, e))?;
@@ -65,7 +64,7 @@ impl Log {
             store.remove_upto(purged).await?;
         }
         let mut reader = from.get_log_reader().await;
-        let (mut first, end) = (after::<C>(purged.as_ref()), after::<C>(last.as_ref()));
+        let (mut first, end) = (next_index::<C>(purged.as_ref()), next_index::<C>(last.as_ref()));
         while first < end {
             let chunk = first..end.min(first.saturating_add(CHUNK));
             first = chunk.end;
@@ -84,10 +83,6 @@ impl Log {
     }
 }
 
-fn after<C: RaftTypeConfig>(id: Option<&LogIdOf<C>>) -> u64 {
-    id.map_or(0, |id| position::<C>(id).index.saturating_add(1))
-}
-
-fn failed(group: u64, why: impl Into<Box<dyn StdError + Send + Sync>>) -> Error {
+pub(crate) fn failed(group: u64, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::OtherStore { group, why: Arc::new(io::Error::other(why)) }
 }

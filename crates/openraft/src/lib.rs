@@ -13,6 +13,13 @@
 //!        └───────────── IOFlushed, from the flush ──────────┘
 //! ```
 //!
+//! # Features
+//!
+//! | feature | effect |
+//! |---|---|
+//! | `durable-snapshots` | `GroupStore::durable_snapshots`, which stores an in-memory state machine's snapshots in the log. Needs openraft 0.10.0-alpha.37 or newer |
+//! | `single-threaded` | turns on openraft's feature of that name, whose types are not `Send` |
+//!
 //! # The format
 //!
 //! The on-disk format is that of [`seawall::groups`], specified in Seawall's `docs/FORMAT.md`. An
@@ -51,8 +58,14 @@ mod error;
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 mod log;
+#[cfg(feature = "durable-snapshots")]
+mod machine;
+mod migrate;
 mod options;
+mod purge_gate;
 mod raw;
+#[cfg_attr(not(feature = "durable-snapshots"), allow(dead_code, unreachable_pub))]
+mod snapshots;
 mod store;
 mod threads;
 mod traits;
@@ -61,8 +74,12 @@ mod version;
 pub use codec::{Codec, MessagePack};
 pub use error::{Error, Result};
 pub use log::Log;
+#[cfg(feature = "durable-snapshots")]
+pub use machine::DurableSnapshots;
 pub use options::LogOptions;
 pub use seawall;
+#[cfg(feature = "durable-snapshots")]
+pub use snapshots::SnapshotBytes;
 pub use store::{GroupReader, GroupStore};
 
 /// The README's code is compiled with the tests.

@@ -1,9 +1,9 @@
 //! The handle on a log, which admits one writer per group.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use seawall::groups::{self, Group, GroupLog, Position, State, WriteBatch};
@@ -12,7 +12,8 @@ use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
 use crate::options::{LogOptions, StoreOptions};
-use crate::raw::{CODEC, PROTOCOL, RawLog, UNFINISHED};
+use crate::raw::{CODEC, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED};
+use crate::snapshots::{SnapshotStore, snapshot_group};
 use crate::threads::{Threads, on_own_thread};
 
 /// The groups that currently have a store.
@@ -29,6 +30,9 @@ pub struct Log {
     groups: GroupLog,
     threads: Threads,
     leased: Leased,
+    /// The open snapshot stores, by group. A state machine may outlive its `Raft` for a moment, and
+    /// then shares its store with its successor.
+    snapshots: Arc<Mutex<HashMap<u64, Weak<SnapshotStore>>>>,
     stores: StoreOptions,
 }
 
@@ -68,7 +72,7 @@ fn kind_of(group: &Group) -> Result<String> {
 
 impl Log {
     fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Log {
-        Log { groups, threads, leased: Leased::default(), stores }
+        Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores }
     }
 
     /// Opens the log in this directory with the default options, creating it if it is missing. It
@@ -96,7 +100,22 @@ impl Log {
             Some(group) => group,
             None => self.create(self.groups.batch(), id, PROTOCOL, codec).await?,
         };
-        let kind = kind_of(&group)?;
+        Ok((self.checked(group, codec)?, lease))
+    }
+
+    /// Like [`Log::raw`], but blocks under backpressure.
+    pub(crate) fn raw_blocking(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
+        let lease = WriterLease::take(&self.leased, id)?;
+        if self.groups.group(id).is_none() {
+            let batch = self.creation(self.groups.batch(), id, PROTOCOL, codec)?;
+            drop(self.groups.submit_with(batch, Flush::WithNext)?);
+        }
+        Ok((self.checked(self.existing(id)?, codec)?, lease))
+    }
+
+    /// Checks that the group is a usable openraft group with this codec.
+    fn checked(&self, group: Group, codec: &'static str) -> Result<RawLog> {
+        let (id, kind) = (group.id(), kind_of(&group)?);
         if kind.starts_with(UNFINISHED) {
             return Err(Error::HalfCopied { group: id });
         }
@@ -104,7 +123,7 @@ impl Log {
         if stored != codec {
             return Err(Error::OtherCodec { group: id, stored: stored.to_owned(), asked: codec });
         }
-        Ok((self.raw_log(group), lease))
+        Ok(self.raw_log(group))
     }
 
     /// Creates a group that cannot be opened until its copy is finished. Removes the remains of an
@@ -122,11 +141,56 @@ impl Log {
         Ok((self.raw_log(group), lease))
     }
 
-    async fn create(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<Group> {
+    /// Stages the creation of a group.
+    fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
+        // A new group must not inherit the snapshot of an earlier one with the same id.
+        if self.holds_snapshot(snapshot_group(id)) {
+            batch.remove_group(snapshot_group(id))?;
+        }
         let state = State::new().with(CODEC, Position::default(), [kind, codec].concat().as_bytes());
         batch.create_group(id, None, state)?;
+        Ok(batch)
+    }
+
+    async fn create(&self, batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<Group> {
+        let batch = self.creation(batch, id, kind, codec)?;
         drop(self.groups.submit_async_with(batch, Flush::WithNext).await?);
+        self.existing(id)
+    }
+
+    fn existing(&self, id: u64) -> Result<Group> {
         Ok(self.groups.group(id).ok_or(groups::Error::NoSuchGroup { group: id })?)
+    }
+
+    /// Whether the group with this id exists and holds another group's snapshot.
+    fn holds_snapshot(&self, id: u64) -> bool {
+        self.groups
+            .group(id)
+            .is_some_and(|group| kind_of(&group).is_ok_and(|kind| kind.starts_with(SNAPSHOT)))
+    }
+
+    /// The snapshot store of a group, created if it is missing. The caller is the group's writer.
+    pub(crate) async fn snapshot_store(&self, id: u64, codec: &str) -> Result<Arc<SnapshotStore>> {
+        if let Some(open) = self.snapshots.lock().get(&id).and_then(Weak::upgrade) {
+            return Ok(open);
+        }
+        let holder = snapshot_group(id);
+        let group = match self.groups.group(holder) {
+            None => self.create(self.groups.batch(), holder, SNAPSHOT, codec).await?,
+            Some(group) if self.holds_snapshot(holder) => group,
+            Some(_) => {
+                let why =
+                    format!("its snapshots need the group id {holder}, which is taken: use ids below 2^63");
+                return Err(Error::Snapshot { group: id, why });
+            }
+        };
+        let store = Arc::new(SnapshotStore::new(self.raw_log(group), self.groups.wal()));
+        self.snapshots.lock().insert(id, Arc::downgrade(&store));
+        Ok(store)
+    }
+
+    pub(crate) fn threads(&self) -> &Threads {
+        &self.threads
     }
 
     fn raw_log(&self, group: Group) -> RawLog {
@@ -142,13 +206,20 @@ impl Log {
         let _lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
         batch.remove_group(id)?;
+        let snapshots = self.snapshots.lock().remove(&id).and_then(|store| store.upgrade());
+        if let Some(snapshots) = snapshots {
+            snapshots.retire().await;
+        }
+        if self.holds_snapshot(snapshot_group(id)) {
+            batch.remove_group(snapshot_group(id))?;
+        }
         self.threads.durable(self.groups.submit_async(batch).await?).await
     }
 
     /// The ids of all groups, ascending, without those that only hold another group's snapshot.
     #[must_use]
     pub fn groups(&self) -> Vec<u64> {
-        self.groups.groups()
+        self.groups.groups().into_iter().filter(|id| !self.holds_snapshot(*id)).collect()
     }
 
     /// Whether writes are completing. openraft learns of a failed disk from each group's next call,

@@ -7,6 +7,7 @@ use std::io;
 use openraft::entry::RaftEntry as _;
 use openraft::type_config::alias::{CommittedLeaderIdOf, LeaderIdOf, TermOf};
 use openraft::vote::{RaftLeaderId as _, RaftTerm as _, RaftVote, leader_id_std};
+use seawall::Ticket;
 use seawall::groups::Position;
 
 pub(crate) use openraft::storage::RaftLogStorage;
@@ -49,4 +50,34 @@ pub(crate) async fn read_vote<C: RaftTypeConfig, S: RaftLogStorage<C>>(
     store: &mut S,
 ) -> io::Result<Option<VoteOf<C>>> {
     store.get_log_reader().await.read_vote().await
+}
+
+/// Calls `done` when the ticket's batch is durable, on the thread that flushed it.
+#[cfg(not(feature = "single-threaded"))]
+#[allow(clippy::extra_unused_type_parameters)] // The single-threaded variant needs it.
+pub(crate) fn on_durable<C: RaftTypeConfig>(
+    ticket: Ticket,
+    done: impl FnOnce(seawall::Result<()>) + OptionalSend + 'static,
+) {
+    ticket.on_done(move |outcome| done(outcome.map(drop)));
+}
+
+/// Calls `done` when the ticket's batch is durable, from a local task, because it is not `Send`.
+#[cfg(feature = "single-threaded")]
+pub(crate) fn on_durable<C: RaftTypeConfig>(
+    ticket: Ticket,
+    done: impl FnOnce(seawall::Result<()>) + 'static,
+) {
+    let (send, receive) = futures_channel::oneshot::channel();
+    ticket.on_done(move |outcome| drop(send.send(outcome.map(drop))));
+    drop(<C as openraft::type_config::TypeConfigExt>::spawn(async move {
+        if let Ok(outcome) = receive.await {
+            done(outcome);
+        }
+    }));
+}
+
+/// The index after this log id; 0 without one.
+pub(crate) fn next_index<C: RaftTypeConfig>(id: Option<&LogIdOf<C>>) -> u64 {
+    id.map_or(0, |id| id.index.saturating_add(1))
 }

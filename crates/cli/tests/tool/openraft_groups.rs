@@ -88,3 +88,15 @@ fn only_the_group_that_is_hit_is_given_up() {
     assert_eq!(ids, [2, 3]);
     assert_eq!(left["groups"][0]["end"], 5);
 }
+
+#[test]
+fn the_prefixed_forms_of_the_default_codec_are_shown_as_json() {
+    for payload in [&b"\xc1\x01\xa810.0.0.1"[..], b"\xc1\x02\"10.0.0.1\""] {
+        let dir = tempfile::tempdir().unwrap();
+        let wal = seawall::Wal::open(dir.path()).unwrap();
+        wal.append(payload).unwrap();
+        wal.close().unwrap();
+        let record = json(&["dump", dir.path().to_str().unwrap(), "--json", "--messagepack"]);
+        assert_eq!(record["messagepack"], "10.0.0.1");
+    }
+}

@@ -11,15 +11,17 @@ mod service;
 use std::path::Path;
 
 use seawall_openraft::LogOptions;
-use service::{Failure, visit};
+use service::{Failure, Visits, start, visit};
 
 async fn in_memory() -> Result<u64, Failure> {
-    visit(memory::LogStore::default()).await
+    visit(start(memory::LogStore::default(), Visits::default()).await?).await
 }
 
 async fn on_seawall(dir: &Path) -> Result<u64, Failure> {
     let log = LogOptions::new().node_id(1).open_async(dir).await?;
-    let visits = visit(log.group(1).await?).await?;
+    let store = log.group(1).await?;
+    let machine = store.durable_snapshots(Visits::default()).await?;
+    let visits = visit(start(store, machine).await?).await?;
     log.close().await?;
     Ok(visits)
 }

@@ -14,7 +14,7 @@ use openraft::raft::{
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{
     BasicNode, Config, Entry, EntryPayload, LogId, OptionalSend, Raft, RaftNetwork, RaftNetworkFactory,
-    RaftSnapshotBuilder, Snapshot, SnapshotMeta, SnapshotPolicy, StorageError, StoredMembership,
+    RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StoredMembership,
 };
 
 openraft::declare_raft_types!(
@@ -24,14 +24,21 @@ openraft::declare_raft_types!(
 
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Starts the node, counts a visit, and stops the node. Returns the number of visits.
-pub(crate) async fn visit(log_store: impl RaftLogStorage<Types>) -> Result<u64, Failure> {
-    let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Config::default() };
-    let raft = Raft::new(1, Arc::new(config.validate()?), Alone, log_store, Visits::default()).await?;
+/// Starts the node with openraft's default configuration, and waits until it leads.
+pub(crate) async fn start(
+    log_store: impl RaftLogStorage<Types>,
+    machine: impl RaftStateMachine<Types>,
+) -> Result<Raft<Types>, Failure> {
+    let raft = Raft::new(1, Arc::new(Config::default()), Alone, log_store, machine).await?;
     if !raft.is_initialized().await? {
         raft.initialize(BTreeMap::from([(1, BasicNode::default())])).await?;
     }
     raft.wait(None).current_leader(1, "the only voter").await?;
+    Ok(raft)
+}
+
+/// Counts a visit and stops the node. Returns the number of visits.
+pub(crate) async fn visit(raft: Raft<Types>) -> Result<u64, Failure> {
     let visits = raft.client_write("somebody".to_owned()).await?.data;
     raft.shutdown().await?;
     Ok(visits)
@@ -39,7 +46,7 @@ pub(crate) async fn visit(log_store: impl RaftLogStorage<Types>) -> Result<u64, 
 
 /// The state machine. Both its state and its snapshots exist only in memory.
 #[derive(Clone, Default)]
-struct Visits {
+pub(crate) struct Visits {
     count: u64,
     applied: Option<LogId<u64>>,
     members: StoredMembership<u64, BasicNode>,

@@ -139,8 +139,9 @@ async fn copy_ignores_entries_before_the_purge_point() {
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     store.purge(id(2, 1, 50)).await.unwrap();
-    let (mut old, _) =
-        Adaptor::new(Both { log: store, machine: Machine::default(), left: Some(id(1, 1, 9)) });
+    let (mut old, _) = Adaptor::new(Both { log: store, machine: Machine::default(), left: None });
+    old.clone().storage_mut().await.left = Some(id(1, 1, 9));
+    assert_eq!(old.storage().await.left, Some(id(1, 1, 9)));
     let mut copy = log.copy_group::<Nodes, _>(2, &mut old).await.unwrap();
     let state = copy.get_log_state().await.unwrap();
     assert_eq!([state.last_purged_log_id, state.last_log_id], [Some(id(2, 1, 50)); 2]);

@@ -10,5 +10,10 @@ mod applied;
 mod copy;
 #[path = "../../../openraft/tests/store/crashes.rs"]
 mod crashes;
+mod guide;
+#[path = "../../../openraft/tests/store/migrate.rs"]
+mod migrate;
+#[path = "../../../openraft/tests/store/snapshots.rs"]
+mod snapshots;
 #[path = "../../../openraft/tests/store/suite.rs"]
 mod suite;

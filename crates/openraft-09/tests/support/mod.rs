@@ -65,6 +65,15 @@ impl Machine {
         self.state.lock().unwrap().applied = Some(last);
     }
 
+    /// Replaces the record of applied entries.
+    pub fn set_data(&self, data: Vec<String>) {
+        self.state.lock().unwrap().data = data;
+    }
+
+    pub fn data(&self) -> Vec<String> {
+        self.state.lock().unwrap().data.clone()
+    }
+
     pub fn applied(&self) -> Option<Id> {
         self.state.lock().unwrap().applied
     }

@@ -183,3 +183,31 @@ async fn a_member_restarts_on_the_open_log() {
     }
     log.remove_group(1).await.unwrap();
 }
+
+/// With openraft's defaults, the log is purged behind a snapshot after 5,000 writes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_in_memory_state_machine_restarts_after_a_purge() {
+    let (mut disk, network) = (SimDisk::new(), Network::default());
+    let mut before = Vec::new();
+    for first_start in [true, false] {
+        let log = LogOptions::new().open_on(Arc::new(disk.clone())).unwrap();
+        let (store, inner) = (log.group::<Nodes>(1).await.unwrap(), Machine::default());
+        let machine = store.durable_snapshots(inner.clone()).await.unwrap();
+        let raft = openraft::Raft::new(1, Arc::default(), network.of(1), store, machine).await.unwrap();
+        if first_start {
+            raft.initialize(BTreeMap::from([(1, Default::default())])).await.unwrap();
+        }
+        raft.wait(TIMEOUT).state(openraft::ServerState::Leader, "the only voter").await.unwrap();
+        for _ in 0..if first_start { 51 } else { 1 } {
+            let writes = (0..100).map(|n| raft.client_write(n.to_string()));
+            futures_util::future::try_join_all(writes).await.unwrap();
+        }
+        raft.wait(TIMEOUT).metrics(|now| now.purged.is_some(), "purged").await.unwrap();
+        // This makes the purge durable.
+        raft.client_write(String::new()).await.unwrap();
+        assert!(inner.data().starts_with(&before) && inner.data().len() >= 5100);
+        before = inner.data();
+        disk = disk.crash(seawall::io::sim::CrashStyle::LoseAll);
+        raft.shutdown().await.unwrap();
+    }
+}

@@ -304,3 +304,48 @@ fn another_programs_log_is_refused() {
     let refused = LogOptions::new().node_id(1).open(dir.path()).unwrap_err();
     assert!(matches!(refused, Error::Log(seawall::groups::Error::NotGroups { .. })), "{refused}");
 }
+
+#[tokio::test]
+async fn clones_share_one_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(dir.path()).unwrap();
+    let mut store = log.group_blocking::<Nodes>(1).unwrap();
+    let mut clone = store.clone();
+    store.blocking_append(entries(0..2, 1)).await.unwrap();
+    clone.blocking_append(entries(2..3, 1)).await.unwrap();
+    assert_eq!(indexes(&mut store).await, [0, 1, 2]);
+    drop(store);
+    assert!(matches!(log.group_blocking::<Nodes>(1), Err(Error::InUse { group: 1 })));
+    drop(clone);
+    assert_eq!(indexes(&mut log.group_blocking(1).unwrap()).await, [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn an_entry_is_acknowledged_only_if_it_decodes() {
+    #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    #[serde(tag = "kind")]
+    enum Command {
+        Join {
+            at: std::net::SocketAddr,
+        },
+        #[serde(skip_deserializing)]
+        Unreadable,
+    }
+    impl std::fmt::Display for Command {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            write!(f, "{self:?}")
+        }
+    }
+    openraft::declare_raft_types!(Commands: D = Command, R = ());
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Log::open(dir.path()).unwrap().group::<Commands>(1).await.unwrap();
+    let entry = |index, command| EntryOf::<Commands>::new_normal(id(1, 1, index), command);
+    let join = entry(0, Command::Join { at: ([127, 0, 0, 1], 80).into() });
+    store.blocking_append([join.clone()]).await.unwrap();
+    let rejected = store.append([entry(1, Command::Unreadable)], IOFlushed::noop()).await.unwrap_err();
+    assert!(matches!(reason(&rejected), Error::Codec { group: 1, .. }), "{rejected}");
+    drop(store);
+    let mut store = Log::open(dir.path()).unwrap().group::<Commands>(1).await.unwrap();
+    assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap(), [join]);
+}

@@ -12,22 +12,22 @@ use crate::support::Nodes;
 use crate::support::version::{Entry, Id, Vote, append, entry, id, read_vote};
 
 /// A group's entries, vote, and committed, purged and last log ids.
-type Group = (Vec<Entry>, Option<Vote>, Option<Id>, Option<Id>, Option<Id>);
+pub type Group = (Vec<Entry>, Option<Vote>, Option<Id>, Option<Id>, Option<Id>);
 
-async fn read(store: &mut GroupStore<Nodes>) -> Group {
+pub async fn read(store: &mut GroupStore<Nodes>) -> Group {
     let entries = store.get_log_reader().await.try_get_log_entries(..).await.unwrap();
     let (vote, committed) = (read_vote(store).await.unwrap(), store.read_committed().await.unwrap());
     let state = store.get_log_state().await.unwrap();
     (entries, vote, committed, state.last_purged_log_id, state.last_log_id)
 }
 
-fn open(disk: &SimDisk) -> Result<Log, Error> {
+pub fn open(disk: &SimDisk) -> Result<Log, Error> {
     let options = Options::new().segment_size(64 << 10).threads(false).mmap(false);
     LogOptions::new().wal(options).open_on(Arc::new(disk.clone()))
 }
 
 /// The source store, with more entries than a copy reads at once.
-async fn other(log: &Log) -> GroupStore<Nodes> {
+pub async fn other(log: &Log) -> GroupStore<Nodes> {
     let mut store = log.group(1).await.unwrap();
     let entries = (0..700).map(|index| entry(id(1 + index / 300, 5, index), format!("{index}").repeat(20)));
     drop(append(log, &mut store, entries.collect()).await.unwrap());

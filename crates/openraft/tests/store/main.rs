@@ -10,6 +10,8 @@ mod copy;
 mod crashes;
 mod disk;
 mod golden_files;
+mod migrate;
 mod removed_leader;
 mod restored_leader;
+mod snapshots;
 mod suite;

@@ -41,7 +41,7 @@ struct State<C: RaftTypeConfig> {
     membership: StoredMembershipOf<C>,
     /// The entries, as JSON.
     data: Vec<String>,
-    snapshot: Option<(SnapshotMetaOf<C>, Vec<String>)>,
+    snapshot: Option<(SnapshotMetaOf<C>, Vec<u8>)>,
 }
 
 impl<C: RaftTypeConfig> Default for Machine<C> {
@@ -63,6 +63,11 @@ impl<C: RaftTypeConfig> Machine<C> {
         self.state.lock().unwrap().applied = Some(last);
     }
 
+    /// Replaces the record of applied entries.
+    pub fn set_data(&self, data: Vec<String>) {
+        self.state.lock().unwrap().data = data;
+    }
+
     pub fn applied(&self) -> Option<LogIdOf<C>> {
         self.state.lock().unwrap().applied.clone()
     }
@@ -74,7 +79,7 @@ impl<C: RaftTypeConfig> Machine<C> {
 }
 
 impl<C: RaftTypeConfig<R = String>> RaftStateMachine<C> for Machine<C> {
-    type SnapshotData = Vec<String>;
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<C>>, StoredMembershipOf<C>)> {
@@ -104,27 +109,28 @@ impl<C: RaftTypeConfig<R = String>> RaftStateMachine<C> for Machine<C> {
         self.clone()
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<C>, data: Vec<String>) -> io::Result<()> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<C>, data: Vec<u8>) -> io::Result<()> {
         let mut state = self.state.lock().unwrap();
         (state.applied, state.membership) = (meta.last_log_id.clone(), meta.last_membership.clone());
-        state.data.clone_from(&data);
+        state.data = serde_json::from_slice(&data)?;
         state.snapshot = Some((meta.clone(), data));
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<C, Vec<String>>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<C, Vec<u8>>>> {
         let state = self.state.lock().unwrap();
         Ok(state.snapshot.clone().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
 impl<C: RaftTypeConfig<R = String>> RaftSnapshotBuilder<C> for Machine<C> {
-    type SnapshotData = Vec<String>;
+    type SnapshotData = Vec<u8>;
 
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<C, Vec<String>>> {
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<C, Vec<u8>>> {
         let mut state = self.state.lock().unwrap();
         let (last_log_id, last_membership) = (state.applied.clone(), state.membership.clone());
-        let (meta, snapshot) = (SnapshotMeta { last_log_id, last_membership }, state.data.clone());
+        let (meta, snapshot) =
+            (SnapshotMeta { last_log_id, last_membership }, serde_json::to_vec(&state.data)?);
         state.snapshot = Some((meta.clone(), snapshot.clone()));
         Ok(Snapshot { meta, snapshot })
     }

@@ -64,7 +64,7 @@ impl Peer {
 }
 
 impl RaftNetworkV2<Nodes> for Peer {
-    type SnapshotData = Vec<String>;
+    type SnapshotData = Vec<u8>;
 
     async fn append_entries(
         &mut self,
@@ -86,7 +86,7 @@ impl RaftNetworkV2<Nodes> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Nodes>,
-        snapshot: SnapshotOf<Nodes, Vec<String>>,
+        snapshot: SnapshotOf<Nodes, Vec<u8>>,
         _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Nodes>, StreamingError<Nodes>> {

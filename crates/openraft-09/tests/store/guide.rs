@@ -1,0 +1,60 @@
+//! The page "Replace your store" works with openraft's default configuration.
+
+#[path = "../../examples/replace_your_store/service.rs"]
+mod service;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::io::sim::SimDisk;
+use seawall_openraft::LogOptions;
+use service::{Failure, Types, Visits, start, visit};
+
+/// Makes 5,100 writes, after which openraft has purged the log behind a snapshot. Then stops the
+/// node in an orderly way, restarts it, and counts one more visit.
+async fn restart_after_a_purge(durable_snapshots: bool) -> Result<u64, Failure> {
+    let disk = SimDisk::new();
+    let open = async || {
+        let log = LogOptions::new().node_id(1).open_on(Arc::new(disk.clone())).unwrap();
+        let store = log.group::<Types>(1).await.unwrap();
+        let raft = if durable_snapshots {
+            let machine = store.durable_snapshots(Visits::default()).await?;
+            start(store, machine).await?
+        } else {
+            start(store, Visits::default()).await?
+        };
+        Ok::<_, Failure>((log, raft))
+    };
+    let (log, raft) = open().await.unwrap();
+    for _ in 0..5100 {
+        raft.client_write(String::new()).await.unwrap();
+    }
+    raft.wait(Some(Duration::from_secs(60))).metrics(|now| now.purged.is_some(), "purged").await.unwrap();
+    raft.shutdown().await.unwrap();
+    log.close().await.unwrap();
+    visit(open().await?.1).await
+}
+
+#[tokio::test]
+async fn the_service_restarts_after_a_purge() {
+    assert_eq!(restart_after_a_purge(true).await.unwrap(), 5101);
+}
+
+/// Negative control: the reason for `durable_snapshots`.
+#[tokio::test]
+async fn without_durable_snapshots_it_never_starts_again() {
+    let refused = restart_after_a_purge(false).await.unwrap_err();
+    assert!(refused.to_string().contains("Failed to get log entries"), "{refused}");
+}
+
+#[test]
+fn the_page_shows_the_lines_of_the_example() {
+    let example = include_str!("../../examples/replace_your_store/main.rs");
+    let lines: Vec<&str> =
+        example.lines().skip_while(|line| !line.contains("LogOptions::new()")).take(3).collect();
+    assert!(lines[2].contains("durable_snapshots"));
+    for line in lines {
+        let line = line.trim().replace("Visits::default()", "machine");
+        assert!(include_str!("../../guide.md").contains(&line), "{line}");
+    }
+}

@@ -1,0 +1,211 @@
+//! Migrates a group from another log store exactly once.
+//!
+//! **Invariant.** Before the migrated group can accept a write, the old store's directory has a
+//! durable record of the log that received it. A later start therefore never mistakes a missing
+//! log, such as an unmounted volume, for a first start.
+//!
+//! | after a crash | the next start |
+//! |---|---|
+//! | during the copy | copies again |
+//! | between the copy and the record | checks that the old store is not ahead, and writes the record |
+//! | after the record | checks the log's identity and that the old store is unchanged |
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use seawall::io::{Disk as _, RealDisk};
+use serde_json::{Value, json};
+
+use crate::codec::Codec;
+use crate::copy::failed;
+use crate::error::{Error, Result};
+use crate::log::Log;
+use crate::store::GroupStore;
+use crate::version::{RaftLogStorage, RaftTypeConfig, VoteOf, follows, next_index, read_vote, term_of_vote};
+
+const VERSION: u64 = 1;
+
+impl Log {
+    /// Returns the store of a group that used to be in the log store `old`, and is safe to call at
+    /// every start-up.
+    ///
+    /// The first call copies the group as [`Log::copy_group`] does, and then writes the file
+    /// `seawall-migrated-group-<id>` into `old_dir`. That directory must exist, and must be on the
+    /// old store's volume; use the old store's own directory. Later calls read the file and never
+    /// copy again, because the old store is stale by then. `old` itself is not modified.
+    ///
+    /// # Errors
+    /// [`Error::AlreadyMigrated`] if this log does not hold the copy, typically because its volume
+    /// is not mounted; [`Error::SourceChanged`] if the old store was used again;
+    /// [`Error::MigrationRecord`]; the errors of [`Log::copy_group`] and [`Log::group`].
+    pub async fn migrate_group<C, S>(
+        &self,
+        id: u64,
+        old: &mut S,
+        old_dir: impl AsRef<Path>,
+    ) -> Result<GroupStore<C>>
+    where
+        C: RaftTypeConfig,
+        S: RaftLogStorage<C>,
+    {
+        self.migrate_group_with_codec(id, old, old_dir).await
+    }
+
+    /// Like [`Log::migrate_group`], with another [`Codec`].
+    ///
+    /// # Errors
+    /// As [`Log::migrate_group`].
+    pub async fn migrate_group_with_codec<C, K, S>(
+        &self,
+        id: u64,
+        old: &mut S,
+        old_dir: impl AsRef<Path>,
+    ) -> Result<GroupStore<C, K>>
+    where
+        C: RaftTypeConfig,
+        K: Codec,
+        S: RaftLogStorage<C>,
+    {
+        let file = RecordFile::new(old_dir.as_ref(), id);
+        let reading = file.clone();
+        let record = self.threads().run(move || reading.read()).await?.map_err(|e| file.error(e))?;
+        let source = Source::<C>::read(id, old).await?;
+        let wal = self.group_log().wal();
+        let log = wal.uuid().to_string();
+        if let Some(record) = record {
+            if record.log != log || self.group_log().group(id).is_none() {
+                let target = format!("the log {} in {}", record.log, record.path);
+                return Err(Error::AlreadyMigrated { group: id, target, record: file.path });
+            }
+            if source.term() > record.term || source.has_entries_from(record.end) {
+                return Err(Error::SourceChanged { group: id });
+            }
+            return self.group_with_codec(id).await;
+        }
+        let store = match self.copy_group_with_codec(id, old).await {
+            Err(Error::Exists { .. }) => self.adopt(id, old, &source).await?,
+            copied => copied?,
+        };
+        let path = wal.disk().path().display().to_string();
+        let (record, writing) = (Record { log, path, term: source.term(), end: source.end }, file.clone());
+        self.threads().run(move || writing.write(&record)).await?.map_err(|e| file.error(e))?;
+        Ok(store)
+    }
+
+    /// Opens a group that exists although no migration was recorded: after a crash before the
+    /// record was written, or after [`Log::copy_group`] or [`Log::group`].
+    async fn adopt<C, K, S>(&self, id: u64, old: &mut S, source: &Source<C>) -> Result<GroupStore<C, K>>
+    where
+        C: RaftTypeConfig,
+        K: Codec,
+        S: RaftLogStorage<C>,
+    {
+        let store = self.group_with_codec::<C, K>(id).await?;
+        let (vote, end) = (store.reader().vote()?, next_index::<C>(store.ends().await?.1.as_ref()));
+        if vote.is_none() && end == 0 {
+            drop(store);
+            self.remove_group(id).await?;
+            return self.copy_group_with_codec(id, old).await;
+        }
+        let source_is_ahead = match (&vote, &source.vote) {
+            (None, Some(_)) => true,
+            (Some(vote), Some(old)) if vote != old => !follows::<C>(vote, old),
+            _ => source.has_entries_from(end),
+        };
+        if source_is_ahead { Err(Error::SourceChanged { group: id }) } else { Ok(store) }
+    }
+}
+
+/// The position of the old store.
+struct Source<C: RaftTypeConfig> {
+    vote: Option<VoteOf<C>>,
+    /// The index after the last purged entry.
+    start: u64,
+    /// The index after the last entry.
+    end: u64,
+}
+
+impl<C: RaftTypeConfig> Source<C> {
+    async fn read<S: RaftLogStorage<C>>(id: u64, old: &mut S) -> Result<Self> {
+        let vote = read_vote::<C, S>(old).await.map_err(|e| failed(id, e))?;
+        let state = old.get_log_state().await.map_err(|e| failed(id, e))?;
+        let start = next_index::<C>(state.last_purged_log_id.as_ref());
+        Ok(Source { vote, start, end: start.max(next_index::<C>(state.last_log_id.as_ref())) })
+    }
+
+    fn term(&self) -> u64 {
+        self.vote.as_ref().map_or(0, term_of_vote::<C>)
+    }
+
+    /// A purge beyond the end is not a write: a storage that is also the state machine may make one
+    /// when it installs a snapshot.
+    fn has_entries_from(&self, index: u64) -> bool {
+        self.end > self.start.max(index)
+    }
+}
+
+/// The log that received the group, and the old store's position at that time.
+struct Record {
+    log: String,
+    path: String,
+    term: u64,
+    end: u64,
+}
+
+#[derive(Clone)]
+struct RecordFile {
+    dir: PathBuf,
+    path: PathBuf,
+}
+
+impl RecordFile {
+    fn new(dir: &Path, group: u64) -> RecordFile {
+        let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+        RecordFile { dir: dir.to_owned(), path: dir.join(format!("seawall-migrated-group-{group}")) }
+    }
+
+    fn error(&self, source: io::Error) -> Error {
+        Error::MigrationRecord { path: self.path.clone(), source: Arc::new(source) }
+    }
+
+    fn read(&self) -> io::Result<Option<Record>> {
+        // A missing directory says nothing about the record.
+        drop(fs::read_dir(&self.dir)?);
+        let record: Value = match fs::read(&self.path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => serde_json::from_slice(&bytes?)?,
+        };
+        // The process that wrote the record may have been killed before it synced the directory.
+        RealDisk::open(&self.dir)?.sync()?;
+        let missing =
+            |name| io::Error::new(io::ErrorKind::InvalidData, format!("it lacks the field {name:?}"));
+        let number = |name| record.get(name).and_then(Value::as_u64).ok_or_else(|| missing(name));
+        let text =
+            |name| record.get(name).and_then(Value::as_str).map(str::to_owned).ok_or_else(|| missing(name));
+        if number("version")? > VERSION {
+            return Err(io::Error::other(
+                "it was written by a newer version of seawall-openraft: upgrade it",
+            ));
+        }
+        Ok(Some(Record {
+            log: text("log")?,
+            path: text("path")?,
+            term: number("term")?,
+            end: number("end")?,
+        }))
+    }
+
+    fn write(&self, record: &Record) -> io::Result<()> {
+        let Record { log, path, term, end } = record;
+        let record = json!({ "version": VERSION, "log": log, "path": path, "term": term, "end": end });
+        let temporary = self.path.with_extension("tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(format!("{record}\n").as_bytes())?;
+        file.sync_all()?;
+        drop(file);
+        fs::rename(&temporary, &self.path)?;
+        RealDisk::open(&self.dir)?.sync()
+    }
+}
