@@ -1,4 +1,5 @@
-//! A leader that sends old entries from a slow disk still ticks: they are read by a thread of the log.
+//! A leader keeps ticking while it sends old entries from a slow disk, because a background thread
+//! reads them.
 
 use std::collections::HashSet;
 use std::io;
@@ -14,7 +15,7 @@ use seawall::raft::{RaftLog, RaftOptions};
 use seawall_test_support::processes::{Cluster, TICK};
 use tempfile::TempDir;
 
-/// What a read of an old segment takes.
+/// The latency of a read from an old segment.
 const READ: Duration = Duration::from_millis(200);
 
 /// The files whose reads are slow.
@@ -128,7 +129,7 @@ impl ColdDisk {
         RaftOptions::new().node_id(id).wal(options).open_on(disk).unwrap()
     }
 
-    /// From now on, what process 1 has in old segments takes long to read.
+    /// Makes reads from process 1's old segments slow.
     fn slow_down(&self) {
         let mut files: Vec<String> = std::fs::read_dir(self.dir.path().join("1"))
             .unwrap()
@@ -142,7 +143,8 @@ impl ColdDisk {
     }
 }
 
-/// Process 1 leads all groups; 3 lacks all but their first entries, which are in old segments.
+/// Process 1 leads all groups. Process 3 has only their first entries, and the missing ones are in
+/// old segments.
 fn far_behind(groups: u64, entries: u64, size: usize, threads: bool) -> (Cluster, ColdDisk) {
     let disk = ColdDisk::new();
     let mut cluster = Cluster::new(groups, |id| disk.open(id, threads));
@@ -153,7 +155,7 @@ fn far_behind(groups: u64, entries: u64, size: usize, threads: bool) -> (Cluster
         }
         cluster.settle();
     }
-    // Segments end, and get their footers.
+    // Write until several segments are sealed and have their footers.
     let begun = Instant::now();
     let stats = |cluster: &Cluster| cluster.processes[&1].log.wal().stats();
     while stats(&cluster).segments < 6 || stats(&cluster).segments_sealed < 3 {
@@ -170,17 +172,18 @@ fn far_behind(groups: u64, entries: u64, size: usize, threads: bool) -> (Cluster
 }
 
 #[test]
-fn w15_ticks_go_on_while_old_entries_are_read() {
+fn w15_ticks_continue_during_cold_reads() {
     let (mut cluster, disk) = far_behind(300, 8, 1000, true);
     let before = cluster.terms();
     cluster.cut = None;
-    // Elections after ten seconds: a busy machine may need some for a round of all nodes, the reads would need a minute.
+    // Use an election timeout of ten seconds. A busy machine may take a few seconds to tick all
+    // nodes, but blocking reads would take a minute.
     cluster.tick = 10 * TICK;
     let one = &disk.slow;
     cluster.run(|_, time| time > Duration::from_millis(2500) && one.reads.load(Ordering::Relaxed) > 10);
     assert_eq!(cluster.terms(), before, "an election");
     assert!(cluster.leads());
-    // The disk is quick again: everybody gets everything.
+    // Once the disk is fast again, all members catch up.
     one.files.lock().clear();
     let last: Vec<u64> = cluster.processes[&1].nodes.values().map(|n| n.status().commit).collect();
     cluster.run(|cluster, time| {
@@ -190,9 +193,10 @@ fn w15_ticks_go_on_while_old_entries_are_read() {
     assert_eq!(cluster.terms(), before, "an election");
 }
 
-/// The negative control: a log without threads reads at once, and the others elect a leader meanwhile.
+/// Negative control: a log without threads reads synchronously, so the followers elect a new
+/// leader.
 #[test]
-fn reads_that_are_waited_for_start_elections() {
+fn blocking_reads_cause_elections() {
     let (mut cluster, _disk) = far_behind(2, 5, 60_000, false);
     let before = cluster.terms();
     cluster.cut = None;

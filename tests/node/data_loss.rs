@@ -1,5 +1,5 @@
-//! W16: a node that is shown to have lost what it acknowledged neither votes nor campaigns until it has it again, and
-//! no healthy node is ever taken for one.
+//! W16: a node with evidence that it lost acknowledged data neither votes nor campaigns until it
+//! has caught up. A healthy node is never mistaken for such a node.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,14 @@ use seawall_test_support::node::{Group, Member, SMALL, SOON};
 
 const MEMBERS: &[u64] = &[1, 2, 3];
 
-/// Entries 2 to 10 are committed by 1 and 3; 2 lacks them. Then the directory of 3 is emptied, and 3 made again.
-fn emptied() -> Group {
-    emptied_of(1)
+/// Nodes 1 and 3 commit entries 2 to 10, which node 2 lacks. Then node 3 is restarted on an empty
+/// directory.
+fn wiped() -> Group {
+    wiped_with_entry_size(1)
 }
 
-/// The same with entries of so many bytes.
-fn emptied_of(bytes: usize) -> Group {
+/// The same, with entries of `bytes` bytes.
+fn wiped_with_entry_size(bytes: usize) -> Group {
     let mut group = Group::new(MEMBERS);
     group.elect(1);
     group.cut = [2].into();
@@ -28,14 +29,14 @@ fn emptied_of(bytes: usize) -> Group {
     group
 }
 
-/// Lets the leader 1 reach 3, and nothing reach 2.
-fn beat(group: &mut Group) {
+/// Ticks leader 1, with node 2 partitioned off.
+fn heartbeat_round(group: &mut Group) {
     group.cut = [2].into();
     group.node(1).tick().unwrap();
     group.settle();
 }
 
-/// 1 is cut off, and 2 tries to be elected by 3.
+/// Partitions node 1 off, and returns whether node 2 wins an election with node 3's vote.
 fn try_to_elect_2(group: &mut Group) -> bool {
     group.cut = [1].into();
     for _ in 0..60 {
@@ -59,9 +60,9 @@ fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
 }
 
 #[test]
-fn w16_a_node_that_met_proof_of_forgetting_helps_nobody_to_lead() {
-    let mut group = emptied();
-    // The leader fails before it has the answer.
+fn w16_node_with_data_loss_does_not_vote() {
+    let mut group = wiped();
+    // Node 3 gets one heartbeat, and the leader fails before it sees the response.
     let mut m = message(MessageType::MsgHeartbeat, 1, 3, 1);
     m.commit = 10;
     group.node(3).step(m).unwrap_err();
@@ -78,7 +79,7 @@ fn w16_a_node_that_met_proof_of_forgetting_helps_nobody_to_lead() {
     group.node(3).step(asked).unwrap();
     assert!(group.member(3).settle().is_empty());
 
-    // 1 comes back, and has not lost anything. It may have to be elected anew.
+    // Node 1 returns with all its data. It may need to be re-elected.
     group.cut.clear();
     for _ in 0..100 {
         group.tick();
@@ -94,7 +95,7 @@ fn w16_a_node_that_met_proof_of_forgetting_helps_nobody_to_lead() {
         assert_eq!(commands[..9], (2..=10).map(|n| vec![n]).collect::<Vec<_>>(), "node {id}");
     }
     assert_eq!(forgotten(&mut group, 3), None);
-    // It is durable that it ended, and the node takes part again.
+    // The end of the data-loss state is durable, and the node takes part in elections again.
     group.member(3).restart();
     assert_eq!(forgotten(&mut group, 3), None);
     group.settle();
@@ -102,17 +103,17 @@ fn w16_a_node_that_met_proof_of_forgetting_helps_nobody_to_lead() {
     group.elect(3);
 }
 
-/// The negative control: without the proof, the same steps lose committed entries.
+/// Negative control: without the evidence, the same steps lose committed entries.
 #[test]
-fn what_a_node_that_does_not_know_it_has_forgotten_can_do() {
-    let mut group = emptied();
+fn undetected_data_loss_loses_commits() {
+    let mut group = wiped();
     assert_eq!(forgotten(&mut group, 3), None);
     assert!(try_to_elect_2(&mut group), "{}", group.node(2).status());
     assert!(group.node(2).status().last < 10, "committed entries are gone");
 }
 
 #[test]
-fn a_heartbeat_is_an_error_each_time_and_confirms_no_read() {
+fn heartbeats_fail_and_confirm_no_read() {
     let mut three = Member::new(3, MEMBERS, &[]);
     for _ in 0..3 {
         let mut m = message(MessageType::MsgHeartbeat, 1, 3, 4);
@@ -134,9 +135,9 @@ fn a_heartbeat_is_an_error_each_time_and_confirms_no_read() {
     assert!(matches!(now, NodeError::HasForgotten { index: 5, term: 4, .. }), "{now}");
 }
 
-/// A vote that was given before the proof came, and has not left yet.
+/// A vote was granted before the evidence arrived, but has not been sent yet.
 #[test]
-fn votes_that_have_not_left_are_withdrawn() {
+fn unsent_votes_are_withdrawn() {
     for driven in [false, true] {
         let mut three = Member::new(3, MEMBERS, &[]);
         three.gate.shut();
@@ -154,9 +155,9 @@ fn votes_that_have_not_left_are_withdrawn() {
     }
 }
 
-/// Nothing that follows from it is sent before it is durable.
+/// No response is sent until the data-loss state is durable.
 #[test]
-fn w16_is_durable_before_the_next_message_leaves() {
+fn w16_state_is_durable_before_next_message() {
     let mut three = Member::new(3, MEMBERS, &[]);
     three.gate.shut();
     let mut m = message(MessageType::MsgHeartbeat, 1, 3, 4);
@@ -171,9 +172,9 @@ fn w16_is_durable_before_the_next_message_leaves() {
     assert_eq!(three.node().status().forgotten.map(|f| f.index), Some(5));
 }
 
-/// What a node writes besides raft's Readys does not pass it over.
+/// Writes outside a Ready, such as a snapshot or a compaction, also store the data-loss state.
 #[test]
-fn w16_is_stored_with_whatever_is_written_first() {
+fn w16_state_is_stored_by_first_write() {
     let mut three = Member::new(3, MEMBERS, &[]);
     three.node().step(append(5, 1)).unwrap();
     three.settle();
@@ -187,20 +188,21 @@ fn w16_is_stored_with_whatever_is_written_first() {
     assert_eq!(three.node().status().forgotten.map(|f| f.index), Some(9));
 }
 
-/// The leader took 3 for up to date. It brings it back all the same, also while nothing is proposed.
+/// The leader believes that node 3 is up to date. It must still resend the entries, even when
+/// nothing is proposed.
 #[test]
-fn the_same_leader_brings_it_back() {
-    // The last ones do not fit into one message.
+fn same_leader_resends_entries() {
+    // In the last case the entries do not fit in one message.
     for (is_idle, bytes) in [(true, 1), (false, 1), (true, 150 << 10)] {
-        let mut group = emptied_of(bytes);
-        beat(&mut group);
+        let mut group = wiped_with_entry_size(bytes);
+        heartbeat_round(&mut group);
         if !is_idle {
             drop(group.propose(1, b"more"));
         }
         let begun = Instant::now();
         let last = if is_idle { 10 } else { 11 };
         while group.node(3).status().commit < last && begun.elapsed() < SOON {
-            beat(&mut group);
+            heartbeat_round(&mut group);
             // A thread reads old entries for the leader.
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -212,8 +214,8 @@ fn the_same_leader_brings_it_back() {
 }
 
 #[test]
-fn a_snapshot_does_not_end_it_before_its_index() {
-    let mut group = emptied();
+fn older_snapshot_does_not_clear_state() {
+    let mut group = wiped();
     let data = group.member(1).snapshot_data();
     group.node(1).save_snapshot(10, data).unwrap();
     group.node(1).compact(10).unwrap();
@@ -223,16 +225,17 @@ fn a_snapshot_does_not_end_it_before_its_index() {
         drop(group.propose(1, &[n]));
         group.tick();
     }
-    // It acknowledged up to 10 to this leader, and up to 20 to one of before.
+    // Node 3 acknowledged up to 10 to this leader. Pretend that it acknowledged up to 20 to an
+    // earlier one.
     let mut m = message(MessageType::MsgHeartbeat, 1, 3, 1);
     m.commit = 20;
     group.node(3).step(m).unwrap_err();
     group.cut = [2].into();
     for n in 15..=18_u8 {
         drop(group.propose(1, &[n]));
-        beat(&mut group);
+        heartbeat_round(&mut group);
     }
-    beat(&mut group);
+    heartbeat_round(&mut group);
     let status = group.node(3).status();
     assert!(status.first > 10 && status.commit >= 18 && status.commit < 20, "{status}");
     assert_eq!(status.forgotten.map(|f| f.index), Some(20), "{status}");
@@ -240,17 +243,18 @@ fn a_snapshot_does_not_end_it_before_its_index() {
     assert_eq!(forgotten(&mut group, 3).map(|f| f.index), Some(20));
     for n in 19..=21_u8 {
         drop(group.propose(1, &[n]));
-        beat(&mut group);
+        heartbeat_round(&mut group);
     }
-    beat(&mut group);
+    heartbeat_round(&mut group);
     assert_eq!(forgotten(&mut group, 3), None, "{}", group.node(3).status());
 }
 
-/// A leader elected without it has all that was committed; one entry of its term is enough, whatever the index.
+/// A leader elected without this node's vote has all committed entries, so one entry of its term
+/// clears the state, at any index.
 #[test]
-fn an_entry_of_a_later_leader_ends_it() {
-    let mut group = emptied();
-    beat(&mut group);
+fn entry_of_later_leader_clears_state() {
+    let mut group = wiped();
+    heartbeat_round(&mut group);
     let mut m = message(MessageType::MsgHeartbeat, 1, 3, 1);
     m.commit = 1000;
     group.node(3).step(m).unwrap_err();
@@ -267,17 +271,17 @@ fn an_entry_of_a_later_leader_ends_it() {
 }
 
 #[test]
-fn what_proves_that_a_term_was_forgotten() {
-    let proof = |kind, term: u64, index: u64, commit: u64| {
+fn evidence_of_lost_term() {
+    let evidence = |kind, term: u64, index: u64, commit: u64| {
         let mut m = message(kind, 1, 3, term);
         (m.index, m.commit) = (index, commit);
         m
     };
     let cases = [
-        (proof(MessageType::MsgRequestVoteResponse, 6, 0, 0), 6),
-        (proof(MessageType::MsgRequestPreVoteResponse, 7, 0, 0), 6),
-        (proof(MessageType::MsgAppendResponse, 6, 1, 1), 6),
-        (proof(MessageType::MsgHeartbeat, 6, 0, 1), 6),
+        (evidence(MessageType::MsgRequestVoteResponse, 6, 0, 0), 6),
+        (evidence(MessageType::MsgRequestPreVoteResponse, 7, 0, 0), 6),
+        (evidence(MessageType::MsgAppendResponse, 6, 1, 1), 6),
+        (evidence(MessageType::MsgHeartbeat, 6, 0, 1), 6),
     ];
     for (m, told) in cases {
         let kind = m.get_msg_type();
@@ -296,7 +300,7 @@ fn what_proves_that_a_term_was_forgotten() {
         three.settle();
         three.restart();
         assert!(three.node().status().forgotten.is_some(), "{kind:?}");
-        // The next append of a leader says how far it must get.
+        // A leader's next append sets the index that the node must reach.
         three.node().step(append(told, 0)).unwrap();
         three.settle();
         assert_eq!(three.node().status().forgotten.map(|f| f.index), None, "{kind:?}");
@@ -313,9 +317,9 @@ fn append(term: u64, commit: u64) -> Message {
     m
 }
 
-/// What a healthy node may be told at any time.
+/// Messages that a healthy node can receive at any time.
 #[test]
-fn what_proves_nothing() {
+fn normal_messages_are_not_evidence() {
     let mut refused = message(MessageType::MsgRequestVoteResponse, 1, 3, 9);
     refused.reject = true;
     let mut refused_before = message(MessageType::MsgRequestPreVoteResponse, 1, 3, 9);
@@ -366,7 +370,7 @@ fn a_restored_backup_can_be_declared() {
     assert_eq!(forgotten(&mut group, 3), Some(declared));
     assert!(group.node(3).campaign().is_err());
     assert!(!try_to_elect_2(&mut group));
-    // A leader's next append names what it must have. It has that already.
+    // The leader's next append sets the index to reach, which the node already has.
     group.cut.clear();
     for _ in 0..40 {
         group.tick();

@@ -1,13 +1,13 @@
-//! W15: a leader whose log is stuck gives up its leadership, and loses nothing that was acknowledged.
+//! W15: a leader whose log has stalled steps down, and no acknowledged entry is lost.
 
 use raft::eraftpb::{ConfState, HardState, Message, MessageType};
 use seawall::raft::{Node, NodeConfig, NodeError, Role};
 use seawall_test_support::node::{GROUP, Group, Member, SOON, two_learners};
 
 /// Two election timeouts.
-const TWICE: usize = 20;
+const TWO_TIMEOUTS: usize = 20;
 
-/// Ticks the group until somebody else than 1 leads; returns how many ticks that took.
+/// Ticks the group until a node other than 1 leads, and returns the number of ticks.
 fn until_another_leads(group: &mut Group, most: usize) -> Option<usize> {
     (1..=most).find(|_| {
         group.tick();
@@ -16,7 +16,7 @@ fn until_another_leads(group: &mut Group, most: usize) -> Option<usize> {
 }
 
 #[test]
-fn w15_a_leader_whose_disk_hangs_hands_over() {
+fn w15_stalled_leader_transfers_leadership() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let acknowledged: Vec<_> = (0..5_u8).map(|n| group.propose(1, &[n])).collect();
@@ -26,16 +26,16 @@ fn w15_a_leader_whose_disk_hangs_hands_over() {
     group.member(1).gate.shut();
     let open = group.propose(1, b"in flight");
     let ticks =
-        until_another_leads(&mut group, TWICE).unwrap_or_else(|| panic!("{}", group.node(1).status()));
+        until_another_leads(&mut group, TWO_TIMEOUTS).unwrap_or_else(|| panic!("{}", group.node(1).status()));
     assert!(ticks >= 10, "not before an election timeout: {ticks}");
     assert!(!group.node(1).is_leader() && group.node(1).status().stuck);
-    // It was on two disks of three, and its leader could not know.
+    // The in-flight entry reached two of the three disks, so the new leader has it.
     let new = group.leader().unwrap();
     let after = group.propose(new, b"after");
     group.settle();
     assert!(after.wait().is_ok());
 
-    // A minute of ticks: it neither leads nor disturbs the others.
+    // For a minute of ticks, the stalled node neither leads nor disrupts the others.
     for _ in 0..600 {
         group.tick();
         assert_eq!(group.leader(), Some(new));
@@ -48,7 +48,7 @@ fn w15_a_leader_whose_disk_hangs_hands_over() {
     let refused = group.node(1).step(now).unwrap_err();
     assert!(matches!(refused, NodeError::NotNow { .. }), "{refused}");
 
-    // The disk answers: it follows, has everything, and may lead again.
+    // Once the disk recovers, the node catches up and can lead again.
     group.member(1).gate.open();
     for _ in 0..3 {
         group.tick();
@@ -61,9 +61,9 @@ fn w15_a_leader_whose_disk_hangs_hands_over() {
     group.elect(1);
 }
 
-/// The negative control: with the option off it leads for ever, and acknowledges nothing.
+/// Negative control: with `stuck_tick(0)`, the node leads forever and acknowledges nothing.
 #[test]
-fn a_leader_that_is_not_to_give_up_goes_on_leading() {
+fn disabled_step_down_keeps_leader() {
     let mut group = Group::new(&[1, 2, 3]);
     group.member(1).start(NodeConfig::new(1).stuck_tick(0)).unwrap();
     group.elect(1);
@@ -74,9 +74,9 @@ fn a_leader_that_is_not_to_give_up_goes_on_leading() {
     group.member(1).gate.open();
 }
 
-/// The leader goes on sending heartbeats, and each gets an answer that must wait for the disk.
+/// The leader keeps sending heartbeats, and each response has to wait for the stalled disk.
 #[test]
-fn answers_do_not_pile_up_behind_a_disk_that_hangs() {
+fn responses_do_not_pile_up() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.settle();
@@ -94,7 +94,7 @@ fn answers_do_not_pile_up_behind_a_disk_that_hangs() {
 }
 
 #[test]
-fn a_disk_that_is_slow_and_answers_is_not_stuck() {
+fn slow_disk_is_not_a_stall() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     for n in 0..10_u8 {
@@ -107,18 +107,18 @@ fn a_disk_that_is_slow_and_answers_is_not_stuck() {
         group.settle();
     }
     assert_eq!(group.leader(), Some(1));
-    // Nor is one that has nothing to do.
+    // An idle disk is not a stall either.
     for _ in 0..100 {
         group.tick();
     }
     assert_eq!(group.leader(), Some(1));
 }
 
-/// Nobody to hand over to: it steps down, so that nobody waits for it.
+/// With no follower to transfer to, the leader steps down so that clients do not wait on it.
 #[test]
-fn w15_without_an_active_follower_it_steps_down() {
+fn w15_steps_down_without_active_follower() {
     let mut group = Group::new(&[1, 2, 3]);
-    // Otherwise it would step down because it hears from nobody.
+    // Otherwise the quorum check would make it step down.
     group.member(1).start(NodeConfig::new(1).check_quorum(false)).unwrap();
     group.elect(1);
     group.cut = [1].into();
@@ -129,7 +129,7 @@ fn w15_without_an_active_follower_it_steps_down() {
         group.node(1).tick().unwrap();
         group.settle();
         ticks += 1;
-        assert!(ticks <= 2 * TWICE, "{}", group.node(1).status());
+        assert!(ticks <= 2 * TWO_TIMEOUTS, "{}", group.node(1).status());
     }
     assert_eq!(group.node(1).status().role, Role::Follower);
     let refused = group.node(1).propose(b"b".to_vec(), SOON);
@@ -137,15 +137,16 @@ fn w15_without_an_active_follower_it_steps_down() {
     group.member(1).gate.open();
 }
 
-/// A follower of a leader that is gone does not campaign on a log that is stuck.
+/// A follower that has lost its leader does not campaign while its log is stalled.
 #[test]
-fn a_follower_whose_log_is_stuck_does_not_campaign() {
+fn stalled_follower_does_not_campaign() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.member(2).gate.shut();
     drop(group.propose(1, b"a"));
     group.settle();
-    // It counts from the first tick that finds the write unfinished; the leader's heartbeat restarts its timeout then.
+    // The stall is counted from the first tick that sees the pending write. That tick's heartbeat
+    // also resets the election timeout.
     group.tick();
     group.cut = [2].into();
     for _ in 0..100 {
@@ -163,9 +164,9 @@ fn a_follower_whose_log_is_stuck_does_not_campaign() {
     }
 }
 
-/// Also between two configurations, of which each has no other voter.
+/// This includes a joint configuration in which both halves have only this voter.
 #[test]
-fn the_only_voter_stays_the_leader() {
+fn sole_voter_stays_leader() {
     for is_joint in [false, true] {
         let mut one = Member::new(1, &[1], &[]);
         one.node().campaign().unwrap();
@@ -192,9 +193,9 @@ fn stays_the_leader(mut one: Member) {
     assert!(!one.node().status().stuck);
 }
 
-/// A leader that writes nothing itself notices that another group's write does not end.
+/// An idle leader notices that another group's write has stalled.
 #[test]
-fn w15_a_write_of_another_group_counts() {
+fn w15_stalled_write_of_other_group_counts() {
     let one = Member::new(1, &[1], &[]);
     let members = ConfState::from((vec![1, 2], vec![]));
     let storage = one.log().create_group(GROUP + 1, members).unwrap();
@@ -222,12 +223,12 @@ fn w15_a_write_of_another_group_counts() {
     let ticket = one.log().submit(batch).unwrap();
     let mut ticks = 0;
     while other.is_leader() {
-        // Real ticks: the call must last for `Options::slow_sync`.
+        // Tick in real time, because the I/O call must exceed `Options::slow_sync`.
         std::thread::sleep(std::time::Duration::from_millis(100));
         other.tick().unwrap();
         drop(other.drive().unwrap());
         ticks += 1;
-        assert!(ticks <= 2 * TWICE, "{}", other.status());
+        assert!(ticks <= 2 * TWO_TIMEOUTS, "{}", other.status());
     }
     assert!(ticks >= 10);
     one.gate.open();

@@ -1,4 +1,5 @@
-//! A `Node` releases what depends on durability only afterwards, and loses nothing that must be released.
+//! A `Node` holds back output that depends on durability until the write is durable, and then
+//! releases all of it.
 
 use protobuf::Message as _;
 use raft::eraftpb::{
@@ -25,9 +26,10 @@ fn append(term: u64, prev: (u64, u64), entries: &[(u64, u64)], commit: u64) -> M
     m
 }
 
-/// Symptom of the fault: own match and commit run ahead of the disk, or stay 0 forever.
+/// Guards against the leader's own match and commit index running ahead of the disk, or staying 0
+/// forever.
 #[test]
-fn own_match_and_commit_wait_for_the_disk_and_then_come() {
+fn own_match_and_commit_wait_for_sync() {
     let mut one = Member::new(1, &[1], &[]);
     one.gate.shut();
     one.node().campaign().unwrap();
@@ -46,7 +48,7 @@ fn own_match_and_commit_wait_for_the_disk_and_then_come() {
 }
 
 #[test]
-fn a_follower_acknowledges_entries_only_when_they_are_durable() {
+fn append_response_waits_for_sync() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.shut();
     two.node().step(append(1, (0, 0), &[(1, 1), (2, 1)], 0)).unwrap();
@@ -62,7 +64,7 @@ fn a_follower_acknowledges_entries_only_when_they_are_durable() {
 }
 
 #[test]
-fn a_vote_goes_out_only_when_it_is_durable() {
+fn vote_waits_for_sync() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.shut();
     let mut m = Message::default();
@@ -80,16 +82,17 @@ fn a_vote_goes_out_only_when_it_is_durable() {
     assert_eq!((two.node().status().term, two.node().status().vote), (5, Some(3)));
 }
 
-/// The negative control for the three above: what promises nothing does not wait.
+/// Control for the three tests above: messages that promise no durability do not wait.
 #[test]
-fn a_leaders_appends_do_not_wait_for_its_disk() {
+fn leader_appends_do_not_wait_for_sync() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.member(1).gate.shut();
     let _open = group.propose(1, b"a");
     let out = group.node(1).drive().unwrap();
     assert_eq!(kinds(&out.messages), [MessageType::MsgAppend, MessageType::MsgAppend]);
-    // Both followers have it on their disks: a quorum without the leader, whose own disk is stalled.
+    // Both followers have it on their disks: a quorum without the leader, whose own disk is
+    // stalled.
     group.deliver(out.messages);
     group.settle();
     let status = group.node(1).status();
@@ -101,10 +104,11 @@ fn a_leaders_appends_do_not_wait_for_its_disk() {
     assert_eq!(group.commands(1), [b"a"]);
 }
 
-/// A single voter elects itself in the Ready that holds its vote. A learner must not hear from a term that a crash
-/// would take back: the next run would lead the same term with other entries.
+/// A sole voter elects itself in the Ready that holds its vote. A learner must not hear of a term
+/// that a crash could roll back, because the next run would lead the same term with different
+/// entries.
 #[test]
-fn a_single_voter_sends_nothing_in_a_term_that_is_not_durable() {
+fn sole_voter_is_silent_until_term_is_durable() {
     let mut group = Group::with_learners(&[1], &[2]);
     group.member(1).gate.shut();
     group.node(1).campaign().unwrap();
@@ -118,7 +122,7 @@ fn a_single_voter_sends_nothing_in_a_term_that_is_not_durable() {
 }
 
 #[test]
-fn a_write_that_fails_is_never_acknowledged_and_ends_the_node() {
+fn failed_write_fails_node() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.fail();
     two.node().step(append(1, (0, 0), &[(1, 1)], 0)).unwrap();
@@ -142,7 +146,7 @@ fn a_write_that_fails_is_never_acknowledged_and_ends_the_node() {
 }
 
 #[test]
-fn proposals_of_a_node_whose_write_fails_end_with_that_error() {
+fn failed_write_fails_proposals() {
     let mut one = Member::new(1, &[1], &[]);
     one.node().campaign().unwrap();
     one.settle();
@@ -154,25 +158,26 @@ fn proposals_of_a_node_whose_write_fails_end_with_that_error() {
     assert!(matches!(refused, Err(NodeError::Failed { .. })));
 }
 
-/// The faults "HardState spawned and forgotten" and "a persist that nobody awaits": there is nothing to forget.
+/// Guards against writes that never complete because the caller does not wait for them.
 #[test]
-fn a_write_that_nobody_waits_for_takes_its_course() {
+fn unawaited_write_completes() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.node().step(append(1, (0, 0), &[(1, 1)], 0)).unwrap();
     let begun = std::time::Instant::now();
     // On a busy machine the write may be durable before the first call returns.
     let mut messages = two.node().drive().unwrap().messages;
     while messages.is_empty() {
-        assert!(begun.elapsed() < SOON, "nobody flushes");
+        assert!(begun.elapsed() < SOON, "the write was never flushed");
         std::thread::yield_now();
         messages = two.node().drive().unwrap().messages;
     }
     assert_eq!(kinds(&messages), [MessageType::MsgAppendResponse]);
 }
 
-/// "A persist error that is logged and then acknowledged": a caller that only ever drives learns of it, too.
+/// Guards against acknowledging a failed write: a caller that only calls `drive` gets the error
+/// too.
 #[test]
-fn a_write_that_fails_is_found_out_though_nobody_waits_for_it() {
+fn unawaited_write_failure_is_reported() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.fail();
     two.node().step(append(1, (0, 0), &[(1, 1)], 0)).unwrap();
@@ -182,14 +187,14 @@ fn a_write_that_fails_is_found_out_though_nobody_waits_for_it() {
             Ok(out) => assert!(out.is_empty(), "{out:?}"),
             Err(e) => break assert!(matches!(e, NodeError::Failed { .. })),
         }
-        assert!(begun.elapsed() < SOON, "nobody was told");
+        assert!(begun.elapsed() < SOON, "the failure was never reported");
         std::thread::yield_now();
     }
 }
 
-/// Two groups on one log: one meets the error, and the leader of the other, which writes nothing, does not go on leading.
+/// Two groups share a log. When one hits an I/O error, the other's idle leader stops leading too.
 #[test]
-fn w15_a_log_that_is_poisoned_by_one_group_ends_the_nodes_of_all() {
+fn w15_poisoned_log_fails_all_nodes() {
     let mut one = Member::new(1, &[1], &[]);
     let other = one.log().create_group(GROUP + 1, ConfState::from((vec![1], vec![]))).unwrap();
     let mut other = Node::new(NodeConfig::new(1), other).unwrap();
@@ -219,9 +224,9 @@ fn w15_a_log_that_is_poisoned_by_one_group_ends_the_nodes_of_all() {
     assert!(other.propose(b"b".to_vec(), SOON).is_err());
 }
 
-/// "HardState durable without the entries it commits": the log would not open for raft after that.
+/// If a HardState were durable without the entries that it commits, raft could not restart.
 #[test]
-fn entries_and_the_hard_state_that_commits_them_survive_together() {
+fn entries_and_hard_state_are_atomic() {
     for cut in 0..6_u64 {
         let mut two = Member::new(2, &[1, 2, 3], &[]);
         for index in 1..=6 {
@@ -242,9 +247,10 @@ fn entries_and_the_hard_state_that_commits_them_survive_together() {
     }
 }
 
-/// raft panics with "not leader but has new msg after advance" if something happens between Ready and advance.
+/// raft panics with "not leader but has new msg after advance" if something happens between Ready
+/// and advance.
 #[test]
-fn proposals_steps_and_ticks_come_in_while_readys_are_in_flight() {
+fn input_while_readys_are_in_flight() {
     let mut group = Group::new(&[1, 2, 3]);
     group.member(1).start(NodeConfig::new(1).stuck_tick(0)).unwrap();
     group.elect(1);
@@ -272,9 +278,9 @@ fn proposals_steps_and_ticks_come_in_while_readys_are_in_flight() {
     assert!(open.into_iter().all(|p| p.wait().is_ok()));
 }
 
-/// "The LightReady's messages or committed entries dropped".
+/// Guards against dropping the messages or committed entries of a `LightReady`.
 #[test]
-fn what_persisting_brings_about_comes_out_of_the_same_call() {
+fn light_ready_output_is_returned() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     group.member(1).gate.shut();
@@ -323,10 +329,11 @@ fn voters(member: &mut Member) -> Vec<u64> {
     voters
 }
 
-/// For raft, the log begins after a received snapshot, and the configuration is the snapshot's. What is applied below
-/// it meanwhile must not be stored as applied, because its configuration changes were not made.
+/// Once raft receives a snapshot, its log and configuration are the snapshot's. Earlier entries
+/// applied after that must not be stored as applied, because their configuration changes were
+/// skipped.
 #[test]
-fn a_snapshot_that_came_in_and_was_lost_with_the_process_leaves_nothing_behind() {
+fn restart_before_received_snapshot_is_durable() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let mut m = append(1, (0, 0), &[(1, 1), (2, 1), (3, 1)], 3);
     m.mut_entries()[2] = removal(3, 1);
@@ -346,10 +353,10 @@ fn a_snapshot_that_came_in_and_was_lost_with_the_process_leaves_nothing_behind()
     assert_eq!((two.node().status().applied, voters(&mut two)), (3, vec![1, 2]));
 }
 
-/// raft adopts a snapshot's configuration when the message arrives. Earlier changes that the state machine reports
-/// after that must not be applied on top of it.
+/// raft adopts a snapshot's configuration when the message arrives. Earlier changes that the state
+/// machine reports after that must not be applied on top of it.
 #[test]
-fn a_change_from_before_a_snapshot_is_not_made_after_it() {
+fn conf_change_before_snapshot_is_skipped() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let mut m = append(1, (0, 0), &[(1, 1), (2, 1)], 2);
     m.mut_entries()[1] = removal(2, 1);
@@ -366,9 +373,9 @@ fn a_change_from_before_a_snapshot_is_not_made_after_it() {
     assert_eq!(voters(&mut two), [1, 2, 3]);
 }
 
-/// "A Ready holding a snapshot skipped without advance".
+/// Guards against skipping a Ready that holds a snapshot without advancing it.
 #[test]
-fn a_snapshot_is_installed_acknowledged_and_handed_out_once_it_is_durable() {
+fn received_snapshot_waits_for_sync() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.node().step(append(1, (0, 0), &[(1, 1), (2, 1)], 1)).unwrap();
     two.settle();
@@ -402,9 +409,9 @@ fn a_snapshot_is_installed_acknowledged_and_handed_out_once_it_is_durable() {
     assert_eq!(two.node().status().first, 21);
 }
 
-/// "Slow application of entries holding up ticks and heartbeats".
+/// Guards against slow application of entries delaying ticks and heartbeats.
 #[test]
-fn a_state_machine_that_takes_its_time_holds_up_neither_heartbeats_nor_commits() {
+fn slow_apply_blocks_neither_heartbeats_nor_commits() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     for id in 1..=3 {
@@ -428,7 +435,7 @@ fn a_state_machine_that_takes_its_time_holds_up_neither_heartbeats_nor_commits()
 }
 
 #[test]
-fn a_state_machine_far_behind_is_not_buried() {
+fn lagging_state_machine_catches_up() {
     let mut one = Member::new(1, &[1], &[]);
     one.config = NodeConfig::new(1).max_unapplied_size(10_000).max_apply_size(5_000);
     one.restart();
@@ -450,9 +457,10 @@ fn a_state_machine_far_behind_is_not_buried() {
     assert_eq!(one.commands.len(), 100);
 }
 
-/// Whatever raft has to do besides brings one entry, not the next `max_apply_size`.
+/// While the state machine is at its backlog limit, each further Ready hands out one entry, not
+/// another `max_apply_size`.
 #[test]
-fn a_state_machine_that_replays_is_not_buried() {
+fn replay_backlog_is_bounded() {
     let mut one = Member::new(1, &[1], &[]);
     one.node().campaign().unwrap();
     one.settle();
@@ -473,9 +481,9 @@ fn a_state_machine_that_replays_is_not_buried() {
     assert!((10..=60).contains(&handed_out), "{handed_out} entries were handed out");
 }
 
-/// Two groups, one batch, one fsync; and a failing one does not affect the other.
+/// `drive_all` writes the Readys of many groups in one batch.
 #[test]
-fn the_readys_of_many_groups_share_one_write() {
+fn drive_all_commits_many_groups() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     let mut nodes: Vec<Node> = (1..=50)
@@ -500,23 +508,23 @@ fn the_readys_of_many_groups_share_one_write() {
 }
 
 #[test]
-fn a_waker_says_when_a_batch_is_durable() {
+fn waker_fires_when_batch_is_durable() {
     use std::sync::Arc;
     use std::sync::mpsc;
-    struct Bell(mpsc::Sender<()>);
-    impl std::task::Wake for Bell {
+    struct ChannelWaker(mpsc::Sender<()>);
+    impl std::task::Wake for ChannelWaker {
         fn wake(self: Arc<Self>) {
             let _nobody_listens = self.0.send(());
         }
     }
-    let (ring, rung) = mpsc::channel();
+    let (wake_sender, wakes) = mpsc::channel();
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.shut();
-    two.node().set_waker(&Arc::new(Bell(ring)).into());
+    two.node().set_waker(&Arc::new(ChannelWaker(wake_sender)).into());
     two.node().step(append(1, (0, 0), &[(1, 1)], 0)).unwrap();
     assert!(two.node().drive().unwrap().is_empty());
-    assert!(rung.try_recv().is_err());
+    assert!(wakes.try_recv().is_err());
     two.gate.open();
-    rung.recv_timeout(SOON).unwrap();
+    wakes.recv_timeout(SOON).unwrap();
     assert_eq!(kinds(&two.node().drive().unwrap().messages), [MessageType::MsgAppendResponse]);
 }

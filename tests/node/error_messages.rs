@@ -1,5 +1,5 @@
-//! Errors of a `Node` and its proposals as its user encounters them: each says what happened, to which group, node or
-//! index, and what to do next.
+//! Errors of a `Node` and its proposals as its user encounters them: each says what happened, to
+//! which group, node or index, and what to do next.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,33 +11,34 @@ use seawall_test_support::errors::{Met, check, met, met_in, words};
 use seawall_test_support::node::{GROUP, Group, Member, SOON, change};
 
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
-    configurations_that_cannot_work,
-    a_directory_of_somebody_else,
-    a_group_that_is_driven_already,
-    a_state_machine_that_does_not_fit,
-    requests_to_one_who_does_not_lead,
-    proposals_that_are_not_taken,
-    changes_of_the_configuration,
-    messages_that_are_refused,
-    reports_that_are_out_of_order,
+    invalid_configs,
+    wrong_directory,
+    group_already_driven,
+    mismatched_state_machine,
+    not_leader,
+    refused_proposals,
+    refused_conf_changes,
+    refused_messages,
+    out_of_order_reports,
     snapshots_and_compaction,
-    not_at_this_moment,
-    a_node_that_has_forgotten,
-    a_store_that_refuses,
-    a_log_that_something_else_writes_to,
-    a_disk_that_fails,
+    not_now,
+    data_loss,
+    storage_errors,
+    foreign_writer,
+    failing_disk,
 ];
 
 #[test]
-fn each_error_of_a_node_says_what_happened_where_and_what_to_do() {
+fn every_node_error_is_actionable() {
     let all: Vec<Met> = SITUATIONS.iter().flat_map(|situation| situation()).collect();
-    let unreached = [("Raft", "whatever raft 0.7 has a word of its own for is checked before it is asked")];
+    let unreached =
+        [("Raft", "the node checks every condition that raft 0.7 has an error for before calling raft")];
     check(include_str!("../../src/raft/node/error.rs"), "NodeError", &all, &unreached);
 }
 
 #[test]
-fn each_end_of_a_proposal_says_what_became_of_it_and_what_to_do() {
-    let all = proposals_that_do_not_complete();
+fn every_proposal_error_is_actionable() {
+    let all = failed_proposals();
     let unreached = [(
         "Rejected",
         "a change was checked against the configuration when it was proposed, and nothing changes that until it is applied",
@@ -45,12 +46,12 @@ fn each_end_of_a_proposal_says_what_became_of_it_and_what_to_do() {
     check(include_str!("../../src/raft/node/proposal.rs"), "ProposalError", &all, &unreached);
 }
 
-/// The error of a node for this configuration.
+/// Returns the error of starting a node with this configuration.
 fn started(config: NodeConfig) -> NodeError {
     Member::new(1, &[1], &[]).start(config).unwrap_err()
 }
 
-fn configurations_that_cannot_work() -> Vec<Met> {
+fn invalid_configs() -> Vec<Met> {
     let empty = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(empty.path()).unwrap();
     let twice = log.create_group(GROUP, ConfState::from((vec![1, 1], vec![]))).unwrap();
@@ -89,7 +90,7 @@ fn configurations_that_cannot_work() -> Vec<Met> {
     ]
 }
 
-fn a_directory_of_somebody_else() -> Vec<Met> {
+fn wrong_directory() -> Vec<Met> {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().open(dir.path()).unwrap();
     let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
@@ -107,7 +108,7 @@ fn a_directory_of_somebody_else() -> Vec<Met> {
     ]
 }
 
-fn a_group_that_is_driven_already() -> Vec<Met> {
+fn group_already_driven() -> Vec<Met> {
     let mut one = Member::new(1, &[1], &[]);
     let group = one.log().group(GROUP).unwrap();
     let second = Node::new(NodeConfig::new(1), group.clone());
@@ -126,7 +127,8 @@ fn a_group_that_is_driven_already() -> Vec<Met> {
     vec![refused]
 }
 
-/// A group of one member that has applied everything up to this index; its entries contain their index.
+/// A group of one member that has applied everything up to this index; its entries contain their
+/// index.
 fn one_with(last: u64) -> Member {
     let mut one = Member::new(1, &[1], &[]);
     one.node().campaign().unwrap();
@@ -138,7 +140,7 @@ fn one_with(last: u64) -> Member {
     one
 }
 
-fn a_state_machine_that_does_not_fit() -> Vec<Met> {
+fn mismatched_state_machine() -> Vec<Met> {
     let mut one = one_with(5);
     vec![
         met(
@@ -156,7 +158,7 @@ fn a_state_machine_that_does_not_fit() -> Vec<Met> {
     ]
 }
 
-fn requests_to_one_who_does_not_lead() -> Vec<Met> {
+fn not_leader() -> Vec<Met> {
     let mut group = Group::new(&[1, 2, 3]);
     let nobody = group.node(2).propose(b"a".to_vec(), SOON).unwrap_err();
     group.elect(1);
@@ -177,7 +179,7 @@ fn requests_to_one_who_does_not_lead() -> Vec<Met> {
     ]
 }
 
-fn proposals_that_are_not_taken() -> Vec<Met> {
+fn refused_proposals() -> Vec<Met> {
     let mut small = Member::new(1, &[1], &[]);
     small.start(NodeConfig::new(1).max_entry_size(1000).max_unwritten_size(1000)).unwrap();
     small.node().campaign().unwrap();
@@ -215,7 +217,7 @@ fn proposals_that_are_not_taken() -> Vec<Met> {
     ]
 }
 
-fn changes_of_the_configuration() -> Vec<Met> {
+fn refused_conf_changes() -> Vec<Met> {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let mut refused = |change: ConfChangeV2, why: &str| {
@@ -242,7 +244,7 @@ fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     m
 }
 
-fn messages_that_are_refused() -> Vec<Met> {
+fn refused_messages() -> Vec<Met> {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let mut ahead = message(MessageType::MsgHeartbeat, 1, 2, 3);
     ahead.commit = 5;
@@ -275,7 +277,7 @@ fn messages_that_are_refused() -> Vec<Met> {
     ]
 }
 
-fn reports_that_are_out_of_order() -> Vec<Met> {
+fn out_of_order_reports() -> Vec<Met> {
     let mut one = one_with(5);
     let mut said = |index, range: &str| {
         let expected = format!(
@@ -314,7 +316,7 @@ fn snapshots_and_compaction() -> Vec<Met> {
     ]
 }
 
-fn a_node_that_has_forgotten() -> Vec<Met> {
+fn data_loss() -> Vec<Met> {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let told = two.node().step(message(MessageType::MsgRequestVoteResponse, 1, 2, 5)).unwrap_err();
     let mut heartbeat = message(MessageType::MsgHeartbeat, 1, 2, 6);
@@ -341,7 +343,7 @@ fn a_node_that_has_forgotten() -> Vec<Met> {
     ]
 }
 
-fn not_at_this_moment() -> Vec<Met> {
+fn not_now() -> Vec<Met> {
     let mut learner = Member::new(4, &[1, 2, 3], &[4]);
     let mut leader = Member::new(1, &[1], &[]);
     leader.node().campaign().unwrap();
@@ -376,7 +378,7 @@ fn segment(dir: &Path) -> std::path::PathBuf {
     files.filter(|path| path.extension().is_some_and(|e| e == "seg")).min().unwrap()
 }
 
-fn a_store_that_refuses() -> Vec<Met> {
+fn storage_errors() -> Vec<Met> {
     let mut removed = one_with(5);
     removed.log().remove_group(GROUP).unwrap();
     vec![
@@ -384,12 +386,12 @@ fn a_store_that_refuses() -> Vec<Met> {
             removed.node().save_snapshot(5, b"").unwrap_err(),
             "group 7 does not exist in this log, or was removed; create it with `create_group`",
         ),
-        damage_under_an_open_log(),
+        corruption_in_open_log(),
     ]
 }
 
-/// raft reports errors of its storage in its own words; the node returns the store's.
-fn damage_under_an_open_log() -> Met {
+/// Raft wraps storage errors in its own type. The node must return the original error.
+fn corruption_in_open_log() -> Met {
     let mut one = one_with(5);
     let dir = one.log().wal().disk().path().to_owned();
     let path = segment(&dir);
@@ -401,7 +403,8 @@ fn damage_under_an_open_log() -> Met {
     one.drop_node();
     let e = Node::new(NodeConfig::new(1).applied(5, 1), one.log().group(GROUP).unwrap()).unwrap_err();
     let name = path.file_name().unwrap().to_str().unwrap().to_owned();
-    // The data is preceded by the length of the context, and the context, which belongs to the node.
+    // The data is preceded by the length of the context, and the context, which belongs to the
+    // node.
     let offset = at as u64 - 24 - 4;
     let (lsn, end) = (offset - DATA_START, offset - DATA_START + 48);
     let expected = format!(
@@ -412,7 +415,8 @@ fn damage_under_an_open_log() -> Met {
     met_in(&dir, e, expected)
 }
 
-/// A node whose log was poisoned by another write, with a proposal that it then tried to write; and its error.
+/// Returns a node whose log another write poisoned, a proposal made after that, and the expected
+/// message.
 fn poisoned() -> (Member, Proposal, String) {
     let mut one = one_with(2);
     let name = segment(one.log().wal().disk().path()).file_name().unwrap().to_str().unwrap().to_owned();
@@ -429,7 +433,7 @@ fn poisoned() -> (Member, Proposal, String) {
     (one, open, said)
 }
 
-fn a_log_that_something_else_writes_to() -> Vec<Met> {
+fn foreign_writer() -> Vec<Met> {
     let mut one = one_with(2);
     let last = one.node().status().last;
     let mut entry = Entry::default();
@@ -446,30 +450,30 @@ fn a_log_that_something_else_writes_to() -> Vec<Met> {
     vec![met(NodeError::clone(&cause), expected)]
 }
 
-fn a_disk_that_fails() -> Vec<Met> {
+fn failing_disk() -> Vec<Met> {
     let (mut one, _open, said) = poisoned();
     let dir = one.log().wal().disk().path().to_owned();
     vec![met_in(&dir, one.node().tick().unwrap_err(), said)]
 }
 
-fn proposals_that_do_not_complete() -> Vec<Met> {
-    let look = "check the state machine before proposing it again";
-    let mut all = vec![overwritten(), passed_by_a_snapshot(look)];
+fn failed_proposals() -> Vec<Met> {
+    let advice = "check the state machine before proposing it again";
+    let mut all = vec![overwritten(), superseded_by_snapshot(advice)];
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [1].into();
     let open = group.node(1).propose(b"a".to_vec(), Duration::from_millis(5)).unwrap();
     all.push(met(
         open.wait().unwrap_err(),
-        format!("group 7: no outcome within the deadline, but the proposal may still take effect: {look}"),
+        format!("group 7: no outcome within the deadline, but the proposal may still take effect: {advice}"),
     ));
     let open = group.propose(1, b"b");
     group.member(1).stop();
     all.push(met(
         open.wait().unwrap_err(),
-        format!("group 7: the node was dropped, but the proposal may still take effect: {look}"),
+        format!("group 7: the node was dropped, but the proposal may still take effect: {advice}"),
     ));
-    all.push(of_a_node_that_failed(look));
+    all.push(proposal_on_failed_node(advice));
     all
 }
 
@@ -493,20 +497,20 @@ fn overwritten() -> Met {
     met(lost.wait().unwrap_err(), expected)
 }
 
-fn passed_by_a_snapshot(look: &str) -> Met {
+fn superseded_by_snapshot(advice: &str) -> Met {
     let mut group = Group::new(&[1, 2, 3]);
     let open = group.proposal_passed_by_a_snapshot();
     let (index, _) = open.position();
     let expected = format!(
-        "group 7: a snapshot replaced index {index}, so whether the proposal took effect is unknown here: {look}"
+        "group 7: a snapshot replaced index {index}, so whether the proposal took effect is unknown here: {advice}"
     );
     met(open.wait().unwrap_err(), expected)
 }
 
-fn of_a_node_that_failed(look: &str) -> Met {
+fn proposal_on_failed_node(advice: &str) -> Met {
     let (one, open, said) = poisoned();
     let dir = one.log().wal().disk().path().to_owned();
     let expected =
-        format!("the proposal's node failed, but the proposal may still take effect: {look}. {said}");
+        format!("the proposal's node failed, but the proposal may still take effect: {advice}. {said}");
     met_in(&dir, open.wait().unwrap_err(), expected)
 }

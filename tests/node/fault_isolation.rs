@@ -1,5 +1,5 @@
-//! W17: trouble of one group ends at most that group's node, with an error that says what it was. Raft 0.7 panics when its
-//! storage gives it no answer, and a panic would end the process with all its groups.
+//! W17: a fault in one group fails at most that group's node, with an error that gives the cause.
+//! Raft 0.7 panics on storage errors, and a panic would take down all groups in the process.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ fn message(kind: MessageType, term: u64, index: u64) -> Message {
     m
 }
 
-/// A vote for it makes such a node the leader.
+/// Without pre-vote, so that one vote response elects the node.
 fn config() -> NodeConfig {
     NodeConfig::new(1).pre_vote(false)
 }
@@ -54,8 +54,8 @@ fn settle(node: &mut Node) -> NodeResult<()> {
     }
 }
 
-/// A new group of this log whose only voter leads it.
-fn alone(log: &RaftLog, group: u64) -> Node {
+/// Creates a group with a single voter and elects it.
+fn single_voter(log: &RaftLog, group: u64) -> Node {
     let mut node = Node::new(config(), log.create_group(group, members(&[1])).unwrap()).unwrap();
     node.campaign().unwrap();
     settle(&mut node).unwrap();
@@ -88,7 +88,7 @@ fn flip(disk: &SimDisk, what: &[u8]) {
     panic!("{} is in no file", String::from_utf8_lossy(what));
 }
 
-/// The reason for which this call found the node at its end, and for which every other does, too.
+/// Checks that `called` and all further calls fail with the same cause, and returns that cause.
 #[track_caller]
 fn cause<T: std::fmt::Debug>(node: &mut Node, called: NodeResult<T>) -> NodeError {
     let again = [
@@ -108,12 +108,13 @@ fn cause<T: std::fmt::Debug>(node: &mut Node, called: NodeResult<T>) -> NodeErro
 }
 
 #[track_caller]
-fn is_damage(cause: &NodeError, index: u64) {
+fn assert_corruption(cause: &NodeError, index: u64) {
     let NodeError::Storage(Error::Log(seawall::Error::Corruption(c))) = cause else { panic!("{cause}") };
     assert_eq!((c.hit[0].stream, c.hit[0].first, c.hit[0].last), (GROUP, index, index));
 }
 
-/// A closed log of two groups, in whose group 7 one old entry is damaged; that entry's index, and the last one with its term.
+/// Returns a closed log of two groups in which one old entry of group 7 is corrupt, that entry's
+/// index, and the group's applied index and term.
 fn damaged(voters: &[u64]) -> (SimDisk, u64, (u64, u64)) {
     let disk = SimDisk::new();
     let log = open(&disk);
@@ -139,7 +140,7 @@ fn damaged(voters: &[u64]) -> (SimDisk, u64, (u64, u64)) {
     }
     let last = node.storage().applied();
     drop(node);
-    drop(alone(&log, GROUP + 1));
+    drop(single_voter(&log, GROUP + 1));
     log.close().unwrap();
     drop(log);
     let disk = disk.kill();
@@ -147,8 +148,8 @@ fn damaged(voters: &[u64]) -> (SimDisk, u64, (u64, u64)) {
     (disk, index, last)
 }
 
-/// The other group of the log is as it was.
-fn other_goes_on(log: &RaftLog) {
+/// Checks that the log's other group still commits proposals.
+fn assert_other_group_works(log: &RaftLog) {
     let mut other = Node::new(config(), log.group(GROUP + 1).unwrap()).unwrap();
     other.campaign().unwrap();
     settle(&mut other).unwrap();
@@ -157,33 +158,33 @@ fn other_goes_on(log: &RaftLog) {
 }
 
 #[test]
-fn w17_a_damaged_entry_ends_the_node_whose_state_machine_needs_it() {
+fn w17_corrupt_entry_fails_applying_node() {
     let (disk, index, _) = damaged(&[1]);
     let log = open(&disk);
     let mut node = Node::new(config().applied(0, 0), log.group(GROUP).unwrap()).unwrap();
     let driven = settle(&mut node);
-    is_damage(&cause(&mut node, driven), index);
-    other_goes_on(&log);
+    assert_corruption(&cause(&mut node, driven), index);
+    assert_other_group_works(&log);
 }
 
 /// Before an election raft looks for configuration changes that are not applied.
 #[test]
-fn w17_a_damaged_entry_ends_a_node_that_campaigns() {
+fn w17_corrupt_entry_fails_campaigning_node() {
     let (disk, index, _) = damaged(&[1]);
     let log = open(&disk);
     let mut node = Node::new(config().applied(0, 0), log.group(GROUP).unwrap()).unwrap();
     let campaigned = node.campaign();
-    is_damage(&cause(&mut node, campaigned), index);
+    assert_corruption(&cause(&mut node, campaigned), index);
     drop(node);
     let mut node = Node::new(config().applied(0, 0), log.group(GROUP).unwrap()).unwrap();
     let ticked = (0..100).find_map(|_| node.tick().err()).unwrap();
-    is_damage(&cause(&mut node, Err::<(), _>(ticked)), index);
-    other_goes_on(&log);
+    assert_corruption(&cause(&mut node, Err::<(), _>(ticked)), index);
+    assert_other_group_works(&log);
 }
 
-/// Read at once, and by a thread of the log.
+/// Covers both synchronous and background reads.
 #[test]
-fn w17_a_damaged_entry_ends_a_leader_that_must_send_it() {
+fn w17_corrupt_entry_fails_sending_leader() {
     for threads in [false, true] {
         let (disk, index, (applied, of_term)) = damaged(&[1, 2]);
         let wal = Options::new().segment_size(64 << 10).threads(threads);
@@ -206,13 +207,13 @@ fn w17_a_damaged_entry_ends_a_leader_that_must_send_it() {
                 }
             }
         });
-        is_damage(&cause(&mut node, Err::<(), _>(failed)), index);
-        other_goes_on(&log);
+        assert_corruption(&cause(&mut node, Err::<(), _>(failed)), index);
+        assert_other_group_works(&log);
     }
 }
 
 #[test]
-fn w17_a_snapshot_that_is_gone_ends_its_leader_and_the_group_goes_on() {
+fn w17_missing_snapshot_fails_only_the_leader() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [3].into();
@@ -243,12 +244,12 @@ fn w17_a_snapshot_that_is_gone_ends_its_leader_and_the_group_goes_on() {
     assert_eq!(group.commands(3), group.commands(2));
 }
 
-/// Without a snapshot nothing can be compacted, and no room is made.
+/// Without a snapshot, nothing can be compacted and no space can be freed.
 #[test]
-fn a_snapshot_is_saved_on_a_disk_that_has_room_for_nothing_else() {
+fn snapshot_is_saved_on_nearly_full_disk() {
     let disk = SimDisk::new();
     let log = open(&disk);
-    let (mut node, mut other) = (alone(&log, GROUP), alone(&log, GROUP + 1));
+    let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
     (0..40).for_each(|_| put(&mut node, &[7; 3000]));
     disk.set_space(Some(u64::MAX / 2));
     let used = u64::MAX / 2 - disk.free_space().unwrap();
@@ -262,9 +263,9 @@ fn a_snapshot_is_saved_on_a_disk_that_has_room_for_nothing_else() {
 }
 
 #[test]
-fn w17_a_group_that_is_removed_ends_its_node() {
+fn w17_removing_group_fails_its_node() {
     let log = open(&SimDisk::new());
-    let (mut node, mut other) = (alone(&log, GROUP), alone(&log, GROUP + 1));
+    let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
     let proposal = node.propose(b"open".to_vec(), SOON).unwrap();
     log.remove_group(GROUP).unwrap();
     let ticked = node.tick();
@@ -274,13 +275,14 @@ fn w17_a_group_that_is_removed_ends_its_node() {
     put(&mut other, b"on");
     // The id can be used again.
     drop(node);
-    put(&mut alone(&log, GROUP), b"new");
+    put(&mut single_voter(&log, GROUP), b"new");
 }
 
-/// What happens to a group while raft works with it: raft asks for a snapshot, and the program does this meanwhile.
-struct Meanwhile(Mutex<Option<Box<dyn FnOnce() + Send>>>);
+/// A provider that runs a closure when raft asks for a snapshot, to change the group in the middle
+/// of a raft call.
+struct Interfering(Mutex<Option<Box<dyn FnOnce() + Send>>>);
 
-impl SnapshotProvider for Meanwhile {
+impl SnapshotProvider for Interfering {
     fn provide(&self, _: &SnapshotRequest) -> Provided {
         let what = self.0.lock().take();
         what.into_iter().for_each(|what| what());
@@ -288,8 +290,9 @@ impl SnapshotProvider for Meanwhile {
     }
 }
 
-/// The error of a leader to whose group this is done while raft works with it.
-fn meanwhile(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
+/// Applies `what` to a leader's group in the middle of a raft call. Returns the node and the
+/// result.
+fn during_raft_call(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
     let log = open(&SimDisk::new());
     let storage = log.create_group_with(GROUP, members(&[1, 2]), SnapshotPolicy::OnDemand).unwrap();
     let of_provider = log.clone();
@@ -305,7 +308,7 @@ fn meanwhile(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
     node.report_durably_applied(last).unwrap();
     node.compact(last - 5).unwrap();
     settle(&mut node).unwrap();
-    let provider = Meanwhile(Mutex::new(Some(Box::new(move || what(&of_provider)))));
+    let provider = Interfering(Mutex::new(Some(Box::new(move || what(&of_provider)))));
     node.storage().set_snapshot_provider(Arc::new(provider));
     // Node 2 has lost its log, and asks for a snapshot.
     let mut no = message(MessageType::MsgAppendResponse, term, last);
@@ -315,13 +318,13 @@ fn meanwhile(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
 }
 
 #[test]
-fn w17_what_happens_to_a_group_while_raft_works_with_it_ends_at_most_its_node() {
-    let (mut node, stepped) = meanwhile(|log| log.remove_group(GROUP).unwrap());
+fn w17_group_changes_during_raft_call() {
+    let (mut node, stepped) = during_raft_call(|log| log.remove_group(GROUP).unwrap());
     let gone = cause(&mut node, stepped);
     assert!(matches!(gone, NodeError::Storage(Error::NoSuchGroup { group: GROUP })), "{gone}");
 
     // Entries that the node did not write.
-    let (mut node, stepped) = meanwhile(|log| {
+    let (mut node, stepped) = during_raft_call(|log| {
         let mut entry = Entry::default();
         (entry.index, entry.term) = (log.group(GROUP).unwrap().recovered().last_index + 1, 9);
         let mut batch = log.batch();
@@ -331,8 +334,8 @@ fn w17_what_happens_to_a_group_while_raft_works_with_it_ends_at_most_its_node() 
     let cause = cause(&mut node, stepped);
     assert!(matches!(cause, NodeError::WrittenByOthers { last: 21, found: 22, .. }), "{cause}");
 
-    // Anybody may compact what is durably applied.
-    let (mut node, stepped) = meanwhile(|log| {
+    // Compacting durably applied entries from outside the node is allowed.
+    let (mut node, stepped) = during_raft_call(|log| {
         let last = log.group(GROUP).unwrap().recovered().last_index;
         let mut batch = log.batch();
         batch.compact(GROUP, last).unwrap();
@@ -343,11 +346,11 @@ fn w17_what_happens_to_a_group_while_raft_works_with_it_ends_at_most_its_node() 
     put(&mut node, b"on");
 }
 
-/// A state machine that begins anew gets the entries again, and somebody compacts them.
+/// A state machine restarts from scratch, and its entries are compacted before they are replayed.
 #[test]
-fn w17_entries_that_are_compacted_before_they_are_handed_out_are_missed() {
+fn w17_compaction_before_replay_fails_node() {
     let log = open(&SimDisk::new());
-    let mut node = alone(&log, GROUP);
+    let mut node = single_voter(&log, GROUP);
     for n in 0..10 {
         put(&mut node, &[n]);
     }
@@ -364,12 +367,12 @@ fn w17_entries_that_are_compacted_before_they_are_handed_out_are_missed() {
     assert!(matches!(cause, NodeError::Storage(Error::BelowFirst { index: 1, .. })), "{cause}");
 }
 
-/// Raft takes what it starts with for durable, and would acknowledge it at once.
+/// Raft treats its initial log as durable, and would acknowledge it immediately.
 #[test]
-fn a_node_that_is_started_again_on_an_open_log_waits_for_what_the_first_one_wrote() {
+fn restarted_node_waits_for_pending_writes() {
     let wal = Options::new().threads(false);
     let log = options().wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
-    let mut node = alone(&log, GROUP);
+    let mut node = single_voter(&log, GROUP);
     let _open = node.propose(b"x".to_vec(), SOON).unwrap();
     drop(node.drive().unwrap());
     assert_eq!(node.in_flight(), 1);
@@ -378,9 +381,9 @@ fn a_node_that_is_started_again_on_an_open_log_waits_for_what_the_first_one_wrot
     assert_eq!(node.status().durable, node.status().last);
 }
 
-/// Raft panics if it is told that something is applied which the log does not have.
+/// Raft panics if the applied index is beyond its log.
 #[test]
-fn w17_a_report_for_a_snapshot_that_is_not_durable_does_no_harm() {
+fn w17_applied_report_before_snapshot_is_durable() {
     let wal = Options::new().threads(false);
     let log = options().wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     let storage = log.create_group_with(GROUP, members(&[1, 2]), SnapshotPolicy::OnDemand).unwrap();
@@ -402,19 +405,19 @@ fn w17_a_report_for_a_snapshot_that_is_not_durable_does_no_harm() {
     assert_eq!((node.status().applied, node.status().first), (10, 11));
 }
 
-/// The only voter is the only voter also between two configurations.
-fn between_two_configurations(log: &RaftLog) -> Node {
-    let mut node = alone(log, GROUP);
+/// Returns a node in a joint configuration whose halves both have it as their only voter.
+fn in_joint_configuration(log: &RaftLog) -> Node {
+    let mut node = single_voter(log, GROUP);
     let _open = node.propose_conf_change(two_learners(), SOON).unwrap();
     settle(&mut node).unwrap();
     assert_eq!((node.conf_state().voters, node.conf_state().voters_outgoing), (vec![1], vec![1]));
     node
 }
 
-/// Raft would elect it at once, and panics if not everything is durable then.
+/// Raft would elect the node immediately, and panics if its log is not durable by then.
 #[test]
-fn w17_the_only_voter_of_a_joint_configuration_campaigns_when_its_log_is_durable() {
-    let mut node = between_two_configurations(&open(&SimDisk::new()));
+fn w17_sole_joint_voter_campaigns_after_sync() {
+    let mut node = in_joint_configuration(&open(&SimDisk::new()));
     let _open = node.propose(b"x".to_vec(), SOON).unwrap();
     let term = node.status().term;
     node.step(message(MessageType::MsgHeartbeatResponse, term + 1, 0)).unwrap();
@@ -429,15 +432,16 @@ fn w17_the_only_voter_of_a_joint_configuration_campaigns_when_its_log_is_durable
     assert!(node.is_leader());
 }
 
-/// Nobody else is there to confirm that it leads.
+/// No other voter exists to confirm its leadership.
 #[test]
-fn the_only_voter_of_a_joint_configuration_answers_reads() {
-    let mut node = between_two_configurations(&open(&SimDisk::new()));
+fn sole_joint_voter_answers_reads() {
+    let mut node = in_joint_configuration(&open(&SimDisk::new()));
     let asked = node.read_index(SOON).unwrap();
     assert_eq!(node.drive().unwrap().reads, [(asked, node.status().commit)]);
 }
 
-/// Drives all nodes, of groups 1, 2 and so on, until everything is durable and applied; returns those that failed.
+/// Drives all nodes until everything is durable and applied, and returns those that failed.
+/// `nodes[i]` must belong to group `i + 1`.
 fn settle_all(nodes: &mut [Node]) -> Vec<(u64, NodeError)> {
     let mut all_failed = Vec::new();
     loop {
@@ -458,7 +462,7 @@ fn settle_all(nodes: &mut [Node]) -> Vec<(u64, NodeError)> {
 }
 
 #[test]
-fn w17_of_a_thousand_groups_three_are_in_trouble_and_the_others_go_on() {
+fn w17_three_faulty_groups_among_a_thousand() {
     const ENTRY: u64 = 100;
     const SNAPSHOT: u64 = 500;
     const REMOVED: u64 = 900;
@@ -528,7 +532,7 @@ fn w17_of_a_thousand_groups_three_are_in_trouble_and_the_others_go_on() {
         "{causes:?}"
     );
 
-    // Nobody else notices.
+    // The other groups are unaffected.
     nodes.retain(|node| !node.status().failed);
     assert_eq!(nodes.len(), 997);
     for node in &mut nodes {

@@ -26,7 +26,7 @@ fn refused(result: Result<(), NodeError>) -> &'static str {
 }
 
 #[test]
-fn a_message_for_another_node_is_refused() {
+fn message_for_other_node_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let before = two.node().status();
     let wrong = two.node().step(message(MessageType::MsgHeartbeat, 1, 3, 9));
@@ -38,7 +38,7 @@ fn a_message_for_another_node_is_refused() {
 }
 
 #[test]
-fn a_message_from_nobody_or_from_itself_is_refused() {
+fn sender_zero_or_self_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     for from in [0, 2] {
         refused(two.node().step(message(MessageType::MsgHeartbeat, from, 2, 9)));
@@ -46,7 +46,7 @@ fn a_message_from_nobody_or_from_itself_is_refused() {
 }
 
 #[test]
-fn an_answer_of_a_stranger_is_refused() {
+fn response_from_unknown_peer_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let wrong = two.node().step(message(MessageType::MsgAppendResponse, 4, 2, 1));
     assert!(matches!(wrong, Err(NodeError::UnknownPeer { peer: 4, .. })));
@@ -55,7 +55,7 @@ fn an_answer_of_a_stranger_is_refused() {
 }
 
 #[test]
-fn messages_for_use_inside_a_node_are_refused() {
+fn local_message_types_are_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     for kind in [
         MessageType::MsgHup,
@@ -70,23 +70,24 @@ fn messages_for_use_inside_a_node_are_refused() {
     }
 }
 
-/// raft takes a message without a term for one of its own, and would fall back to term 0.
+/// Raft treats a message without a term as local, and would fall back to term 0.
 #[test]
-fn a_message_without_a_term_is_refused() {
+fn message_without_term_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     refused(two.node().step(message(MessageType::MsgAppend, 1, 2, 0)));
 }
 
-/// raft panics ("to_commit is out of range"): the directory was exchanged for an older one.
+/// Raft would panic ("to_commit is out of range"). This happens if the directory was replaced by an
+/// older copy.
 #[test]
-fn a_heartbeat_beyond_the_log_says_that_acknowledged_entries_are_gone() {
+fn heartbeat_beyond_log_reports_lost_entries() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let mut m = message(MessageType::MsgHeartbeat, 1, 2, 3);
     m.commit = 5;
     let lost = two.node().step(m);
     assert!(matches!(lost, Err(NodeError::LostEntries { from: 1, commit: 5, last: 0, .. })), "{lost:?}");
     let status = two.node().status();
-    assert_eq!((status.term, status.commit), (3, 0), "it follows that leader, and believes nothing else");
+    assert_eq!((status.term, status.commit), (3, 0), "the node adopts the term but not the commit index");
     drop(two.node().drive().unwrap());
 }
 
@@ -103,7 +104,7 @@ fn appends_with_gaps_or_falling_terms_are_refused() {
     refused(two.node().step(with(0, 0, vec![entry(1, 1), entry(3, 1)])));
     refused(two.node().step(with(0, 0, vec![entry(1, 2), entry(2, 1)])));
     refused(two.node().step(with(0, 0, vec![entry(1, 6)])));
-    // raft finds term 0 where it has no entry, and would append behind a hole.
+    // Raft reports term 0 for a missing entry, so it would accept this append after a gap.
     refused(two.node().step(with(9, 0, vec![entry(10, 5)])));
     refused(two.node().step(with(u64::MAX - 1, 1, vec![])));
     assert_eq!(two.node().status().last, 0);
@@ -112,7 +113,7 @@ fn appends_with_gaps_or_falling_terms_are_refused() {
 }
 
 #[test]
-fn a_snapshot_that_raft_could_not_start_from_is_refused() {
+fn invalid_snapshot_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let with = |index, term, voters: Vec<u64>, learners: Vec<u64>| {
         let mut m = message(MessageType::MsgSnapshot, 1, 2, 5);
@@ -132,13 +133,13 @@ fn a_snapshot_that_raft_could_not_start_from_is_refused() {
     refused(two.node().step(with(9, 5, vec![0, 2], vec![])));
     two.node().step(with(9, 5, vec![1, 2, 3], vec![])).unwrap();
     assert_eq!(two.node().status().last, 9);
-    // What follows the committed entry 9 of term 5 cannot be of an earlier term.
+    // Entry 9 is committed in term 5, so no snapshot at or after it can have an earlier term.
     refused(two.node().step(with(10, 4, vec![1, 2, 3], vec![])));
     refused(two.node().step(with(9, 4, vec![1, 2, 3], vec![])));
 }
 
 #[test]
-fn an_acknowledgement_of_what_was_never_sent_is_refused() {
+fn ack_of_unsent_entries_is_refused() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let term = group.node(1).status().term;
@@ -150,7 +151,7 @@ fn an_acknowledgement_of_what_was_never_sent_is_refused() {
 
 /// raft asserts that a winner's log is durable.
 #[test]
-fn a_vote_that_answers_no_request_is_refused() {
+fn unsolicited_vote_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     two.gate.shut();
     let mut m = message(MessageType::MsgAppend, 1, 2, 1);
@@ -164,7 +165,7 @@ fn a_vote_that_answers_no_request_is_refused() {
 }
 
 #[test]
-fn an_entry_over_the_limit_is_refused_at_either_end() {
+fn oversized_entry_is_refused_by_leader_and_follower() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let large = vec![0; (8 << 20) + 1];
@@ -177,7 +178,7 @@ fn an_entry_over_the_limit_is_refused_at_either_end() {
 }
 
 #[test]
-fn what_would_not_fit_into_a_batch_has_to_wait() {
+fn full_batch_returns_busy() {
     let mut group = Group::new(&[1, 2]);
     for id in [1, 2] {
         group.members.insert(id, Member::with_segments(id, &[1, 2], &[], LARGE));
@@ -197,9 +198,10 @@ fn what_would_not_fit_into_a_batch_has_to_wait() {
     assert!(open.into_iter().all(|p| p.wait().is_ok()));
 }
 
-/// What the node accepts it also writes: a limit above what the log can hold would make the node fail.
+/// The node must be able to write every proposal that it accepts, so the log's batch limit caps the
+/// entry size.
 #[test]
-fn what_the_log_has_no_room_for_is_refused_before_it_is_taken() {
+fn entry_above_batch_limit_is_refused() {
     let mut one = Member::new(1, &[1], &[]);
     one.node().campaign().unwrap();
     one.settle();
@@ -223,7 +225,7 @@ fn what_the_log_has_no_room_for_is_refused_before_it_is_taken() {
 }
 
 #[test]
-fn a_node_id_of_zero_is_refused() {
+fn node_id_zero_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     assert!(RaftOptions::new().node_id(0).open(dir.path()).is_err());
     let mut one = Member::new(1, &[1], &[]);
@@ -231,7 +233,7 @@ fn a_node_id_of_zero_is_refused() {
 }
 
 #[test]
-fn a_directory_of_another_node_is_refused() {
+fn directory_of_other_node_is_refused() {
     let mut one = Member::new(1, &[1, 2], &[]);
     let wrong = one.start(NodeConfig::new(2));
     assert!(matches!(wrong, Err(NodeError::WrongDirectory { configured: 2, log: Some(1), .. })), "{wrong:?}");
@@ -242,7 +244,7 @@ fn a_directory_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_directory_that_is_pinned_to_nobody_is_refused() {
+fn unpinned_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().open(dir.path()).unwrap();
     let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
@@ -251,7 +253,7 @@ fn a_directory_that_is_pinned_to_nobody_is_refused() {
 }
 
 #[test]
-fn timings_that_make_a_group_restless_are_refused() {
+fn invalid_timings_and_limits_are_refused() {
     let mut one = Member::new(1, &[1], &[]);
     let config = NodeConfig::new(1);
     for bad in [
@@ -272,7 +274,7 @@ fn timings_that_make_a_group_restless_are_refused() {
 }
 
 #[test]
-fn an_election_timeout_of_one_value_is_certain() {
+fn fixed_election_timeout_is_exact() {
     for ticks in [10, 13, 19] {
         let mut two = Member::new(2, &[1, 2, 3], &[]);
         two.start(NodeConfig::new(2).election_timeout(ticks..ticks + 1)).unwrap();
@@ -285,10 +287,10 @@ fn an_election_timeout_of_one_value_is_certain() {
     }
 }
 
-/// raft silently turns an unwanted change into an empty entry, and panics when a leader that removed itself commits
-/// again.
+/// raft silently turns an unwanted change into an empty entry, and panics when a leader that
+/// removed itself commits again.
 #[test]
-fn configuration_changes_that_raft_would_swallow_or_choke_on_are_refused() {
+fn invalid_conf_changes_are_refused() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let mut refused = |change: ConfChangeV2| {
@@ -309,7 +311,7 @@ fn configuration_changes_that_raft_would_swallow_or_choke_on_are_refused() {
 }
 
 #[test]
-fn applied_is_taken_in_order_and_only_for_what_was_handed_out() {
+fn out_of_order_applied_is_refused() {
     let mut one = Member::new(1, &[1], &[]);
     one.node().campaign().unwrap();
     one.settle();
@@ -402,7 +404,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// `PROPTEST_CASES=1000` for more.
+/// Set `PROPTEST_CASES=1000` for a longer run.
 fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").map_or(150, |n| n.parse().unwrap())
 }
@@ -410,9 +412,10 @@ fn cases() -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: cases(), ..ProptestConfig::default() })]
 
-    /// A node answers any network input with an error or a step of raft; its log can be started again afterwards.
+    /// A node accepts or refuses any network input without failing, and can restart from its log
+    /// afterwards.
     #[test]
-    fn no_sequence_of_messages_makes_a_node_panic(
+    fn arbitrary_messages_never_panic(
         steps in proptest::collection::vec(any_step(), 1..60),
         single in any::<bool>(),
     ) {

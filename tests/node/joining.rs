@@ -1,4 +1,5 @@
-//! A node that joins a group is created without members, waits for its first snapshot, and is then a member like any other.
+//! A node that joins a group is created without members, waits for its first snapshot, and is then
+//! a member like any other.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Message, MessageType,
@@ -38,12 +39,12 @@ fn save(group: &mut Group) {
 }
 
 #[test]
-fn a_newcomer_takes_no_entries_before_a_snapshot_told_it_the_members() {
+fn accepts_no_entries_before_first_snapshot() {
     let mut group = three_and_a_newcomer();
     tick(&mut group);
     let status = group.node(4).status();
     assert_eq!((status.last, status.commit, status.leader), (0, 0, Some(1)));
-    // It follows the group's leader, and neither leads nor disturbs.
+    // The new node follows the leader, and neither campaigns nor disrupts the group.
     assert!(matches!(group.node(4).campaign(), Err(NodeError::NotNow { .. })));
     for _ in 0..100 {
         group.node(4).tick().unwrap();
@@ -54,9 +55,9 @@ fn a_newcomer_takes_no_entries_before_a_snapshot_told_it_the_members() {
 }
 
 #[test]
-fn a_newcomer_becomes_a_member_by_its_first_snapshot_and_goes_on_after_a_restart() {
+fn joins_by_snapshot_and_survives_restart() {
     let mut group = three_and_a_newcomer();
-    // Before and after it has its snapshot.
+    // Restart it before and after it receives its snapshot.
     group.member(4).restart();
     save(&mut group);
     tick(&mut group);
@@ -77,9 +78,9 @@ fn a_newcomer_becomes_a_member_by_its_first_snapshot_and_goes_on_after_a_restart
     assert_eq!(group.commands(1), group.commands(4));
 }
 
-/// It says itself that it has the snapshot. A report that comes later changes nothing.
+/// The new node's own response confirms the snapshot, so a late `report_snapshot` changes nothing.
 #[test]
-fn a_newcomer_whose_snapshot_nobody_reports_catches_up_with_one_snapshot() {
+fn catches_up_without_snapshot_report() {
     let mut group = three_and_a_newcomer();
     group.unreported = true;
     save(&mut group);
@@ -94,9 +95,9 @@ fn a_newcomer_whose_snapshot_nobody_reports_catches_up_with_one_snapshot() {
     assert_eq!(group.snapshots, 1);
 }
 
-/// A member that has acknowledged all of a snapshot asks for another one, which is lost on its way.
+/// An up-to-date member requests another snapshot, which is lost in transit.
 #[test]
-fn a_snapshot_for_a_member_that_has_everything_is_given_up_after_the_deadline() {
+fn lost_snapshot_is_abandoned_after_deadline() {
     let mut group = three_and_a_newcomer();
     group.member(1).config = NodeConfig::new(1).snapshot_deadline(20);
     save(&mut group);
@@ -119,14 +120,14 @@ fn a_snapshot_for_a_member_that_has_everything_is_given_up_after_the_deadline() 
 }
 
 #[test]
-fn the_leader_says_that_a_newcomer_waits_for_a_snapshot() {
+fn leader_reports_wanted_snapshot() {
     let mut group = three_and_a_newcomer();
     let wanted = |group: &mut Group| {
         tick(group);
         group.node(1).tick().unwrap();
         group.node(1).drive().unwrap().wanted_snapshot
     };
-    // Until it is saved, and in an idle group too.
+    // The request repeats until a snapshot is saved, even in an idle group.
     assert_eq!([wanted(&mut group), wanted(&mut group)], [Some(1), Some(1)]);
     assert_eq!(group.node(1).drive().unwrap().wanted_snapshot, None);
     save(&mut group);
@@ -135,7 +136,7 @@ fn the_leader_says_that_a_newcomer_waits_for_a_snapshot() {
 }
 
 #[test]
-fn a_snapshot_from_before_it_joined_is_passed_over() {
+fn snapshot_from_before_join_is_not_used() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     for n in 0..10_u8 {
@@ -155,9 +156,9 @@ fn a_snapshot_from_before_it_joined_is_passed_over() {
     assert_eq!(group.commands(4), group.commands(1));
 }
 
-/// A member is replaced in one step: raft goes through a joint configuration by itself.
+/// Raft enters and leaves the joint configuration automatically.
 #[test]
-fn a_newcomer_replaces_a_member_in_one_change() {
+fn replaces_member_in_one_change() {
     let mut group = three_and_a_newcomer();
     save(&mut group);
     tick(&mut group);

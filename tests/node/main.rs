@@ -1,4 +1,4 @@
-//! `Node`, the driver of raft. Each file says what it shows.
+//! Tests of `Node`, the raft driver.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 mod cold_reads;

@@ -1,4 +1,4 @@
-//! Every proposal ends with a statement of its fate.
+//! Every proposal and read request ends with an explicit outcome.
 
 use std::future::Future;
 use std::pin::pin;
@@ -12,7 +12,7 @@ use seawall::raft::{
 use seawall_test_support::node::{GROUP, Group, Member, SOON, change};
 
 #[test]
-fn a_proposal_completes_when_the_state_machine_has_applied_it() {
+fn completes_when_applied() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let open = group.propose(1, b"a");
@@ -27,7 +27,7 @@ fn a_proposal_completes_when_the_state_machine_has_applied_it() {
 }
 
 #[test]
-fn a_node_that_is_not_leader_says_who_is() {
+fn follower_returns_leader_hint() {
     let mut group = Group::new(&[1, 2, 3]);
     let nobody = group.node(2).propose(b"a".to_vec(), SOON);
     assert!(matches!(nobody, Err(NodeError::NotLeader { group: GROUP, leader: None })), "{nobody:?}");
@@ -42,7 +42,7 @@ fn a_node_that_is_not_leader_says_who_is() {
 }
 
 #[test]
-fn a_proposal_that_was_overwritten_is_dropped_and_names_the_new_leader() {
+fn overwritten_proposal_is_dropped() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [1].into();
@@ -65,9 +65,9 @@ fn a_proposal_that_was_overwritten_is_dropped_and_names_the_new_leader() {
     assert_eq!(group.commands(1), [b"kept"]);
 }
 
-/// The negative control for the one above: losing leadership alone decides nothing.
+/// Control for the test above: losing leadership alone does not fail a proposal.
 #[test]
-fn a_proposal_outlives_its_leaders_term() {
+fn survives_leader_change() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let open = group.propose(1, b"a");
@@ -91,7 +91,7 @@ fn a_proposal_outlives_its_leaders_term() {
 }
 
 #[test]
-fn a_proposal_that_a_snapshot_passed_says_that_nothing_is_known() {
+fn outcome_is_unknown_after_snapshot() {
     let mut group = Group::new(&[1, 2, 3]);
     let open = group.proposal_passed_by_a_snapshot();
     assert_eq!(group.commands(1), group.commands(2));
@@ -99,7 +99,7 @@ fn a_proposal_that_a_snapshot_passed_says_that_nothing_is_known() {
 }
 
 #[test]
-fn a_proposal_ends_at_its_deadline_though_nobody_ticks() {
+fn times_out_without_ticks() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [1].into();
@@ -110,7 +110,7 @@ fn a_proposal_ends_at_its_deadline_though_nobody_ticks() {
 }
 
 #[test]
-fn a_tick_ends_proposals_whose_deadline_passed() {
+fn tick_expires_proposals() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [1].into();
@@ -121,14 +121,14 @@ fn a_tick_ends_proposals_whose_deadline_passed() {
     assert!(matches!(open.outcome(), Some(Err(ProposalError::TimedOut { .. }))));
     assert!(long.outcome().is_none());
     assert_eq!(group.node(1).status().pending_proposals, 1);
-    // The outcome was unknown, and the entry is finally committed.
+    // A proposal that timed out can still commit.
     group.cut.clear();
     group.elect(1);
     assert!(group.commands(3).contains(&b"a".to_vec()));
 }
 
 #[test]
-fn a_proposal_is_a_future() {
+fn proposal_is_a_future() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let mut open = pin!(group.propose(1, b"a"));
@@ -139,7 +139,7 @@ fn a_proposal_is_a_future() {
 }
 
 #[test]
-fn a_proposal_ends_when_its_node_goes() {
+fn fails_when_node_is_dropped() {
     let mut one = Member::new(1, &[1, 2], &[]);
     one.node().campaign().unwrap();
     one.stop();
@@ -153,7 +153,7 @@ fn a_proposal_ends_when_its_node_goes() {
 }
 
 #[test]
-fn a_proposal_during_a_transfer_of_leadership_is_dropped_at_once() {
+fn dropped_during_leader_transfer() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [2].into();
@@ -163,7 +163,7 @@ fn a_proposal_during_a_transfer_of_leadership_is_dropped_at_once() {
 }
 
 #[test]
-fn leadership_is_transferred() {
+fn leader_transfer() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.node(1).transfer_leader(3).unwrap();
@@ -173,7 +173,7 @@ fn leadership_is_transferred() {
 }
 
 #[test]
-fn too_many_uncommitted_bytes_are_dropped_at_once() {
+fn dropped_above_uncommitted_limit() {
     let mut group = Group::new(&[1, 2, 3]);
     group.member(1).config = NodeConfig::new(1).max_uncommitted_size(1 << 20);
     group.member(1).restart();
@@ -185,9 +185,10 @@ fn too_many_uncommitted_bytes_are_dropped_at_once() {
     assert!(matches!(result, Err(NodeError::Dropped { .. })), "{result:?}");
 }
 
-/// Two runs of a node number their proposals from the start; the entry distinguishes them.
+/// Each run of a node restarts its proposal counter, so the entry's context must also identify the
+/// run.
 #[test]
-fn an_entry_of_an_earlier_run_does_not_complete_a_proposal_of_this_one() {
+fn ids_are_unique_across_restarts() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let first = group.propose(1, b"a");
@@ -215,7 +216,7 @@ fn an_entry_of_an_earlier_run_does_not_complete_a_proposal_of_this_one() {
 }
 
 #[test]
-fn members_come_and_go() {
+fn add_and_remove_members() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let _open = group.propose(1, b"before");
@@ -242,13 +243,14 @@ fn members_come_and_go() {
     assert_eq!(group.commands(3), [&b"before"[..], b"after"]);
 }
 
-/// raft lets a leader continue that is no longer in the group, and panics at its next commit.
+/// Raft lets a removed leader continue, and panics at its next commit.
 #[test]
-fn a_leader_that_finds_itself_removed_steps_down() {
+fn removed_leader_steps_down() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let removed = group.node(1).propose_conf_change(change(2, ConfChangeType::RemoveNode), SOON).unwrap();
-    // 2 and 3 have the entry, the answers are lost, and 2 becomes the leader that commits its own removal.
+    // 2 and 3 have the entry, the answers are lost, and 2 becomes the leader that commits its own
+    // removal.
     let out = group.node(1).drive().unwrap();
     for message in out.messages {
         let to = message.to;
@@ -273,7 +275,7 @@ fn a_leader_that_finds_itself_removed_steps_down() {
 }
 
 #[test]
-fn reads_wait_for_an_index_that_a_quorum_confirmed() {
+fn read_index_needs_quorum() {
     let mut group = Group::new(&[1, 2, 3]);
     assert!(matches!(group.node(2).read_index(SOON), Err(NodeError::NotLeader { leader: None, .. })));
     group.elect(1);
@@ -293,9 +295,10 @@ fn reads_wait_for_an_index_that_a_quorum_confirmed() {
     assert!(!group.member(1).reads.iter().any(|(id, _)| *id == unanswered));
 }
 
-/// It asked the leader, which lost leadership to it and forwarded the request: the request comes back to its sender.
+/// Node 2 asks the leader and then becomes the leader itself, so the request is forwarded back to
+/// it.
 #[test]
-fn a_read_that_comes_back_to_the_node_that_asked_is_answered() {
+fn read_forwarded_to_its_sender_is_answered() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let asked = group.node(2).read_index(SOON).unwrap();
@@ -314,7 +317,7 @@ fn a_read_that_comes_back_to_the_node_that_asked_is_answered() {
 }
 
 #[test]
-fn a_read_that_nobody_confirms_ends_at_its_deadline() {
+fn unconfirmed_read_times_out() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.settle();
@@ -338,7 +341,7 @@ fn a_read_that_nobody_confirms_ends_at_its_deadline() {
 }
 
 #[test]
-fn a_removed_node_is_told_and_answers_no_reads() {
+fn removed_node_is_notified_and_refuses_reads() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.settle();
@@ -360,12 +363,13 @@ fn a_removed_node_is_told_and_answers_no_reads() {
     assert!(matches!(group.node(3).read_index(SOON), Err(NodeError::NotNow { .. })));
     group.member(3).removed = false;
     group.tick();
-    assert!(!group.member(3).removed, "it is said once");
+    assert!(!group.member(3).removed, "the removal must be reported only once");
 }
 
-/// The leader sends nothing more to a member that it has removed, unless that member asks for votes.
+/// The leader sends nothing more to a member that it has removed, unless that member asks for
+/// votes.
 #[test]
-fn a_node_that_was_away_when_it_was_removed_is_told_when_it_is_back() {
+fn partitioned_node_learns_of_its_removal() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.settle();
@@ -387,7 +391,7 @@ fn a_node_that_was_away_when_it_was_removed_is_told_when_it_is_back() {
 }
 
 #[test]
-fn a_closed_log_takes_no_proposal() {
+fn closed_log_refuses_proposals() {
     let mut group = Group::new(&[1]);
     group.elect(1);
     group.settle();
@@ -400,7 +404,7 @@ fn a_closed_log_takes_no_proposal() {
 }
 
 #[test]
-fn an_entry_says_which_proposal_it_came_from() {
+fn entry_carries_proposal_id() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.settle();

@@ -1,5 +1,5 @@
-//! A group that lost a majority for good continues with the survivors, with everything that was acknowledged and that any of them
-//! has; and what must not be recovered is refused, and nothing is changed.
+//! Recovery from a permanently lost quorum. The survivors keep every acknowledged entry that any of
+//! them has. An unsafe recovery is refused and changes nothing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -56,7 +56,8 @@ fn restart(group: &mut Group) {
     group.settle();
 }
 
-/// Waits until these have applied everything. Old entries are read by a thread of the leader's log.
+/// Waits until these members have applied everything. The leader reads old entries in the
+/// background.
 fn caught_up(group: &mut Group, ids: &[u64]) {
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(60) {
@@ -92,7 +93,7 @@ fn five_under_load() -> (Group, Vec<u8>) {
         open.insert(n, group.propose(2, &[n]));
         group.settle();
     }
-    // These reach 3 and no majority.
+    // These entries reach node 3, but not a majority.
     group.cut = [1, 4, 5].into();
     for n in 40..45_u8 {
         open.insert(n, group.propose(2, &[n]));
@@ -105,7 +106,7 @@ fn five_under_load() -> (Group, Vec<u8>) {
 }
 
 #[test]
-fn two_of_five_go_on_with_everything_acknowledged_that_either_has() {
+fn two_of_five_keep_acknowledged_entries() {
     let (mut group, acknowledged) = five_under_load();
     destroy(&mut group, &[2, 4, 5]);
     assert_eq!(most_advanced(&group), 3);
@@ -121,14 +122,14 @@ fn two_of_five_go_on_with_everything_acknowledged_that_either_has() {
     for id in [1, 3] {
         let commands = group.commands(id);
         assert!(acknowledged.iter().all(|n| commands.contains(&vec![*n])), "{id}: {commands:?}");
-        // What may have been acknowledged is kept, too.
+        // Entries that might have been acknowledged are kept too.
         assert!((40..45).all(|n| commands.contains(&vec![n])));
         assert_eq!(voters(&mut group, id), [1, 3]);
         let stored = group.member(id).log().group(GROUP).unwrap().conf_state();
         assert_eq!(stored.get_voters(), [1, 3]);
     }
     assert_eq!(group.commands(1), group.commands(3));
-    // Once more everything from the disk, and the group takes changes of its members.
+    // After another restart, the group accepts membership changes.
     for member in group.members.values_mut() {
         member.stop();
     }
@@ -144,7 +145,7 @@ fn two_of_five_go_on_with_everything_acknowledged_that_either_has() {
 
 /// The negative control: without the recovery the two stay without a leader.
 #[test]
-fn two_of_five_without_a_recovery_elect_nobody() {
+fn two_of_five_elect_no_leader_without_recovery() {
     let (mut group, _) = five_under_load();
     destroy(&mut group, &[2, 4, 5]);
     restart(&mut group);
@@ -155,7 +156,7 @@ fn two_of_five_without_a_recovery_elect_nobody() {
 }
 
 #[test]
-fn one_survivor_of_three_goes_on_alone() {
+fn single_survivor_of_three() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let open: BTreeMap<u8, Proposal> = (0..10_u8).map(|n| (n, group.propose(1, &[n]))).collect();
@@ -173,7 +174,7 @@ fn one_survivor_of_three_goes_on_alone() {
 
 /// Until the removal of node 2 is committed, raft needs its vote.
 #[test]
-fn a_group_that_lost_its_majority_while_it_removed_a_member_goes_on() {
+fn quorum_lost_during_member_removal() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let _acknowledged = group.propose(1, b"a");
@@ -189,7 +190,7 @@ fn a_group_that_lost_its_majority_while_it_removed_a_member_goes_on() {
     group.member(1).stop();
     let before = survey(group.members[&1].dir()).replica(GROUP).unwrap().progress();
     recover(group.members[&1].dir(), &[1]);
-    // No survivor without the recovery can be elected by those who have it.
+    // The recovery raises the term, so the recovered node never votes for an unrecovered survivor.
     assert!(survey(group.members[&1].dir()).replica(GROUP).unwrap().progress().0 > before.0);
     restart(&mut group);
     group.elect(1);
@@ -198,14 +199,14 @@ fn a_group_that_lost_its_majority_while_it_removed_a_member_goes_on() {
 }
 
 #[test]
-fn a_survivor_that_was_being_removed_goes_on_alone() {
+fn survivor_that_was_being_removed() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(2);
     let _acknowledged = group.propose(2, b"a");
     group.settle();
     let removal = change(1, ConfChangeType::RemoveNode);
     let _unknown = group.node(2).propose_conf_change(removal, SOON).unwrap();
-    // Node 1 gets it, and nobody hears of that.
+    // Node 1 receives the removal, but its response is lost.
     let sent = group.member(2).settle();
     group.deliver(sent);
     group.member(1).settle();
@@ -220,9 +221,10 @@ fn a_survivor_that_was_being_removed_goes_on_alone() {
     assert!(!group.member(1).removed);
 }
 
-/// Both survivors were recovered by mistake: the store notices, and nothing is mixed.
+/// If both survivors are recovered by mistake, their terms differ, so their logs cannot be
+/// confused.
 #[test]
-fn two_recoveries_of_one_group_are_never_taken_for_the_same() {
+fn recoveries_of_two_survivors_differ_in_term() {
     let (mut group, _) = five_under_load();
     destroy(&mut group, &[2, 4, 5]);
     let term = |id: u64| {
@@ -236,7 +238,7 @@ fn two_recoveries_of_one_group_are_never_taken_for_the_same() {
 
 /// As after `archive restore --whole-cluster`: all nodes have the same log.
 #[test]
-fn recoveries_of_the_same_log_by_two_nodes_have_terms_of_their_own() {
+fn recoveries_of_identical_logs_differ_in_term() {
     let dir = TempDir::new().unwrap();
     let log = RaftLog::open(dir.path()).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3, 4, 5], &[6])).unwrap();
@@ -288,7 +290,7 @@ fn conf(voters: &[u64], learners: &[u64]) -> ConfState {
     ConfState::from((voters.to_vec(), learners.to_vec()))
 }
 
-/// As a member applies the log from its beginning.
+/// Returns the configuration that a member gets by applying the whole log.
 fn replayed(log: &RaftLog, from: ConfState) -> ConfState {
     let storage = log.group(GROUP).unwrap();
     let end = storage.last_index().unwrap() + 1;
@@ -306,7 +308,7 @@ fn replayed(log: &RaftLog, from: ConfState) -> ConfState {
 }
 
 #[test]
-fn uncommitted_changes_at_the_end_of_the_log_take_effect_before_the_recovery_everywhere() {
+fn uncommitted_conf_changes_precede_recovery() {
     let start = conf(&[1, 2, 3], &[]);
     let add = change(9, ConfChangeType::AddNode);
     let dir = replica(start.clone(), &[entry(1, 1, None), entry(2, 3, Some(add)), entry(3, 3, None)]);
@@ -325,9 +327,10 @@ fn uncommitted_changes_at_the_end_of_the_log_take_effect_before_the_recovery_eve
     assert_eq!(replayed(&log, start), conf(&[1], &[]));
 }
 
-/// Voters as of the commit index elect a leader, and those at the end of the log go on with it.
+/// A remaining quorum needs a majority both at the commit index, to elect a leader, and at the end
+/// of the log, to make progress.
 #[test]
-fn a_majority_must_be_one_before_and_after_uncommitted_changes() {
+fn quorum_check_covers_uncommitted_changes() {
     let start = conf(&[1, 2, 3, 4], &[]);
     let remove = change(3, ConfChangeType::RemoveNode);
     let dir = replica(start.clone(), &[entry(1, 1, None), entry(2, 3, Some(remove))]);
@@ -337,7 +340,7 @@ fn a_majority_must_be_one_before_and_after_uncommitted_changes() {
     assert!(matches!(refused(&[1, 2, 4]), RecoverError::QuorumRemains { .. }));
     // Node 3 votes until its removal is committed.
     assert!(matches!(refused(&[1, 2, 3]), RecoverError::QuorumRemains { .. }));
-    // It would end when it gets to its removal.
+    // Node 3 cannot be a new voter, because it would stop on applying its own removal.
     assert!(matches!(refused(&[1, 3]), RecoverError::NotMembers { ids, .. } if ids == [3]));
     // Two are a majority of three, and not of four.
     let recovery = replica.recovery(&NewMembers::voters([1, 2])).unwrap();
@@ -350,7 +353,7 @@ fn a_majority_must_be_one_before_and_after_uncommitted_changes() {
 }
 
 #[test]
-fn a_group_between_two_configurations_leaves_that_state_first() {
+fn joint_configuration_is_left_first() {
     let start = conf(&[1, 2, 3], &[6]);
     let mut joint = ConfChangeV2::default();
     let single = |id, kind| {
@@ -381,7 +384,7 @@ fn a_group_between_two_configurations_leaves_that_state_first() {
 }
 
 #[test]
-fn learners_stay_unless_they_are_named() {
+fn learners_stay_unless_dropped() {
     let dir = replica(conf(&[1, 2, 3], &[6, 7]), &[entry(1, 1, None)]);
     let survey = survey(dir.path());
     let replica = survey.replica(GROUP).unwrap();
@@ -394,7 +397,7 @@ fn learners_stay_unless_they_are_named() {
 }
 
 #[test]
-fn what_must_not_be_recovered_is_refused_and_nothing_is_changed() {
+fn unsafe_recovery_is_refused() {
     let dir = replica(conf(&[1, 2, 3], &[6]), &[entry(1, 1, None)]);
     let survey = survey(dir.path());
     let replica = survey.replica(GROUP).unwrap();
@@ -422,12 +425,12 @@ fn what_must_not_be_recovered_is_refused_and_nothing_is_changed() {
     let e =
         self::survey(empty.path()).replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap_err();
     assert!(matches!(&e, RecoverError::NotMembers { ids, .. } if *ids == [1]), "{e:?}");
-    // Beside a running node.
+    // The log is open in a running node.
     let recovery = replica.recovery(&NewMembers::voters([1])).unwrap();
     let log = RaftLog::open(dir.path()).unwrap();
     let e = survey.apply(std::slice::from_ref(&recovery), None).unwrap_err();
     assert!(matches!(e, RecoverError::Storage(Error::Log(LogError::Locked { .. }))), "{e:?}");
-    // After the group has moved on.
+    // The group changed after the survey.
     let mut batch = log.batch();
     batch.append(GROUP, &[entry(2, 3, None)]).unwrap();
     log.commit(batch).unwrap();
@@ -445,7 +448,7 @@ fn what_must_not_be_recovered_is_refused_and_nothing_is_changed() {
 }
 
 #[test]
-fn a_directory_of_no_node_is_refused_unless_the_options_name_it() {
+fn unpinned_directory_needs_node_id() {
     let dir = TempDir::new().unwrap();
     let log = RaftLog::open(dir.path()).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
@@ -461,7 +464,7 @@ fn a_directory_of_no_node_is_refused_unless_the_options_name_it() {
 }
 
 #[test]
-fn each_refusal_says_what_is_wrong_and_what_to_do() {
+fn every_refusal_is_actionable() {
     let dir = replica(conf(&[1, 2, 3], &[6]), &[entry(1, 1, None)]);
     let of_dir = survey(dir.path());
     let refused = |members: NewMembers| of_dir.replica(GROUP).unwrap().recovery(&members).unwrap_err();
@@ -522,7 +525,7 @@ fn each_refusal_says_what_is_wrong_and_what_to_do() {
 }
 
 #[test]
-fn a_recovery_can_be_undone() {
+fn recovery_can_be_undone() {
     let dir = replica(conf(&[1, 2, 3], &[]), &[entry(1, 1, None), entry(2, 3, None)]);
     let state = || RaftLog::open(dir.path()).unwrap().group(GROUP).unwrap().recovered();
     let (before, copies) = (state(), TempDir::new().unwrap());
@@ -531,15 +534,15 @@ fn a_recovery_can_be_undone() {
     let done = survey.apply(&[recovery], Some(&disk(copies.path()))).unwrap();
     assert!(done.undo_dir.is_some());
     assert_ne!(state(), before);
-    // It has files of the log open, and wine replaces none of those.
+    // The survey holds log files open, and Wine cannot replace an open file.
     drop(survey);
     undo(&disk(dir.path()), &disk(copies.path())).unwrap();
     assert_eq!(state(), before);
 }
 
-/// The trace stays when a later snapshot replaces the log, and across restarts.
+/// The record of a forced recovery survives a later snapshot and a restart.
 #[test]
-fn the_trace_outlives_a_snapshot() {
+fn forced_conf_survives_snapshot() {
     let dir = replica(conf(&[1, 2, 3], &[]), &[entry(1, 1, None)]);
     recover(dir.path(), &[1]);
     let log = RaftLog::open(dir.path()).unwrap();
@@ -557,16 +560,16 @@ fn the_trace_outlives_a_snapshot() {
     assert_eq!(log.group(GROUP).unwrap().recovered().forced_conf, trace);
 }
 
-/// Numbers that look random and are the same each time.
-struct Numbers(u64);
+/// A deterministic pseudo-random generator.
+struct Lcg(u64);
 
-impl Numbers {
+impl Lcg {
     fn below(&mut self, n: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % n
     }
 
-    /// Some of these, at most `most`.
+    /// Picks at most `most` of `ids`.
     fn some_of(&mut self, mut ids: Vec<u64>, most: u64) -> Vec<u64> {
         let count = self.below(most + 1) as usize;
         (0..count).map(|_| ids.remove(self.below(ids.len() as u64) as usize)).collect()
@@ -582,30 +585,30 @@ fn commands_in_log(group: &Group, id: u64) -> Vec<u8> {
     entries.iter().filter(is_command).map(|e| e.data[0]).collect()
 }
 
-/// Any members may be cut off at any time, and any three may be destroyed.
+/// Random partitions and leader changes, after which three random members are destroyed.
 #[test]
-fn any_two_of_five_go_on_after_any_load() {
+fn any_two_of_five_recover_after_random_load() {
     let (mut kept, mut uncertain) = (0, 0);
     for seed in 0..12 {
-        let mut numbers = Numbers(seed);
+        let mut rng = Lcg(seed);
         let all = [1, 2, 3, 4, 5];
         let mut group = Group::new(&all);
-        group.elect(1 + numbers.below(5));
+        group.elect(1 + rng.below(5));
         let mut open = BTreeMap::new();
         for n in 0..40_u8 {
             if n % 10 == 9 {
                 group.cut.clear();
-                group.elect(1 + numbers.below(5));
+                group.elect(1 + rng.below(5));
             }
             let Some(leader) = group.leader() else { continue };
             let others = all.into_iter().filter(|id| *id != leader).collect();
-            group.cut = numbers.some_of(others, 3).into_iter().collect();
+            group.cut = rng.some_of(others, 3).into_iter().collect();
             match group.node(leader).propose(vec![n], SOON) {
                 Ok(proposal) => drop(open.insert(n, proposal)),
                 Err(_) => continue,
             }
             group.settle();
-            if numbers.below(15) == 0 {
+            if rng.below(15) == 0 {
                 let learner = change(20 + u64::from(n), ConfChangeType::AddLearnerNode);
                 drop(group.node(leader).propose_conf_change(learner, SOON));
                 group.settle();
@@ -614,7 +617,7 @@ fn any_two_of_five_go_on_after_any_load() {
         let acknowledged = acknowledged(&open);
         let lost = {
             let mut ids = all.to_vec();
-            (0..3).map(|_| ids.remove(numbers.below(ids.len() as u64) as usize)).collect::<Vec<u64>>()
+            (0..3).map(|_| ids.remove(rng.below(ids.len() as u64) as usize)).collect::<Vec<u64>>()
         };
         let survivors: Vec<u64> = all.into_iter().filter(|id| !lost.contains(id)).collect();
         let there: Vec<u8> = survivors.iter().flat_map(|id| commands_in_log(&group, *id)).collect();

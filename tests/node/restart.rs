@@ -29,7 +29,7 @@ fn one_with(last: u64) -> Member {
 }
 
 #[test]
-fn an_applied_index_that_the_log_does_not_have_is_refused() {
+fn applied_beyond_log_is_refused() {
     let mut one = one_with(5);
     let wrong = one.start(NodeConfig::new(1).applied(6, 1));
     assert!(
@@ -49,7 +49,7 @@ fn an_applied_index_that_the_log_does_not_have_is_refused() {
 }
 
 #[test]
-fn an_applied_index_below_the_log_is_refused() {
+fn applied_below_log_is_refused() {
     let mut one = one_with(5);
     let data = one.snapshot_data();
     one.node().save_snapshot(4, data).unwrap();
@@ -64,7 +64,7 @@ fn an_applied_index_below_the_log_is_refused() {
 }
 
 #[test]
-fn an_applied_index_of_another_history_is_refused() {
+fn applied_with_wrong_term_is_refused() {
     let mut one = one_with(5);
     let wrong = one.start(NodeConfig::new(1).applied(4, 2));
     assert!(
@@ -76,10 +76,11 @@ fn an_applied_index_of_another_history_is_refused() {
     );
 }
 
-/// Entries are handed out before the commit index that covers them is durable. A crash may reset that index, while a
-/// durable state machine keeps what it applied. raft panics at such an `applied`.
+/// Entries are handed out before the commit index that covers them is durable. After a crash, a
+/// durable state machine can therefore be ahead of the stored commit index, which would make raft
+/// panic.
 #[test]
-fn a_state_machine_ahead_of_the_stored_commit_index_starts() {
+fn state_machine_ahead_of_stored_commit() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     for n in 0..5_u8 {
@@ -89,7 +90,7 @@ fn a_state_machine_ahead_of_the_stored_commit_index_starts() {
     let applied = group.node(1).status().applied;
     let mut state = group.node(1).storage().hard_state();
     assert!(state.commit >= applied);
-    // A log whose commit index stayed behind, as a crash leaves it.
+    // Build a log with a stale commit index, as a crash leaves it.
     let mut behind = Member::new(2, &[1, 2], &[]);
     let entries =
         group.node(1).storage().entries(1, applied + 1, None, raft::GetEntriesContext::empty(false)).unwrap();
@@ -105,7 +106,7 @@ fn a_state_machine_ahead_of_the_stored_commit_index_starts() {
 }
 
 #[test]
-fn a_state_machine_in_memory_is_handed_everything_since_its_snapshot() {
+fn in_memory_state_machine_replays_from_snapshot() {
     let mut one = one_with(9);
     let data = one.snapshot_data();
     one.node()
@@ -122,14 +123,15 @@ fn a_state_machine_in_memory_is_handed_everything_since_its_snapshot() {
     assert_eq!(one.commands.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5, 6]);
     one.settle();
     assert_eq!(one.commands, before);
-    // Once more, without a snapshot in between: the stored applied index is ahead of this state machine.
+    // Restart again without a new snapshot. The stored applied index is now ahead of the state
+    // machine.
     one.restart();
     one.settle();
     assert_eq!(one.commands, before);
 }
 
 #[test]
-fn without_a_word_from_the_state_machine_the_node_goes_on_from_what_was_reported() {
+fn defaults_to_stored_applied_index() {
     let mut one = one_with(5);
     // Reports are stored with the next write.
     let _open = one.node().propose(b"x".to_vec(), SOON).unwrap();
@@ -142,7 +144,7 @@ fn without_a_word_from_the_state_machine_the_node_goes_on_from_what_was_reported
 }
 
 #[test]
-fn compaction_beyond_what_is_applied_is_refused() {
+fn compaction_beyond_applied_is_refused() {
     let mut one = one_with(5);
     one.slow = true;
     let _open = one.node().propose(b"x".to_vec(), SOON).unwrap();
@@ -159,7 +161,7 @@ fn compaction_beyond_what_is_applied_is_refused() {
 }
 
 #[test]
-fn compaction_beyond_the_snapshot_is_refused() {
+fn compaction_beyond_snapshot_is_refused() {
     let mut one = one_with(5);
     assert!(matches!(one.node().compact(1), Err(NodeError::BadIndex { index: 1, .. })));
     let data = one.snapshot_data();
@@ -169,7 +171,7 @@ fn compaction_beyond_the_snapshot_is_refused() {
 }
 
 #[test]
-fn a_snapshot_of_what_is_not_applied_or_behind_another_is_refused() {
+fn unapplied_or_older_snapshot_is_refused() {
     let mut one = one_with(5);
     for index in [0, 6] {
         let wrong = one.node().save_snapshot(index, b"");
@@ -183,7 +185,7 @@ fn a_snapshot_of_what_is_not_applied_or_behind_another_is_refused() {
 }
 
 #[test]
-fn a_snapshot_is_saved_on_another_thread_while_the_node_goes_on() {
+fn snapshot_is_saved_in_background() {
     for in_pieces in [false, true] {
         let mut one = one_with(5);
         let (writer, data) = (one.node().snapshot_writer(5).unwrap(), one.snapshot_data());
@@ -209,7 +211,7 @@ fn a_snapshot_is_saved_on_another_thread_while_the_node_goes_on() {
 }
 
 #[test]
-fn a_configuration_survives_a_restart() {
+fn conf_state_survives_restart() {
     let mut one = one_with(3);
     let open = one.node().propose_conf_change(add_learner(9), SOON).unwrap();
     one.settle();
@@ -217,7 +219,7 @@ fn a_configuration_survives_a_restart() {
     assert_eq!(
         one.node().storage().conf_state().get_learners(),
         [9],
-        "stored without another write asking for it"
+        "the ConfState must be stored without waiting for another write"
     );
     one.restart();
     assert_eq!(one.node().conf_state().get_learners(), [9]);
@@ -228,9 +230,10 @@ fn a_configuration_survives_a_restart() {
     assert_eq!(one.node().conf_state().get_learners(), [9]);
 }
 
-/// The state machine is durable and ahead of what the log knows: the change in between is not handed out again.
+/// A durable state machine has applied a configuration change that the log's ConfState lacks, and
+/// that entry is not handed out again.
 #[test]
-fn a_configuration_change_that_was_applied_and_not_stored_is_made_up_for_at_the_start() {
+fn unstored_conf_change_is_replayed_at_start() {
     let mut one = one_with(3);
     one.slow = true;
     let open = one.node().propose_conf_change(add_learner(9), SOON).unwrap();
@@ -243,7 +246,7 @@ fn a_configuration_change_that_was_applied_and_not_stored_is_made_up_for_at_the_
 }
 
 #[test]
-fn a_snapshot_carries_the_configuration_as_of_its_index() {
+fn snapshot_has_conf_state_of_its_index() {
     let mut one = one_with(4);
     for id in [8, 9] {
         let open = one.node().propose_conf_change(add_learner(id), SOON).unwrap();
@@ -264,7 +267,7 @@ fn a_snapshot_carries_the_configuration_as_of_its_index() {
 }
 
 #[test]
-fn a_node_that_was_away_for_long_comes_back_through_a_snapshot() {
+fn lagging_node_catches_up_by_snapshot() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [3].into();
@@ -294,7 +297,7 @@ fn a_node_that_was_away_for_long_comes_back_through_a_snapshot() {
 }
 
 #[test]
-fn all_members_killed_at_once_come_back_with_everything() {
+fn full_cluster_restart_loses_nothing() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let mut open = Vec::new();
@@ -314,7 +317,7 @@ fn all_members_killed_at_once_come_back_with_everything() {
 }
 
 #[test]
-fn a_status_is_for_people() {
+fn status_display() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     let text = group.node(1).status().to_string();

@@ -1,5 +1,6 @@
-//! Snapshots through nodes: streamed in both directions, made on demand, installed in a durable state machine first,
-//! waited for by compaction, and given up when nobody reports what became of them.
+//! Snapshots between nodes: streaming in both directions, on-demand snapshots, installation into a
+//! durable state machine before the log, compaction holds, and the deadline for unreported
+//! transfers.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write};
@@ -17,7 +18,8 @@ use seawall::raft::{
 use seawall_test_support::node::{GROUP, Group, SMALL, SOON};
 use tempfile::TempDir;
 
-/// Three members; number 3 was away while the leader compacted its log to a snapshot at the returned index.
+/// Returns three members, and the index to which the leader compacted its log while member 3 was
+/// partitioned off.
 fn left_behind(commands: u64) -> (Group, u64) {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
@@ -39,7 +41,7 @@ fn save(group: &mut Group, index: u64) {
     group.node(1).save_snapshot(index, data).unwrap();
 }
 
-/// The leader's snapshot for member 3, which comes back.
+/// Reconnects member 3, and returns the snapshot that the leader sends to it.
 fn snapshot_for_3(group: &mut Group) -> OutgoingSnapshot {
     group.cut.remove(&3);
     for _ in 0..50 {
@@ -65,7 +67,7 @@ fn progress(group: &mut Group) -> (PeerState, u64) {
 }
 
 #[test]
-fn a_kept_snapshot_is_streamed_to_a_member_piece_by_piece() {
+fn stored_snapshot_is_streamed() {
     let (mut group, index) = left_behind(40);
     let mut snapshot = snapshot_for_3(&mut group);
     assert_eq!((snapshot.to(), snapshot.index()), (3, index));
@@ -96,9 +98,9 @@ fn a_kept_snapshot_is_streamed_to_a_member_piece_by_piece() {
     assert_eq!(group.commands(3).len(), 40);
 }
 
-/// Otherwise the member would get the same one again and again.
+/// Otherwise the leader would resend the same corrupt snapshot forever.
 #[test]
-fn a_snapshot_that_cannot_be_read_is_to_be_replaced() {
+fn unreadable_snapshot_requests_new_one() {
     for is_reported in [false, true] {
         let (mut group, index) = left_behind(40);
         drop(group.propose(1, b"more"));
@@ -125,7 +127,7 @@ fn a_snapshot_that_cannot_be_read_is_to_be_replaced() {
 }
 
 #[test]
-fn a_snapshot_that_is_not_received_to_its_end_leaves_nothing() {
+fn aborted_transfer_is_retried() {
     let (mut group, index) = left_behind(10);
     let snapshot = snapshot_for_3(&mut group);
     let mut receiving = group.node(3).receive_snapshot(snapshot.message().clone()).unwrap();
@@ -135,14 +137,15 @@ fn a_snapshot_that_is_not_received_to_its_end_leaves_nothing() {
     assert!(group.node(3).status().last < index);
     let not_one = group.node(3).receive_snapshot(Message::default()).unwrap_err();
     assert!(matches!(not_one, NodeError::Refused { .. }), "{not_one}");
-    // The sender's half is dropped with bytes left: reported as failed at the next tick, and sent again.
+    // Dropping the sender with bytes left counts as a failure at the next tick, and the snapshot is
+    // resent.
     drop(snapshot);
     let again = snapshot_for_3(&mut group);
     assert_eq!(again.index(), index);
 }
 
 #[test]
-fn a_snapshot_that_nobody_reports_is_given_up() {
+fn unreported_snapshot_times_out() {
     let (mut group, index) = left_behind(10);
     group.node(1).tick().unwrap();
     let mut sent = snapshot_for_3(&mut group);
@@ -152,19 +155,19 @@ fn a_snapshot_that_nobody_reports_is_given_up() {
     while progress(&mut group).0 == PeerState::Snapshot {
         group.node(1).tick().unwrap();
         ticks += 1;
-        assert!(ticks < 200, "paused for ever");
+        assert!(ticks < 200, "the peer stays paused");
         let out = group.node(1).drive().unwrap();
         let messages = group.member(1).take(out);
         group.deliver(messages);
         group.settle();
     }
-    assert!(ticks > 90, "given up after {ticks} ticks");
+    assert!(ticks > 90, "abandoned after {ticks} ticks");
     assert_eq!(group.commands(3), group.commands(1), "the next one arrived");
     assert_eq!(group.node(3).storage().recovered().snapshot.unwrap().0, index);
 }
 
 #[test]
-fn compaction_keeps_what_a_member_needs_when_its_snapshot_has_arrived() {
+fn compaction_keeps_entries_after_snapshot_in_flight() {
     let (mut group, index) = left_behind(10);
     let snapshot = snapshot_for_3(&mut group);
     for n in 0..30 {
@@ -182,14 +185,14 @@ fn compaction_keeps_what_a_member_needs_when_its_snapshot_has_arrived() {
     group.tick_until_equal();
     assert_eq!(group.commands(3), group.commands(1));
     assert_eq!(progress(&mut group).0, PeerState::Replicate);
-    // One snapshot was enough, and nothing is kept any more.
+    // One snapshot was enough, and the hold on compaction is gone.
     assert_eq!(group.node(3).storage().recovered().snapshot.unwrap().0, index);
     let applied = group.node(1).status().applied;
     assert_eq!(group.node(1).compact(applied).unwrap(), applied);
 }
 
 #[test]
-fn a_member_that_has_its_snapshot_and_dies_holds_nothing_back() {
+fn unreachable_member_does_not_hold_compaction() {
     let (mut group, index) = left_behind(10);
     let message = snapshot_for_3(&mut group).into_message().unwrap();
     group.deliver(vec![message]);
@@ -209,7 +212,7 @@ fn a_member_that_has_its_snapshot_and_dies_holds_nothing_back() {
 }
 
 #[test]
-fn a_member_holds_compaction_back_only_within_limits() {
+fn compaction_hold_is_bounded() {
     for (ticks, bytes) in [(20, u64::MAX), (u64::MAX, 300)] {
         let (mut group, index) = left_behind(10);
         let config = NodeConfig::new(1).hold_for_snapshots(ticks, bytes).snapshot_deadline(1000);
@@ -234,7 +237,7 @@ fn a_member_holds_compaction_back_only_within_limits() {
     }
 }
 
-/// A state machine that is durable by itself, as a database is: what it holds outlives its node.
+/// A durable state machine, like a database: its contents outlive its node.
 #[derive(Clone, Default)]
 struct Database {
     at: (u64, u64),
@@ -242,13 +245,13 @@ struct Database {
     commands: BTreeMap<u64, Vec<u8>>,
 }
 
-/// Makes snapshots of the database that it shares.
-struct Maker {
+/// Provides snapshots of the shared database.
+struct Provider {
     database: Arc<Mutex<Database>>,
     asked: Mutex<u64>,
 }
 
-impl SnapshotProvider for Maker {
+impl SnapshotProvider for Provider {
     fn provide(&self, request: &SnapshotRequest) -> Provided {
         let mut asked = self.asked.lock();
         *asked += 1;
@@ -278,16 +281,16 @@ fn decode(data: &[u8]) -> BTreeMap<u64, Vec<u8>> {
     text.lines().map(line).collect()
 }
 
-/// A node with such a state machine.
+/// A node with a `Database` as its state machine.
 struct Service {
     id: u64,
     dir: TempDir,
     database: Arc<Mutex<Database>>,
     running: Option<(RaftLog, Node)>,
-    /// Snapshots to be installed, while `paused`.
+    /// Snapshots queued while `paused` is set.
     to_install: Vec<Apply>,
     paused: bool,
-    /// Entries are applied and not reported.
+    /// Apply entries without reporting them.
     silent: bool,
 }
 
@@ -311,16 +314,16 @@ impl Service {
     }
 
     fn open(&self) -> RaftLog {
-        let maker = Maker { database: Arc::clone(&self.database), asked: Mutex::default() };
+        let provider = Provider { database: Arc::clone(&self.database), asked: Mutex::default() };
         RaftOptions::new()
             .node_id(self.id)
             .wal(Options::new().segment_size(SMALL))
-            .snapshots_on_demand(Arc::new(maker))
+            .snapshots_on_demand(Arc::new(provider))
             .open(self.dir.path())
             .unwrap()
     }
 
-    /// Starts over what is in the directory and in the database.
+    /// Starts the node from its directory and its database.
     fn start(&mut self) -> Result<(), NodeError> {
         self.running = None;
         self.to_install.clear();
@@ -387,7 +390,7 @@ fn members() -> ConfState {
     ConfState::from((vec![1, 2, 3], vec![]))
 }
 
-/// Messages move between all that run, except those in `away`.
+/// Delivers messages among all services except those in `away`, until none is left.
 fn settle(services: &mut [Service], away: &[u64]) {
     loop {
         let mut messages = Vec::new();
@@ -426,8 +429,8 @@ fn files(dir: &Path) -> usize {
     std::fs::read_dir(dir.join("snapshots")).map_or(0, Iterator::count)
 }
 
-/// Node 3 was away while the others compacted, and is on its way to install a snapshot; it is handed out, and installed
-/// nowhere.
+/// Node 3 was partitioned off while the leader compacted. Its snapshot has been handed out, but is
+/// installed in neither the state machine nor the log.
 fn installing() -> (Vec<Service>, u64) {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
@@ -462,11 +465,11 @@ fn caught_up(services: &mut [Service]) {
 }
 
 #[test]
-fn a_durable_state_machine_has_the_snapshot_before_its_log_does() {
+fn state_machine_installs_before_log() {
     let (mut services, index) = installing();
     let before = services[2].node().storage().last_index().unwrap();
     assert!(before < index);
-    // Time passes: the node answers heartbeats, starts no election, and its group waits.
+    // While the installation is pending, the node answers heartbeats and starts no election.
     for _ in 0..60 {
         tick(&mut services, &[]);
     }
@@ -474,7 +477,7 @@ fn a_durable_state_machine_has_the_snapshot_before_its_log_does() {
     assert!(status.peers.iter().all(|peer| peer.recent_active), "{status}");
     assert_eq!(services[2].node().storage().last_index().unwrap(), before);
     assert_eq!(services[2].node().storage().recovered().announced.unwrap().0, index);
-    // Another snapshot waits until this one is done with.
+    // A second snapshot is refused until this one is installed.
     let mut other = Message::default();
     other.set_msg_type(MessageType::MsgSnapshot);
     (other.from, other.to, other.term) = (1, 3, services[2].node().status().term);
@@ -494,9 +497,10 @@ fn a_durable_state_machine_has_the_snapshot_before_its_log_does() {
     caught_up(&mut services);
 }
 
-/// Configuration changes below it are skipped: a restart must find them above what is stored as applied.
+/// Configuration changes below the snapshot are skipped, so they must stay above the stored applied
+/// index for a restart to replay them.
 #[test]
-fn while_a_snapshot_comes_in_nothing_more_is_stored_as_applied() {
+fn applied_is_not_stored_during_install() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
     settle(&mut services, &[]);
@@ -517,9 +521,10 @@ fn while_a_snapshot_comes_in_nothing_more_is_stored_as_applied() {
     assert_eq!(three.storage().durably_applied(), stored);
 }
 
-/// The log learns with what is written how far the state machine is durable, and a snapshot may not go beyond that.
+/// The durably applied index is normally stored with the next write, and a snapshot must not exceed
+/// it.
 #[test]
-fn a_member_gets_a_snapshot_also_when_its_group_writes_nothing() {
+fn idle_group_sends_snapshot() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
     settle(&mut services, &[]);
@@ -535,13 +540,13 @@ fn a_member_gets_a_snapshot_also_when_its_group_writes_nothing() {
 }
 
 #[test]
-fn a_proposal_that_such_a_snapshot_passes_is_of_unknown_fate() {
+fn proposal_superseded_by_snapshot_is_unknown() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
     settle(&mut services, &[]);
     let open = services[0].node().propose(b"never sent".to_vec(), SOON).unwrap();
     let (index, _) = open.position();
-    // Nobody hears of it; the others go on without node 1.
+    // The proposal is never sent, and the others elect a new leader.
     let _lost = services[0].settle();
     let leads = |services: &mut [Service]| (1..3).find(|n| services[*n].node().is_leader());
     while leads(&mut services).is_none() {
@@ -564,7 +569,7 @@ fn a_proposal_that_such_a_snapshot_passes_is_of_unknown_fate() {
 }
 
 #[test]
-fn a_crash_before_the_state_machine_has_the_snapshot_leaves_nothing() {
+fn crash_before_state_machine_install() {
     let (mut services, index) = installing();
     services[2].start().unwrap();
     assert!(services[2].node().storage().last_index().unwrap() < index);
@@ -572,7 +577,7 @@ fn a_crash_before_the_state_machine_has_the_snapshot_leaves_nothing() {
 }
 
 #[test]
-fn a_crash_between_state_machine_and_log_is_completed_at_the_next_start() {
+fn crash_between_state_machine_and_log_install() {
     let (mut services, index) = installing();
     let apply = services[2].to_install.pop().unwrap();
     let hard = services[2].node().storage().hard_state();
@@ -587,7 +592,7 @@ fn a_crash_between_state_machine_and_log_is_completed_at_the_next_start() {
 }
 
 #[test]
-fn a_crash_after_the_log_has_the_snapshot_leaves_it_installed() {
+fn crash_after_log_install() {
     let (mut services, index) = installing();
     let apply = services[2].to_install.pop().unwrap();
     services[2].install(&apply);
@@ -599,7 +604,7 @@ fn a_crash_after_the_log_has_the_snapshot_leaves_it_installed() {
 }
 
 #[test]
-fn a_state_machine_ahead_of_a_log_that_lost_entries_is_refused() {
+fn state_machine_ahead_of_wiped_log_is_refused() {
     let (mut services, _) = installing();
     settle(&mut services, &[3]);
     // The log of node 1 is emptied and made again; its database stays.
@@ -613,14 +618,14 @@ fn a_state_machine_ahead_of_a_log_that_lost_entries_is_refused() {
 }
 
 #[test]
-fn where_a_durable_state_machine_is_must_be_said() {
+fn durable_state_machine_position_is_required() {
     let mut service = Service::new(1);
     service.running = None;
     let log = service.open();
     let refused = Node::new(NodeConfig::new(1), log.group(GROUP).unwrap()).unwrap_err();
     assert!(matches!(refused, NodeError::InvalidConfig { .. }), "{refused}");
     assert!(refused.to_string().contains("state_machine"), "{refused}");
-    // Reports for the other kind of group.
+    // A group that keeps snapshot files refuses durably-applied reports.
     let mut group = Group::new(&[1]);
     group.elect(1);
     group.settle();
@@ -629,7 +634,7 @@ fn where_a_durable_state_machine_is_must_be_said() {
 }
 
 #[test]
-fn compaction_beyond_what_is_durable_is_refused() {
+fn compaction_beyond_durably_applied_is_refused() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
     settle(&mut services, &[]);
@@ -656,11 +661,11 @@ fn compaction_beyond_what_is_durable_is_refused() {
     assert_eq!(services[0].node().compact(index).unwrap(), index);
 }
 
-/// Where streamed data go in the program.
+/// The application's destination for streamed snapshot data.
 #[derive(Clone, Default)]
-struct Aside(Arc<Mutex<Vec<u8>>>);
+struct Staging(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Aside {
+impl Write for Staging {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         self.0.lock().extend_from_slice(buf);
         Ok(buf.len())
@@ -671,7 +676,7 @@ impl Write for Aside {
 }
 
 #[test]
-fn a_snapshot_is_streamed_from_one_database_into_another() {
+fn on_demand_snapshot_is_streamed() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
     services[0].node().campaign().unwrap();
     settle(&mut services, &[]);
@@ -701,17 +706,21 @@ fn a_snapshot_is_streamed_from_one_database_into_another() {
     let message = snapshot.message().clone();
     let kept = services[2].node().receive_snapshot(message.clone()).unwrap_err();
     assert!(matches!(kept, NodeError::Storage(Error::SnapshotsOnDemand { .. })), "{kept}");
-    let aside = Aside::default();
-    let mut receiving = services[2].node().receive_snapshot_into(message, Box::new(aside.clone())).unwrap();
+    let staging = Staging::default();
+    let mut receiving = services[2].node().receive_snapshot_into(message, Box::new(staging.clone())).unwrap();
     io::copy(&mut snapshot, &mut receiving).unwrap();
     receiving.finish().unwrap();
     settle(&mut services, &[]);
     let Some(Apply::Snapshot(handed_out)) = services[2].to_install.pop() else { panic!("no snapshot") };
-    assert_eq!(handed_out.data().unwrap_err().kind(), io::ErrorKind::NotFound, "it is with the program");
+    assert_eq!(
+        handed_out.data().unwrap_err().kind(),
+        io::ErrorKind::NotFound,
+        "the application holds the data"
+    );
     *services[2].database.lock() = Database {
         at: (handed_out.index(), handed_out.term()),
         conf_state: handed_out.conf_state().clone(),
-        commands: decode(&aside.0.lock()),
+        commands: decode(&staging.0.lock()),
     };
     services[2].node().report_durably_applied(handed_out.index()).unwrap();
     services[0].node().report_snapshot(3, true).unwrap();

@@ -1,4 +1,4 @@
-//! W19: a leader whose disk hangs goes on leading, because its log goes on.
+//! W19: a leader whose disk stalls stays the leader, because its log fails over to the standby.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +8,9 @@ use seawall::raft::RaftOptions;
 use seawall_test_support::gate::{HangingDisk, quick_dir};
 use seawall_test_support::processes::{Cluster, TICK};
 
-/// Lets the disk of process 1, which leads all groups, hang. Returns whether it still leads them, and the terms before and after.
-fn while_a_disk_hangs(groups: u64, tick: Duration, has_standby: bool) -> (bool, [u64; 2]) {
+/// Stalls the disk of process 1, which leads all groups. Returns whether it still leads them, and
+/// the terms before and after.
+fn run_with_stalled_disk(groups: u64, tick: Duration, has_standby: bool) -> (bool, [u64; 2]) {
     // Longer than an election takes.
     let hangs = 25 * tick;
     let dir = quick_dir();
@@ -33,7 +34,7 @@ fn while_a_disk_hangs(groups: u64, tick: Duration, has_standby: bool) -> (bool, 
     gate.close_all();
     let mut next = 0;
     cluster.run(|cluster, time| {
-        // A write here and there, so that the log is needed.
+        // Keep proposing, so that the leaders need the log.
         for _ in 0..groups.div_ceil(50) {
             next = next % groups + 1;
             drop(cluster.leader().nodes.get_mut(&next).unwrap().propose(vec![7; 100], hangs));
@@ -47,14 +48,14 @@ fn while_a_disk_hangs(groups: u64, tick: Duration, has_standby: bool) -> (bool, 
 }
 
 #[test]
-fn w19_none_of_a_thousand_groups_elects_another_leader() {
-    let (leads, [before, after]) = while_a_disk_hangs(1000, 3 * TICK, true);
+fn w19_thousand_groups_keep_their_leaders() {
+    let (leads, [before, after]) = run_with_stalled_disk(1000, 3 * TICK, true);
     assert!(leads && before == after, "{before} {after}");
 }
 
 /// The negative control.
 #[test]
-fn with_one_disk_groups_elect_another_leader() {
-    let (leads, [before, after]) = while_a_disk_hangs(20, TICK, false);
+fn without_standby_leaders_change() {
+    let (leads, [before, after]) = run_with_stalled_disk(20, TICK, false);
     assert!(!leads && before < after, "{before} {after}");
 }

@@ -103,9 +103,9 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
     ("VoteCheck", "a vote may change within a term", at("raft_log", &["validation::"])),
     ("CompactBeforeDurable", "entries are compacted that are not durably applied", at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])),
-    ("SnapshotOrder", "the log has a snapshot before a durable state machine has it", at("node", &["snapshots::a_durable_state_machine_has"])),
-    ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["fault_isolation::w17_a_damaged_entry_ends_the_node"])),
-    ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["data_loss::w16_a_node_that_met"])),
+    ("SnapshotOrder", "the log has a snapshot before a durable state machine has it", at("node", &["snapshots::state_machine_installs_before_log"])),
+    ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])),
+    ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])),
     ("MessagesEarly", "votes and acknowledgements do not wait for the ticket", at("node", &["durability::"])),
 ];
 
