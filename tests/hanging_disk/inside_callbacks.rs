@@ -1,5 +1,5 @@
-//! Callbacks, wakers and observers run on threads that the log waits for. The last handle may be dropped there, and a call that
-//! would wait for its own thread is refused: nothing hangs.
+//! Callbacks, wakers and observers run on threads that the log depends on. They may drop the last
+//! handle, and a call that would deadlock is refused.
 
 use std::future::Future as _;
 use std::path::Path;
@@ -15,25 +15,26 @@ use seawall::io::RealDisk;
 use seawall::{Batch, DiskCall, Error, Flushed, Observer, Options, SegmentId, Wal};
 use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
 
-/// The program's code. It waits until it is given the last handle of the log, makes some calls, and drops the handle.
+/// The user code under test. It waits to receive the log's last handle, makes some calls, and drops
+/// the handle.
 struct Inside<T> {
     given: Mutex<Option<Receiver<T>>>,
     calls: fn(&T) -> Vec<Result<(), Error>>,
-    told: Sender<Told>,
+    report: Sender<Report>,
 }
 
-/// What came of the calls, and the name of the thread.
-type Told = (Vec<Result<(), Error>>, String);
+/// The results of the calls, and the name of the thread that made them.
+type Report = (Vec<Result<(), Error>>, String);
 
-/// The other end.
+/// The test's end of the channels to `Inside`.
 struct Outside<T> {
     give: Sender<T>,
-    told: Receiver<Told>,
+    report: Receiver<Report>,
 }
 
-fn program<T>(calls: fn(&T) -> Vec<Result<(), Error>>) -> (Arc<Inside<T>>, Outside<T>) {
-    let ((give, given), (told, hear)) = (channel(), channel());
-    (Arc::new(Inside { given: Mutex::new(Some(given)), calls, told }), Outside { give, told: hear })
+fn user_code<T>(calls: fn(&T) -> Vec<Result<(), Error>>) -> (Arc<Inside<T>>, Outside<T>) {
+    let ((give, given), (report, hear)) = (channel(), channel());
+    (Arc::new(Inside { given: Mutex::new(Some(given)), calls, report }), Outside { give, report: hear })
 }
 
 impl<T> Inside<T> {
@@ -42,15 +43,15 @@ impl<T> Inside<T> {
         let log = given.recv_timeout(DEADLINE).unwrap();
         let outcomes = (self.calls)(&log);
         drop(log);
-        self.told.send((outcomes, std::thread::current().name().unwrap_or_default().to_owned())).unwrap();
+        self.report.send((outcomes, std::thread::current().name().unwrap_or_default().to_owned())).unwrap();
     }
 }
 
 impl<T> Outside<T> {
-    /// Gives away the last handle.
-    fn finish(self, log: T) -> Told {
+    /// Sends the last handle to the user code, and waits for its results.
+    fn finish(self, log: T) -> Report {
         self.give.send(log).unwrap();
-        self.told.recv_timeout(DEADLINE).expect("it hangs")
+        self.report.recv_timeout(DEADLINE).expect("deadlock")
     }
 }
 
@@ -60,35 +61,35 @@ impl Wake for Inside<Wal> {
     }
 }
 
-/// Runs the program's code when it is told of this event.
-struct Watcher<T>(&'static str, Arc<Inside<T>>);
+/// An observer that runs the user code on the named event.
+struct OnEvent<T>(&'static str, Arc<Inside<T>>);
 
-impl<T> Watcher<T> {
-    fn told(&self, event: &str) {
+impl<T> OnEvent<T> {
+    fn report(&self, event: &str) {
         if event == self.0 {
             self.1.run();
         }
     }
 }
 
-impl<T: Send> Observer for Watcher<T> {
+impl<T: Send> Observer for OnEvent<T> {
     fn flushed(&self, _: &Flushed) {
-        self.told("flushed");
+        self.report("flushed");
     }
     fn prepared(&self, _: SegmentId, _: bool) {
-        self.told("prepared");
+        self.report("prepared");
     }
     fn sealed(&self, _: SegmentId) {
-        self.told("sealed");
+        self.report("sealed");
     }
     fn released(&self, _: SegmentId) {
-        self.told("released");
+        self.report("released");
     }
     fn stalled(&self, _: &DiskCall) {
-        self.told("stalled");
+        self.report("stalled");
     }
     fn resumed(&self, _: &DiskCall) {
-        self.told("resumed");
+        self.report("resumed");
     }
 }
 
@@ -102,7 +103,7 @@ fn batch(payload: &[u8]) -> Batch {
     batch
 }
 
-/// Once the log is closed, another handle can open it, and finds this last record.
+/// Waits until the log can be reopened, and checks that it has the record `last`.
 fn check(dir: &Path, last: &[u8]) {
     let begun = Instant::now();
     let wal = loop {
@@ -121,7 +122,7 @@ fn no_calls<T>(_: &T) -> Vec<Result<(), Error>> {
     Vec::new()
 }
 
-/// An append waits for a flush, and a close for all threads of the log.
+/// Both calls would deadlock: an append waits for a flush, and a close waits for the log's threads.
 fn append_and_close(wal: &Wal) -> Vec<Result<(), Error>> {
     vec![wal.append(b"inside").map(drop), wal.close()]
 }
@@ -134,27 +135,29 @@ fn is_refused(outcome: &Result<(), Error>) -> bool {
     matches!(outcome, Err(Error::InCallback { .. }))
 }
 
-/// Runs a scene with the program's code that only drops the handle, and with the code that makes calls first.
+/// Runs a scenario twice: with user code that only drops the handle, and with code that makes
+/// `calls` first.
 fn both(
     calls: fn(&Wal) -> Vec<Result<(), Error>>,
-    scene: impl Fn(&Path, fn(&Wal) -> Vec<Result<(), Error>>) -> Told,
-) -> Told {
+    scenario: impl Fn(&Path, fn(&Wal) -> Vec<Result<(), Error>>) -> Report,
+) -> Report {
     let dir = quick_dir();
-    scene(dir.path(), no_calls);
+    scenario(dir.path(), no_calls);
     check(dir.path(), b"last");
     let dir = quick_dir();
-    let told = scene(dir.path(), calls);
+    let report = scenario(dir.path(), calls);
     check(dir.path(), b"last");
-    told
+    report
 }
 
 #[test]
-fn in_a_callback_of_a_ticket() {
+fn in_ticket_callback() {
     let (outcomes, thread) = both(append_and_close, |dir, calls| {
-        let (inside, outside) = program(calls);
+        let (inside, outside) = user_code(calls);
         let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir).unwrap()));
         let wal = options().open_on(disk).unwrap();
-        // A callback for a ticket that is done would run at once, on this thread.
+        // Keep the ticket pending. The callback of a completed ticket would run immediately on this
+        // thread.
         gate.close("fdatasync", ".seg");
         wal.submit(batch(b"last")).unwrap().on_done(move |_| inside.run());
         gate.open();
@@ -165,9 +168,9 @@ fn in_a_callback_of_a_ticket() {
 }
 
 #[test]
-fn in_a_waker() {
+fn in_waker() {
     let (outcomes, thread) = both(append_and_close, |dir, calls| {
-        let (inside, outside) = program(calls);
+        let (inside, outside) = user_code(calls);
         let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir).unwrap()));
         let wal = options().open_on(disk).unwrap();
         gate.close("fdatasync", ".seg");
@@ -181,33 +184,34 @@ fn in_a_waker() {
     assert_eq!(thread, "seawall-commit");
 }
 
-/// A thread that waits for its ticket flushes the blocks before it, and calls back for them.
+/// A thread that waits for its ticket flushes the earlier blocks and runs their callbacks.
 #[test]
-fn in_a_callback_on_the_thread_of_another_ticket() {
+fn in_callback_on_flush_leader() {
     let (outcomes, thread) = both(append_and_close, |dir, calls| {
-        let (inside, outside) = program(calls);
-        // Without threads nobody else flushes.
+        let (inside, outside) = user_code(calls);
+        // Without background threads, only the waiter flushes.
         let wal = options().threads(false).open(dir).unwrap();
         wal.submit(batch(&[1; 40_000])).unwrap().on_done(move |_| inside.run());
         let last = wal.submit(batch(&[2; 40_000])).unwrap();
         wal.submit(batch(b"last")).unwrap().on_done(|_| {});
         let waits = std::thread::Builder::new().name("waits".to_owned()).spawn(move || last.wait()).unwrap();
-        let told = outside.finish(wal);
+        let report = outside.finish(wal);
         waits.join().unwrap().unwrap();
-        told
+        report
     });
     assert!(outcomes.iter().all(is_refused), "{outcomes:?}");
     assert_eq!(thread, "waits");
 }
 
-/// Calls on a log, with what they return.
+/// Makes calls on a log and returns their results.
 type Calls = fn(&Wal) -> Vec<Result<(), Error>>;
 
-/// Opens a log with an observer of this event. A footer is written once a segment has ended.
-fn observed(event: &'static str) -> impl Fn(&Path, Calls) -> Told {
+/// Returns a scenario whose user code runs in an observer of `event`. The "sealed" event needs a
+/// rotation.
+fn observed(event: &'static str) -> impl Fn(&Path, Calls) -> Report {
     move |dir, calls| {
-        let (inside, outside) = program(calls);
-        let wal = options().observer(Arc::new(Watcher(event, inside))).open(dir).unwrap();
+        let (inside, outside) = user_code(calls);
+        let wal = options().observer(Arc::new(OnEvent(event, inside))).open(dir).unwrap();
         if event == "sealed" {
             for n in [1, 2] {
                 drop(wal.submit(batch(&[n; 40_000])).unwrap());
@@ -219,7 +223,7 @@ fn observed(event: &'static str) -> impl Fn(&Path, Calls) -> Told {
 }
 
 #[test]
-fn in_an_observer() {
+fn in_observer() {
     let (outcomes, thread) = both(append_and_close, observed("flushed"));
     assert!(outcomes.iter().all(is_refused), "{outcomes:?}");
     assert_eq!(thread, "seawall-commit");
@@ -231,14 +235,14 @@ fn in_an_observer() {
 }
 
 #[test]
-fn in_an_observer_that_is_told_of_a_hanging_disk() {
+fn in_stall_observer() {
     for event in ["stalled", "resumed"] {
         let (outcomes, _) = both(close, |dir, calls| {
-            let (inside, outside) = program(calls);
+            let (inside, outside) = user_code(calls);
             let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir).unwrap()));
-            // Only the gate makes a call last so long, on busy machines too.
+            // High enough that only the gate causes a stall, even on a busy machine.
             let options = options().slow_sync(Duration::from_secs(1));
-            let wal = options.observer(Arc::new(Watcher(event, inside))).open_on(disk).unwrap();
+            let wal = options.observer(Arc::new(OnEvent(event, inside))).open_on(disk).unwrap();
             gate.close("fdatasync", ".seg");
             drop(wal.submit(batch(b"last")).unwrap());
             gate.await_hanging(1);
@@ -250,17 +254,17 @@ fn in_an_observer_that_is_told_of_a_hanging_disk() {
                 }
                 gate.open();
             }
-            let told = outside.finish(wal);
+            let report = outside.finish(wal);
             gate.open();
-            told
+            report
         });
         assert!(outcomes.iter().all(is_refused), "{event}: {outcomes:?}");
     }
 }
 
-/// The thread that purges has a handle, and ends with the last one of the program.
+/// The purge thread has its own handle, and must end when the application drops its last one.
 #[test]
-fn on_the_thread_that_purges() {
+fn on_purge_thread() {
     let close: fn(&GroupLog) -> Vec<Result<(), Error>> = |log| {
         vec![log.close().map_err(|e| match e {
             seawall::groups::Error::Log(e) => e,
@@ -269,8 +273,8 @@ fn on_the_thread_that_purges() {
     };
     for calls in [no_calls, close] {
         let dir = quick_dir();
-        let (inside, outside) = program(calls);
-        let wal = options().observer(Arc::new(Watcher("released", inside)));
+        let (inside, outside) = user_code(calls);
+        let wal = options().observer(Arc::new(OnEvent("released", inside)));
         let log = GroupOptions::new().wal(wal).purge_in_background(64 << 10).open(dir.path()).unwrap();
         let group = log.create_group(1, None).unwrap();
         for _ in 0..10 {
@@ -290,28 +294,28 @@ fn on_the_thread_that_purges() {
     }
 }
 
-/// A task that waits for room is woken by the thread that flushes, which has the right to write to the file at that moment.
+/// The flush leader wakes a task blocked by backpressure while it holds the write lock.
 #[test]
-fn a_waker_may_write_while_its_thread_flushes() {
+fn waker_may_write_during_flush() {
     let dir = quick_dir();
     let wal = options().max_staged_size(16 << 10).open(dir.path()).unwrap();
-    let (program, outside) = program(|wal: &Wal| vec![wal.write(batch(b"inside")).map(drop)]);
+    let (user_code, outside) = user_code(|wal: &Wal| vec![wal.write(batch(b"inside")).map(drop)]);
     outside.give.send(wal.clone()).unwrap();
     let later = seawall::SubmitOptions::new().flush(seawall::Flush::WithNext);
     let large = batch(&[7; 7000]);
-    let waker = Waker::from(program);
+    let waker = Waker::from(user_code);
     let _submitting = loop {
         for _ in 0..2 {
             drop(wal.submit_with(&large, later, || Ok::<_, Error>(()), |_| {}).unwrap());
         }
         let mut submitting = wal.submit_async(large.clone());
-        // If the machine is slow, somebody may have flushed what fills the log.
+        // On a slow machine the staged batches may already be flushed, so retry.
         if Pin::new(&mut submitting).poll(&mut Context::from_waker(&waker)).is_pending() {
             break submitting;
         }
     };
     let writer = std::thread::spawn(move || wal.append(b"flushes").unwrap());
-    let (outcomes, _) = outside.told.recv_timeout(DEADLINE).expect("it hangs");
+    let (outcomes, _) = outside.report.recv_timeout(DEADLINE).expect("deadlock");
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
     writer.join().unwrap();
 }

@@ -1,4 +1,4 @@
-//! What waits for the disk, and what must not: while calls hang, and when they end. Each file says what it shows.
+//! Tests of the log's behaviour during and after a disk stall.
 
 mod inside_callbacks;
 mod never_blocks;

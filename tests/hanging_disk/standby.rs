@@ -1,4 +1,5 @@
-//! W19: a log with a standby goes on there when its disk hangs or fails, and nothing acknowledged is lost on the way there or back.
+//! W19: a log with a standby fails over when its primary stalls or fails. No acknowledged data is
+//! lost in a failover or a failback.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use seawall::{Batch, Error, LogView, Lsn, Options, Wal, verify};
 use seawall_test_support::copy::copy_log;
 use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
 
-/// A call that lasts longer counts as hanging. Only the gate makes one last so long, on busy machines too.
+/// The failover timeout. High enough that only the gate causes a stall, even on a busy machine.
 const AFTER: Duration = Duration::from_secs(1);
 
-/// Two directories, of which the first can hang.
+/// A primary directory whose I/O can be stalled, and a standby.
 struct Disks {
     dir: tempfile::TempDir,
     gate: Arc<Gate>,
@@ -41,7 +42,7 @@ impl Disks {
         self.dir.path().join("second")
     }
 
-    /// For logs that no gate keeps waiting.
+    /// Options for opens without a gate.
     fn options() -> Options {
         Options::new().segment_size(64 << 10).wait_for_lock(DEADLINE).failover_after(DEADLINE)
     }
@@ -50,12 +51,12 @@ impl Disks {
         self.open_with(Duration::ZERO)
     }
 
-    /// The log returns to its first directory after this time.
+    /// Opens a log that fails back after `back_after`.
     fn open_with(&mut self, back_after: Duration) -> Wal {
-        self.open_giving_up_after(AFTER, back_after)
+        self.open_with_timeouts(AFTER, back_after)
     }
 
-    fn open_giving_up_after(&mut self, after: Duration, back_after: Duration) -> Wal {
+    fn open_with_timeouts(&mut self, after: Duration, back_after: Duration) -> Wal {
         Self::options().open_on(self.pair(after, back_after)).unwrap()
     }
 
@@ -68,7 +69,7 @@ impl Disks {
 }
 
 impl Disks {
-    /// Those of a log with so many records, of which all but five are in its standby.
+    /// Creates a closed log with `records` records, all but five of them on the standby.
     fn closed_on_the_standby(records: u32) -> Self {
         let mut disks = Disks::new();
         let wal = disks.open();
@@ -78,9 +79,9 @@ impl Disks {
         disks.gate.open();
         wal.close().unwrap();
         drop(wal);
-        // The log stays locked until the last call that was given up has returned.
+        // The log stays locked until the last abandoned call has returned.
         let first = RealDisk::open(&disks.first()).unwrap();
-        assert!(soon(|| first.lock("lock").is_ok()));
+        assert!(eventually(|| first.lock("lock").is_ok()));
         disks
     }
 }
@@ -96,7 +97,7 @@ fn numbers(records: impl Iterator<Item = seawall::Result<seawall::Record>>) -> V
 }
 
 #[test]
-fn a_disk_that_hangs_delays_a_write_and_stops_none() {
+fn failover_and_failback() {
     let mut disks = Disks::new();
     let wal = disks.open();
     append(&wal, 0..10);
@@ -105,23 +106,23 @@ fn a_disk_that_hangs_delays_a_write_and_stops_none() {
     append(&wal, 10..11);
     let first = begun.elapsed();
     assert!(first >= AFTER && first < DEADLINE / 4, "{first:?}");
-    // Segments end and others begin, files are released, and the old ones are read, while the disk hangs.
+    // Rotations, releases and reads of old segments all work during the stall.
     append(&wal, 11..100);
     assert_eq!(numbers(wal.iter()), (0..100).collect::<Vec<_>>());
     assert!(wal.stats().failovers > 0);
     let kept = wal.iter().nth(60).unwrap().unwrap().lsn();
     wal.release(kept).unwrap();
-    assert!(soon(|| wal.health().condition().to_string().starts_with("on its standby")));
+    assert!(eventually(|| wal.health().condition().to_string().starts_with("on its standby")));
     let copy = disks.dir.path().join("copy");
     wal.backup(&copy).unwrap();
     assert_eq!(numbers(Wal::open(&copy).unwrap().iter()), numbers(wal.iter()));
     disks.gate.open();
     let deadline = Instant::now() + DEADLINE;
-    // The log names the segments in both, and the newest is in one of them.
+    // Append until the newest segment is on the primary again.
     let newest = || LogView::open(disks.first()).unwrap().segments().last().unwrap().file_name().to_owned();
     let mut next = 100;
     while !disks.first().join(newest()).exists() {
-        assert!(Instant::now() < deadline, "the log does not return to its first disk");
+        assert!(Instant::now() < deadline, "the log does not fail back");
         append(&wal, next..next + 20);
         next += 20;
     }
@@ -130,14 +131,15 @@ fn a_disk_that_hangs_delays_a_write_and_stops_none() {
     wal.close().unwrap();
     drop(wal);
     assert!(verify(disks.first()).unwrap().is_ok());
-    // The log knows its standby.
+    // The log records its standby, so the open needs no option for it.
     let wal = Disks::options().open(disks.first()).unwrap();
     assert_eq!(numbers(wal.iter()), left);
 }
 
-/// The open waits for the first segment. A call that nobody waits for is given ten times as long.
+/// The open waits for the first segment, so the normal timeout applies rather than the tenfold one
+/// for background calls.
 #[test]
-fn the_open_of_a_new_log_leaves_a_disk_that_hangs_as_soon_as_a_write_would() {
+fn failover_during_open_of_new_log() {
     let mut disks = Disks::new();
     let pair = disks.pair(AFTER, DEADLINE);
     disks.gate.close("allocate", ".seg");
@@ -156,13 +158,14 @@ fn batch(payload: &[u8]) -> Batch {
     batch
 }
 
-/// A killed process would lose it with the block before, whose header in the file still has to be finished.
+/// A kill would lose the later write, because the previous block's header is not final in the file
+/// yet.
 #[test]
-fn nothing_is_written_behind_a_block_that_is_being_written() {
+fn no_write_after_block_in_flight() {
     let mut disks = Disks::new();
-    let wal = disks.open_giving_up_after(DEADLINE, Duration::ZERO);
+    let wal = disks.open_with_timeouts(DEADLINE, Duration::ZERO);
     append(&wal, 0..1);
-    // Fills its block to the last byte.
+    // This record fills its block exactly.
     let whole = wal.write(batch(&[1; 4040])).unwrap();
     assert_eq!(whole.end().get() % 4096, 0);
     let segment = wal.segments().pop().unwrap();
@@ -179,9 +182,10 @@ fn nothing_is_written_behind_a_block_that_is_being_written() {
     });
 }
 
-/// Its standby may have gone meanwhile, and come back.
+/// The standby is removed during one stall and added back, and the next stall must still cause a
+/// failover.
 #[test]
-fn a_call_is_watched_whatever_happened_to_the_one_before() {
+fn watchdog_survives_standby_replacement() {
     let mut disks = Disks::new();
     let wal = disks.open();
     append(&wal, 0..1);
@@ -200,9 +204,9 @@ fn a_call_is_watched_whatever_happened_to_the_one_before() {
     assert_eq!(numbers(wal.iter()), (0..5).collect::<Vec<_>>());
 }
 
-/// Its first block was seen, and is in another segment now, with all that follows.
+/// The view saw the segment's first block, which the failover then rewrote to another segment.
 #[test]
-fn a_view_knows_that_the_log_left_a_segment_that_had_just_begun() {
+fn view_detects_abandoned_segment() {
     let mut disks = Disks::new();
     let wal = disks.open();
     disks.gate.close("fdatasync", ".seg");
@@ -220,7 +224,7 @@ fn a_view_knows_that_the_log_left_a_segment_that_had_just_begun() {
 }
 
 #[test]
-fn waiting_writers_do_not_notice() {
+fn concurrent_writers_survive_failovers() {
     let mut disks = Disks::new();
     let wal = disks.open();
     append(&wal, 0..3);
@@ -243,7 +247,7 @@ fn waiting_writers_do_not_notice() {
 }
 
 #[test]
-fn a_log_is_closed_while_its_disk_hangs_and_not_opened_before_that_answers() {
+fn close_during_stall_keeps_lock() {
     let mut disks = Disks::new();
     let wal = disks.open();
     append(&wal, 0..5);
@@ -259,19 +263,19 @@ fn a_log_is_closed_while_its_disk_hangs_and_not_opened_before_that_answers() {
 }
 
 #[test]
-fn a_standby_that_may_hold_something_is_needed_and_one_that_holds_nothing_is_not() {
+fn standby_is_required_only_if_it_may_hold_data() {
     let disks = Disks::new();
     let with = || Disks::options().standby(disks.second()).open(disks.first());
     let away = disks.dir.path().join("away");
     let wal = with().unwrap();
     append(&wal, 0..5);
-    // As after a crash: the files of a log that was not closed.
+    // Copy the files of the open log, which simulates a crash.
     let copy = disks.dir.path().join("copy");
     copy_log(&disks.first(), &copy);
     wal.close().unwrap();
     drop(wal);
     std::fs::rename(disks.second(), &away).unwrap();
-    // It was closed, and everything was in the first directory.
+    // The log was closed with all data on the primary, so it opens without the standby.
     let wal = Disks::options().open(disks.first()).unwrap();
     append(&wal, 5..6);
     drop(wal);
@@ -295,9 +299,9 @@ fn a_standby_that_may_hold_something_is_needed_and_one_that_holds_nothing_is_not
     assert_eq!(problem(Disks::options().standby(disks.second()).open(&other)), StandbyProblem::AnotherLog);
 }
 
-/// The first directory knows how far the log went in the other one.
+/// The primary records how far the log got on the standby.
 #[test]
-fn an_older_copy_of_the_standby_is_refused() {
+fn outdated_standby_is_refused() {
     let mut disks = Disks::new();
     let wal = disks.open_with(DEADLINE);
     append(&wal, 0..5);
@@ -307,7 +311,7 @@ fn an_older_copy_of_the_standby_is_refused() {
     copy_log(&disks.second(), &older);
     append(&wal, 30..60);
     disks.gate.open();
-    assert!(soon(|| disks.gate.hanging() == 0));
+    assert!(eventually(|| disks.gate.hanging() == 0));
     wal.close().unwrap();
     drop(wal);
     let newest = disks.dir.path().join("newest");
@@ -321,19 +325,19 @@ fn an_older_copy_of_the_standby_is_refused() {
 }
 
 #[test]
-fn a_running_log_gets_a_standby() {
+fn add_standby_while_running() {
     let disks = Disks::new();
     let wal = Disks::options().open(disks.first()).unwrap();
     append(&wal, 0..20);
     let refused = wal.add_standby(disks.first()).unwrap_err();
     assert!(matches!(refused, Error::InvalidOptions { .. }), "{refused}");
     append(&wal, 20..21);
-    // What failed can be tried again.
+    // A failed attempt can be retried.
     let in_the_way = disks.second().join("superblock");
     std::fs::create_dir_all(&in_the_way).unwrap();
     wal.add_standby(disks.second()).unwrap_err();
     std::fs::remove_dir(in_the_way).unwrap();
-    // Nor does it take what is another log's.
+    // Another log's directory is refused.
     let other = disks.dir.path().join("other");
     Wal::open(&other).unwrap().append(b"theirs").unwrap();
     let refused = wal.add_standby(&other).unwrap_err();
@@ -350,7 +354,7 @@ fn a_running_log_gets_a_standby() {
 }
 
 #[test]
-fn a_standby_is_removed_and_replaced_while_the_log_runs() {
+fn standby_is_replaced_while_running() {
     let disks = Disks::new();
     let third = disks.dir.path().join("third");
     let wal = Disks::options().standby(disks.second()).open(disks.first()).unwrap();
@@ -360,7 +364,7 @@ fn a_standby_is_removed_and_replaced_while_the_log_runs() {
     assert_eq!(names(&disks.second()), ["lock"]);
     append(&wal, 20..40);
     assert_eq!(LogView::open(disks.first()).unwrap().standby(), None);
-    // Another log may have it now.
+    // Another log can now use the directory.
     Wal::open(disks.second()).unwrap();
     wal.add_standby(&third).unwrap();
     append(&wal, 40..60);
@@ -369,9 +373,9 @@ fn a_standby_is_removed_and_replaced_while_the_log_runs() {
     assert_eq!(numbers(Disks::options().open(disks.first()).unwrap().iter()), (0..60).collect::<Vec<_>>());
 }
 
-/// Whoever waits for a log gets it as its last owner left it.
+/// An open that waited for the lock sees the standby configuration that the previous owner left.
 #[test]
-fn a_standby_that_came_or_went_while_somebody_waited_for_the_lock_is_known() {
+fn standby_change_during_lock_wait() {
     let disks = Disks::new();
     let wal = Disks::options().open(disks.first()).unwrap();
     append(&wal, 0..5);
@@ -388,9 +392,9 @@ fn a_standby_that_came_or_went_while_somebody_waited_for_the_lock_is_known() {
     assert_eq!(names(&disks.second()), ["lock"]);
 }
 
-/// A copy of a log names the standby of the log that it was copied from.
+/// A copied log still records the original's standby.
 #[test]
-fn a_copy_of_a_log_leaves_the_standby_of_the_other_one_alone() {
+fn copied_log_does_not_use_original_standby() {
     let disks = Disks::closed_on_the_standby(10);
     let [copy, second_copy, standby] =
         ["copy", "second copy", "standby of the copy"].map(|name| disks.dir.path().join(name));
@@ -410,9 +414,9 @@ fn a_copy_of_a_log_leaves_the_standby_of_the_other_one_alone() {
     assert_eq!(numbers(Disks::options().open(disks.first()).unwrap().iter()), all);
 }
 
-/// Both disks need longer than the time after which a call is given up.
+/// Both disks are slower than the failover timeout.
 #[test]
-fn two_slow_disks_are_better_than_none() {
+fn two_slow_disks_make_progress() {
     let disks = Disks::new();
     let slow = |dir: &Path| {
         let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
@@ -428,12 +432,12 @@ fn two_slow_disks_are_better_than_none() {
         append(&theirs, 0..5);
         done.send(()).unwrap();
     });
-    is_done.recv_timeout(DEADLINE).expect("the log stands still");
+    is_done.recv_timeout(DEADLINE).expect("the log makes no progress");
     assert_eq!(numbers(wal.iter()), (0..5).collect::<Vec<_>>());
 }
 
-/// A log whose standby can hang, or fail.
-fn with_a_sick_standby(disks: &mut Disks) -> Wal {
+/// Opens a log whose standby can be stalled or failed.
+fn with_gated_standby(disks: &mut Disks) -> Wal {
     let disk = |dir: &Path| Arc::new(RealDisk::open_or_create(dir).unwrap()) as Arc<dyn Disk>;
     let (second, gate) = HangingDisk::new(disk(&disks.second()));
     disks.gate = gate;
@@ -441,9 +445,9 @@ fn with_a_sick_standby(disks: &mut Disks) -> Wal {
     Disks::options().open_on(Arc::new(Pair::new(disk(&disks.first()), second, failover))).unwrap()
 }
 
-/// Who never wants to go there says so in this way.
+/// `Duration::MAX` means "never fail over on a stall".
 #[test]
-fn any_time_may_be_given_for_the_change() {
+fn maximum_timeouts_are_accepted() {
     let disks = Disks::new();
     let options = Disks::options().failover_after(Duration::MAX).return_after(Duration::MAX);
     let wal = options.standby(disks.second()).open(disks.first()).unwrap();
@@ -451,9 +455,9 @@ fn any_time_may_be_given_for_the_change() {
     wal.close().unwrap();
 }
 
-/// Now one of them, now the other, and in between neither.
+/// The disks stall alternately, and briefly both at once.
 #[test]
-fn both_disks_hang_in_turn() {
+fn alternating_stalls() {
     let disks = Disks::new();
     let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
     let ((first, one), (second, other)) = (hanging(&disks.first()), hanging(&disks.second()));
@@ -468,7 +472,7 @@ fn both_disks_hang_in_turn() {
         write(20);
         one.close_all();
         write(20);
-        // For a moment both do.
+        // Stall both disks briefly.
         std::thread::scope(|scope| {
             other.close_all();
             let waits = scope.spawn(|| write(20));
@@ -486,9 +490,10 @@ fn both_disks_hang_in_turn() {
     assert_eq!(numbers(wal.iter()), (0..next).collect::<Vec<_>>());
 }
 
-/// The segment manager reads each segment that has ended, and commits need its next one.
+/// The segment manager reads each sealed segment, and must not hold up the preallocation that
+/// commits need.
 #[test]
-fn a_disk_that_does_not_answer_reads_stops_no_write() {
+fn stalled_reads_do_not_block_writes() {
     let disks = Disks::new();
     let (first, gate) = HangingDisk::new(Arc::new(RealDisk::open_or_create(&disks.first()).unwrap()));
     let second = Arc::new(RealDisk::open_or_create(&disks.second()).unwrap());
@@ -504,14 +509,14 @@ fn a_disk_that_does_not_answer_reads_stops_no_write() {
         });
         let in_time = is_done.recv_timeout(DEADLINE / 2);
         gate.open();
-        in_time.expect("the log stands still");
+        in_time.expect("the log makes no progress");
     });
     assert_eq!(numbers(wal.iter()), (0..150).collect::<Vec<_>>());
 }
 
-/// The one that still works only takes longer once.
+/// A slow call on the only working disk must be waited for.
 #[test]
-fn one_disk_has_failed_and_the_other_one_is_slow() {
+fn failed_primary_with_slow_standby() {
     for slow in ["create", "fsync", "fsync directory", "fdatasync"] {
         let disks = Disks::new();
         let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
@@ -532,17 +537,17 @@ fn one_disk_has_failed_and_the_other_one_is_slow() {
     }
 }
 
-/// Nobody writes enough for another segment.
+/// The log writes too little to rotate.
 #[test]
-fn a_quiet_log_returns_to_its_first_directory() {
+fn quiet_log_fails_back() {
     let mut disks = Disks::new();
-    let wal = disks.open_giving_up_after(AFTER / 20, Duration::ZERO);
+    let wal = disks.open_with_timeouts(AFTER / 20, Duration::ZERO);
     append(&wal, 0..3);
     disks.gate.close_all();
     append(&wal, 3..6);
-    assert!(soon(|| wal.health().on_standby.is_some()));
+    assert!(eventually(|| wal.health().on_standby.is_some()));
     disks.gate.open();
-    assert!(soon(|| wal.health().on_standby.is_none()), "{}", wal.health().condition());
+    assert!(eventually(|| wal.health().on_standby.is_none()), "{}", wal.health().condition());
     let returned = (6..11).any(|n| {
         std::thread::sleep(AFTER / 10);
         append(&wal, n..n + 1);
@@ -554,14 +559,14 @@ fn a_quiet_log_returns_to_its_first_directory() {
     assert_eq!(kept, (0..kept.len() as u32).collect::<Vec<_>>());
 }
 
-/// A released file gets its new name when nobody waits for that any more.
+/// The rename of a recycled file completes after the log has abandoned the call.
 #[test]
-fn a_file_that_is_renamed_too_late_is_not_forgotten() {
+fn late_rename_leaks_no_file() {
     let mut disks = Disks::new();
-    let wal = disks.open_giving_up_after(AFTER / 20, Duration::ZERO);
+    let wal = disks.open_with_timeouts(AFTER / 20, Duration::ZERO);
     append(&wal, 0..100);
     wal.release(wal.durable_lsn()).unwrap();
-    assert!(soon(|| wal.stats().spare_segments > 0));
+    assert!(eventually(|| wal.stats().spare_segments > 0));
     disks.gate.close("rename", "");
     while wal.stats().failovers == 0 {
         append(&wal, 0..5);
@@ -569,21 +574,22 @@ fn a_file_that_is_renamed_too_late_is_not_forgotten() {
     disks.gate.open();
     let files = || segment_files(&disks.first()) + segment_files(&disks.second());
     let known = || wal.stats().segments + wal.stats().spare_segments + 1;
-    // What could not be removed is tried again with each segment.
+    // Failed removals are retried at each rotation.
     append(&wal, 0..100);
     wal.release(wal.durable_lsn()).unwrap();
-    assert!(soon(|| files() == known()), "{} files, of which the log knows {}", files(), known());
+    assert!(eventually(|| files() == known()), "{} files, of which the log knows {}", files(), known());
 }
 
-/// On Windows, a rename can fail when it is done: another program has the file open.
+/// On Windows, a rename can take effect and still report an error if another program has the file
+/// open.
 #[test]
-fn a_file_that_was_renamed_although_the_call_failed_is_not_forgotten() {
+fn failed_but_effective_rename_leaks_no_file() {
     let disks = Disks::new();
     let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open_or_create(&disks.first()).unwrap()));
     let wal = Disks::options().open_on(disk).unwrap();
     append(&wal, 0..100);
     wal.release(wal.durable_lsn()).unwrap();
-    assert!(soon(|| wal.stats().spare_segments > 0));
+    assert!(eventually(|| wal.stats().spare_segments > 0));
     gate.deny_renames(true);
     while wal.append([7; 3000]).is_ok() {}
     gate.deny_renames(false);
@@ -591,16 +597,16 @@ fn a_file_that_was_renamed_although_the_call_failed_is_not_forgotten() {
     wal.release(wal.durable_lsn()).unwrap();
     let files = || segment_files(&disks.first());
     let known = || wal.stats().segments + wal.stats().spare_segments + 1;
-    assert!(soon(|| files() == known()), "{} files, of which the log knows {}", files(), known());
+    assert!(eventually(|| files() == known()), "{} files, of which the log knows {}", files(), known());
 }
 
-/// Nobody else would notice before the log needs it.
+/// Otherwise an unusable standby would go unnoticed until a failover.
 #[test]
-fn a_standby_that_would_not_take_over_is_told_of() {
+fn standby_failure_shows_in_health() {
     let mut disks = Disks::new();
-    let wal = with_a_sick_standby(&mut disks);
+    let wal = with_gated_standby(&mut disks);
     let says = |what: &str| {
-        soon(|| {
+        eventually(|| {
             append(&wal, 0..1);
             wal.health().condition().to_string().starts_with(what)
         })
@@ -616,16 +622,16 @@ fn a_standby_that_would_not_take_over_is_told_of() {
     assert!(left.len() == 2 && !left.iter().any(|name| name.to_string_lossy().ends_with(".tmp")), "{left:?}");
 }
 
-/// What the log has in its first directory is looked for all the same.
+/// The check for deleted files on the primary still runs.
 #[test]
-fn a_log_that_was_removed_is_missed_though_its_standby_is_sick() {
+fn deleted_superblock_is_detected_with_stalled_standby() {
     let mut disks = Disks::new();
-    let wal = with_a_sick_standby(&mut disks);
+    let wal = with_gated_standby(&mut disks);
     disks.gate.close_all();
     append(&wal, 0..3);
-    assert!(soon(|| wal.health().standby_failed.is_some()));
+    assert!(eventually(|| wal.health().standby_failed.is_some()));
     std::fs::remove_file(disks.first().join("superblock")).unwrap();
-    // Too few for another segment, whose preparation would notice.
+    // Write too little to rotate, because a preallocation would notice the deletion too.
     let is_missed = (0..12).any(|_| {
         std::thread::sleep(AFTER / 3);
         wal.append(b"into a file that no open will find").is_err()
@@ -639,7 +645,7 @@ fn both_in(machine: &SimDisk) -> [Arc<dyn Disk>; 2] {
     ["first", "second"].map(|name| machine.subdir(name).unwrap())
 }
 
-fn soon(done: impl Fn() -> bool) -> bool {
+fn eventually(done: impl Fn() -> bool) -> bool {
     let begun = Instant::now();
     while !done() && begun.elapsed() < DEADLINE / 4 {
         std::thread::sleep(Duration::from_millis(1));
@@ -647,32 +653,34 @@ fn soon(done: impl Fn() -> bool) -> bool {
     done()
 }
 
-/// The thread that makes segments leaves a hanging disk first. Before its segment is ready, a commit has made one in the other directory, too.
+/// The segment manager fails over first. Before its new segment is ready, a commit preallocates one
+/// on the standby too.
 ///
-/// Returns the machine, and at which call this was so for how many records; `None` if it was too slow for that.
-fn made_by_two_threads() -> Option<(SimDisk, u64, u32)> {
+/// Returns the simulated machine, and the I/O call count and number of records at that point.
+/// Returns `None` if the race did not occur in time.
+fn race_preallocations() -> Option<(SimDisk, u64, u32)> {
     let machine = SimDisk::new();
     machine.keep_history();
     let [(first, hangs), (second, waits)] = both_in(&machine).map(HangingDisk::new);
-    // That thread waits ten times as long.
+    // The segment manager's timeout is ten times as long.
     let failover = Failover { after: AFTER / 5, back_after: DEADLINE };
     let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
     append(&wal, 0..1);
-    let is_ready = soon(|| wal.stats().segments_prepared == 2);
+    let is_ready = eventually(|| wal.stats().segments_prepared == 2);
     hangs.close("create", "");
-    // The next segment is asked for when one begins.
+    // Each rotation requests the next segment.
     let mut next = 1;
     while wal.stats().rotations == 0 {
         append(&wal, next..next + 1);
         next += 1;
     }
     waits.close("create", "reserve");
-    let is_made = is_ready && soon(|| waits.hanging() == 1) && {
+    let is_made = is_ready && eventually(|| waits.hanging() == 1) && {
         std::thread::scope(|scope| {
             let commit = scope.spawn(|| append(&wal, next..next + 1));
-            let in_time = soon(|| commit.is_finished());
+            let in_time = eventually(|| commit.is_finished());
             if !in_time {
-                // It came so late that both disks hang for it.
+                // The commit came so late that it stalled on both disks.
                 hangs.open();
                 waits.open();
             }
@@ -690,10 +698,10 @@ fn made_by_two_threads() -> Option<(SimDisk, u64, u32)> {
 }
 
 #[test]
-fn two_threads_make_segments_at_once() {
-    let made = (0..10).find_map(|_| made_by_two_threads());
+fn concurrent_preallocations() {
+    let made = (0..10).find_map(|_| race_preallocations());
     let (machine, begun, records) = made.expect("the machine was too slow ten times");
-    // Whenever the process is killed, the log can be opened.
+    // The log opens after a kill at any later call.
     for call in machine.history().into_iter().filter(|call| *call >= begun) {
         let [first, second] = both_in(&machine.before(call).unwrap().kill());
         let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, Failover::NEVER)));
@@ -703,9 +711,10 @@ fn two_threads_make_segments_at_once() {
     }
 }
 
-/// Where the standby is of no use, the log makes room for what it has accepted, as without one.
+/// With a failed standby, the log frees space for accepted batches just as it does without a
+/// standby.
 #[test]
-fn a_full_disk_poisons_no_log_whose_standby_has_failed() {
+fn full_primary_with_failed_standby_does_not_poison() {
     for records in 1..14 {
         let disks = [SimDisk::new(), SimDisk::new()];
         let [first, second] = disks.each_ref().map(|disk| Arc::new(disk.clone()) as Arc<dyn Disk>);
@@ -714,7 +723,7 @@ fn a_full_disk_poisons_no_log_whose_standby_has_failed() {
         let wal = wal.open_on(Arc::new(pair)).unwrap();
         append(&wal, 0..records);
         for disk in &disks {
-            // What is written again needs new space, too, and there is none but what the log's own files take.
+            // Overwrites need new space too, and the only space left is in the log's own files.
             disk.share_files();
             disk.set_space(Some(u64::MAX / 2));
             disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
@@ -730,7 +739,7 @@ fn a_full_disk_poisons_no_log_whose_standby_has_failed() {
 }
 
 #[test]
-fn a_standby_stays_until_the_log_needs_nothing_there() {
+fn standby_in_use_cannot_be_removed() {
     let mut disks = Disks::new();
     let wal = disks.open();
     append(&wal, 0..10);
@@ -743,7 +752,7 @@ fn a_standby_stays_until_the_log_needs_nothing_there() {
     disks.gate.open();
     let deadline = Instant::now() + DEADLINE;
     let mut next = 40;
-    // Until it is back in its first directory, and has released what it wrote in the other one.
+    // Retry until the log has failed back and released its segments on the standby.
     while let removed @ Err(_) = wal.remove_standby() {
         assert!(in_use(removed) && Instant::now() < deadline);
         append(&wal, next..next + 20);
@@ -752,7 +761,7 @@ fn a_standby_stays_until_the_log_needs_nothing_there() {
         wal.release(newest).unwrap();
     }
     assert_eq!(names(&disks.second()), ["lock"]);
-    // With one disk, a call that hangs is waited for.
+    // Without a standby, the log waits for a stalled call.
     disks.gate.close_all();
     std::thread::scope(|scope| {
         let appended = scope.spawn(|| append(&wal, next..next + 1));
@@ -773,9 +782,10 @@ fn segment_files(dir: &Path) -> u64 {
     names(dir).iter().filter(|name| name.to_string_lossy().ends_with(".seg")).count() as u64
 }
 
-/// Whatever a power failure leaves of the change, no open takes the log for another one, or for an empty one.
+/// After a power failure at any point of the change, no open mistakes the log for another log or an
+/// empty one.
 #[test]
-fn power_may_fail_while_a_standby_is_removed_or_added() {
+fn power_failure_while_removing_standby() {
     let records = |wal: &Wal| wal.iter().map(|r| r.unwrap().into_bytes().to_vec()).collect::<Vec<_>>();
     let of = |disk: &SimDisk| {
         let [first, second] = ["first", "second"].map(|name| disk.subdir(name).unwrap());
@@ -809,9 +819,9 @@ fn power_may_fail_while_a_standby_is_removed_or_added() {
     }
 }
 
-/// Nothing was in it, so what a power failure leaves there is no hindrance.
+/// The standby holds no data yet, so leftovers of a power failure there must not block the open.
 #[test]
-fn power_may_fail_while_a_log_gets_its_first_standby() {
+fn power_failure_while_adding_standby() {
     let options = || Options::new().segment_size(64 << 10).threads(false);
     let machine = SimDisk::new();
     let [first, _] = both_in(&machine);
@@ -835,7 +845,7 @@ fn power_may_fail_while_a_log_gets_its_first_standby() {
 }
 
 #[test]
-fn a_standby_that_is_given_up_leaves_everything_to_the_first_directory() {
+fn standby_detach_moves_data_to_primary() {
     let disks = Disks::closed_on_the_standby(40);
     assert!(
         !LogView::open(disks.first()).unwrap().segments().iter().all(|s| s.path().starts_with(disks.first()))
@@ -847,23 +857,23 @@ fn a_standby_that_is_given_up_leaves_everything_to_the_first_directory() {
     assert_eq!(left, ["lock"]);
     std::fs::remove_dir_all(disks.second()).unwrap();
     assert_eq!(numbers(Disks::options().open(disks.first()).unwrap().iter()), (0..41).collect::<Vec<_>>());
-    // It can have another one.
+    // The log can be given a new standby.
     let wal = Disks::options().standby(disks.second()).open(disks.first()).unwrap();
     assert_eq!(wal.iter().count(), 41);
 }
 
-/// What cannot be read there is not known to be nothing.
+/// An unreadable standby may still hold data.
 #[test]
-fn a_damaged_standby_is_not_given_up_as_if_it_were_empty() {
+fn corrupt_standby_is_not_treated_as_empty() {
     let disks = Disks::closed_on_the_standby(30);
     std::fs::write(disks.second().join("superblock"), [7; 8192]).unwrap();
     let refused = Disks::options().give_up_standby(true).open(disks.first()).unwrap_err();
     assert!(matches!(&refused, Error::Corruption(c) if c.file.starts_with(disks.second())), "{refused}");
 }
 
-/// Only the superblock knew of the standby, so whoever makes a new one names it.
+/// Only the lost superblock recorded the standby, so the repair must be told its path.
 #[test]
-fn a_superblock_is_rebuilt_with_the_standby() {
+fn superblock_rebuild_with_standby() {
     let disks = Disks::closed_on_the_standby(30);
     std::fs::write(disks.first().join("superblock"), [7; 8192]).unwrap();
     Disks::options().open(disks.first()).unwrap_err();
@@ -874,14 +884,14 @@ fn a_superblock_is_rebuilt_with_the_standby() {
 }
 
 #[test]
-fn what_is_damaged_in_either_directory_is_named_and_cut_and_restored() {
+fn repair_and_undo_of_corruption_on_standby() {
     let disks = Disks::closed_on_the_standby(10);
     let view = LogView::open(disks.first()).unwrap();
     let there = view.segments().iter().find(|s| s.path().parent() == view.standby()).unwrap();
     let file = there.path().to_owned();
     assert!(file.starts_with(disks.second()));
     let mut bytes = std::fs::read(&file).unwrap();
-    // In the second block there.
+    // Corrupt the second block on the standby.
     bytes[8192 + 4096 + 1000] ^= 1;
     std::fs::write(&file, &bytes).unwrap();
 
@@ -898,7 +908,7 @@ fn what_is_damaged_in_either_directory_is_named_and_cut_and_restored() {
     let left = verify(disks.first()).unwrap();
     assert_eq!(left.problems.len(), 1, "{left}");
     bytes[8192 + 4096 + 1000] ^= 1;
-    // Copies are made, and come back, in the first directory.
+    // The undo restores the copy into the primary directory.
     std::fs::write(&left.problems[0].file, &bytes).unwrap();
     assert_eq!(numbers(Disks::options().open(disks.first()).unwrap().iter()), (0..10).collect::<Vec<_>>());
 }
@@ -909,13 +919,13 @@ mod raft {
     use ::raft::eraftpb::{ConfState, Entry, HardState};
     use seawall::raft::RaftOptions;
 
-    /// Snapshots stay in the first directory, and are waited for. Nobody else is.
+    /// Snapshots stay on the primary, so saving one waits out the stall. Other groups do not.
     #[test]
-    fn a_snapshot_that_hangs_stops_no_other_group() {
+    fn stalled_snapshot_does_not_block_other_groups() {
         let disks = Disks::new();
         let disk = |dir: &Path| Arc::new(RealDisk::open_or_create(dir).unwrap()) as Arc<dyn Disk>;
         let (first, gate) = HangingDisk::new(disk(&disks.first()));
-        // What nobody waits for may last ten times as long.
+        // Background calls get ten times this timeout.
         let failover = Failover { after: AFTER / 10, back_after: Duration::ZERO };
         let pair = Arc::new(Pair::new(first, disk(&disks.second()), failover));
         let log = RaftOptions::new().wal(Disks::options()).open_on(pair).unwrap();
@@ -944,7 +954,7 @@ mod raft {
             saves.join().unwrap().unwrap();
         });
         assert_eq!(log.group(1).unwrap().recovered().snapshot, Some((1, 1)));
-        // Nor does one whose file is being removed.
+        // A stalled removal of a snapshot file does not block them either.
         std::thread::scope(|scope| {
             gate.close("remove", "");
             let removes = scope.spawn(|| log.remove_group(1));
@@ -958,9 +968,9 @@ mod raft {
     }
 }
 
-/// Older segments were there, and newer ones are in the first directory.
+/// The lost standby held older segments, and the primary has newer ones.
 #[test]
-fn a_log_whose_standby_is_lost_can_be_repaired() {
+fn repair_after_losing_standby() {
     let disks = Disks::closed_on_the_standby(60);
     let wal = Disks::options().open(disks.first()).unwrap();
     append(&wal, 60..100);
@@ -971,10 +981,10 @@ fn a_log_whose_standby_is_lost_can_be_repaired() {
     assert!(matches!(missing, Error::Standby { problem: StandbyProblem::Missing, .. }), "{missing}");
     let refused = Disks::options().give_up_standby(true).open(disks.first()).unwrap_err();
     assert!(matches!(refused, Error::Corruption(_)), "{refused}");
-    // Nothing has changed: the standby may be mounted again.
+    // The refused opens changed nothing, so the standby could still be remounted.
     assert!(verify(disks.first()).is_err());
     seawall::forget_standby(&disks.first()).unwrap();
-    // From now on it is the log of one directory, from which segments are missing.
+    // The log now has a single directory, with segments missing.
     assert!(!verify(disks.first()).unwrap().is_ok());
     let disk = seawall::open_log(&disks.first()).unwrap();
     Plan::of(&disk, Choice::Cut).unwrap().apply(None).unwrap();
@@ -983,9 +993,10 @@ fn a_log_whose_standby_is_lost_can_be_repaired() {
     assert!(left.len() >= 5 && left.iter().copied().eq(0..left.len() as u32), "{left:?}");
 }
 
-/// The first disk hung from then on until the power failed, so it does not know what was written in the other one.
+/// The primary stayed stalled until the power failed, so it has no record of the writes to the
+/// standby.
 #[test]
-fn an_open_without_a_lost_standby_says_what_is_lost() {
+fn open_reports_lost_standby() {
     let machine = SimDisk::new();
     let [first, second] = both_in(&machine);
     let (first, gate) = HangingDisk::new(first);
@@ -1002,10 +1013,10 @@ fn an_open_without_a_lost_standby_says_what_is_lost() {
     assert!(lost.is_some_and(|dir| dir.ends_with("second")), "{}", wal.recovery());
 }
 
-/// It may hold what was acknowledged last, and the first directory does not know.
+/// The standby may hold the last acknowledged records, and the primary cannot tell.
 #[test]
 #[cfg(unix)]
-fn a_standby_that_cannot_be_opened_is_not_lost() {
+fn standby_open_error_is_not_treated_as_loss() {
     let mut disks = Disks::new();
     let wal = disks.open_with(DEADLINE);
     append(&wal, 0..3);
@@ -1016,10 +1027,10 @@ fn a_standby_that_cannot_be_opened_is_not_lost() {
     disks.gate.open();
     drop(wal);
     std::fs::rename(disks.second(), disks.dir.path().join("away")).unwrap();
-    // Also root cannot open a link that leads to itself.
+    // Even root cannot open a symlink loop.
     std::os::unix::fs::symlink(disks.second(), disks.second()).unwrap();
-    for gives_up in [false, true] {
-        let refused = Disks::options().give_up_standby(gives_up).open(&crashed).unwrap_err();
+    for detach in [false, true] {
+        let refused = Disks::options().give_up_standby(detach).open(&crashed).unwrap_err();
         assert!(matches!(&refused, Error::Io { path, .. } if *path == disks.second()), "{refused}");
     }
     LogView::open(&crashed).unwrap_err();
@@ -1029,9 +1040,9 @@ fn a_standby_that_cannot_be_opened_is_not_lost() {
     assert_eq!(numbers(wal.iter()), (0..9).collect::<Vec<_>>());
 }
 
-/// What a closed log had prepared in its standby is not used again in the other directory.
+/// A segment that was preallocated on the standby is not recycled into the primary.
 #[test]
-fn a_log_that_was_closed_on_its_standby_begins_in_its_first_directory() {
+fn reopen_starts_on_primary() {
     let disks = Disks::closed_on_the_standby(60);
     let wal = Disks::options().open(disks.first()).unwrap();
     append(&wal, 60..120);
@@ -1039,9 +1050,9 @@ fn a_log_that_was_closed_on_its_standby_begins_in_its_first_directory() {
     assert_eq!(numbers(wal.iter()), (0..120).collect::<Vec<_>>());
 }
 
-/// The power fails in a failover, and again while the log is opened after that.
+/// The power fails during a failover, and again during the recovery.
 #[test]
-fn power_may_fail_twice_around_a_failover() {
+fn double_power_failure_around_failover() {
     let write = |wal: &Wal, n: u32| {
         let mut batch = wal.batch();
         batch.push([&n.to_le_bytes()[..], &[7; 3000]].concat());
@@ -1058,7 +1069,8 @@ fn power_may_fail_twice_around_a_failover() {
     let wal = Disks::options().threads(false);
     let wal = wal.open_on(Arc::new(Pair::new(first, second, Failover::NEVER))).unwrap();
     append(&wal, 0..3);
-    // The last block is on its way while the one before it becomes durable: no block says that this one is.
+    // The last block is written before its predecessor is durable, so no block confirms the
+    // predecessor.
     let durable = write(&wal, 3);
     gate.close("fdatasync", ".seg");
     std::thread::scope(|scope| {
@@ -1068,7 +1080,7 @@ fn power_may_fail_twice_around_a_failover() {
         gate.open();
         waits.join().unwrap();
         machine.keep_history();
-        // It reaches the first disk after all.
+        // The sync fails, but the block may still reach the primary.
         let fails = Fault::Sync(SyncFailure::KeepsDirty);
         machine.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 0), fails));
         last.wait().unwrap();
@@ -1095,9 +1107,9 @@ fn power_may_fail_twice_around_a_failover() {
     assert!(states > 1000, "{states}");
 }
 
-/// The first disk was lost. The standby was never used, so what it knows of the log is old.
+/// The primary was lost. The standby was never used, so its superblock is stale.
 #[test]
-fn a_restored_backup_takes_the_standby_that_the_log_had() {
+fn restored_backup_reuses_standby() {
     let disks = Disks::new();
     let write = |wal: &Wal, numbers| {
         append(wal, numbers);
@@ -1120,7 +1132,7 @@ fn a_restored_backup_takes_the_standby_that_the_log_had() {
     assert_eq!(numbers(wal.iter()), kept.into_iter().chain(200..210).collect::<Vec<_>>());
 }
 
-/// A log whose first disk fails once, with all calls made by its callers.
+/// Returns a log without threads that has failed over once, during `write`.
 fn failing_over(machine: &SimDisk, options: Options, write: impl Fn(&Wal)) -> Wal {
     let [first, second] = both_in(machine);
     let failover = Failover { back_after: DEADLINE, ..Failover::NEVER };
@@ -1133,9 +1145,9 @@ fn failing_over(machine: &SimDisk, options: Options, write: impl Fn(&Wal)) -> Wa
     wal
 }
 
-/// Only the superblock knew that they are there.
+/// Only the lost superblock recorded that the segments are on the standby.
 #[test]
-fn a_log_with_all_its_segments_in_the_standby_is_not_replaced_by_an_empty_one() {
+fn lost_superblock_is_not_an_empty_log() {
     let machine = SimDisk::new();
     let wal = failing_over(&machine, Disks::options(), |wal| append(wal, 3..60));
     wal.release(wal.durable_lsn()).unwrap();
@@ -1157,9 +1169,9 @@ fn a_log_with_all_its_segments_in_the_standby_is_not_replaced_by_an_empty_one() 
     assert_eq!(numbers(Disks::options().open_on(both).unwrap().iter()).last(), Some(&59));
 }
 
-/// The reserve was used up, and there is no room for another one.
+/// As above, but the primary is full: its reserve is used up and cannot be recreated.
 #[test]
-fn nor_is_a_log_whose_first_disk_was_full() {
+fn lost_superblock_on_full_primary_is_not_an_empty_log() {
     let machine = SimDisk::new();
     let (first, second) = (machine.subdir("first").unwrap(), SimDisk::new().subdir("second").unwrap());
     let options = || Disks::options().max_staged_size(16 << 10).mmap(false).threads(false);
@@ -1184,19 +1196,19 @@ fn nor_is_a_log_whose_first_disk_was_full() {
     assert!(matches!(refused, Error::Corruption(_)), "{refused}");
 }
 
-/// The block that the disk failed with had its time already, and went to the other directory.
+/// The failed block already had its timestamp, but was rewritten to the standby.
 #[test]
-fn a_footer_has_the_time_of_the_last_block_that_stayed() {
+fn footer_times_exclude_failed_block() {
     use seawall::format::footer::{FOOTER_HEADER, Footer};
     use seawall::format::segment::Generation;
     use seawall::format::{DATA_START, PAGE};
 
-    let (machine, hand) = (SimDisk::new(), Arc::new(AtomicU64::new(100)));
-    let clock = Arc::clone(&hand);
+    let (machine, seconds) = (SimDisk::new(), Arc::new(AtomicU64::new(100)));
+    let clock = Arc::clone(&seconds);
     let options = Disks::options()
         .clock(move || SystemTime::UNIX_EPOCH + Duration::from_secs(clock.load(Ordering::Relaxed)));
     let wal = failing_over(&machine, options, |wal| {
-        hand.store(200, Ordering::Relaxed);
+        seconds.store(200, Ordering::Relaxed);
         append(wal, 3..60);
     });
     wal.close().unwrap();

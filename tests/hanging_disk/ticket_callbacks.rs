@@ -1,4 +1,4 @@
-//! A ticket's callback is called exactly once with the outcome, whichever way the batch ends.
+//! A ticket's callback is called exactly once with the outcome, however the batch ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,10 +21,10 @@ fn one(payload: &[u8]) -> Batch {
     batch
 }
 
-/// Outcomes, and the threads on which they came.
+/// Each outcome with the name of the thread that delivered it.
 type Outcomes = Receiver<(Result<Lsn>, String)>;
 
-/// The outcomes that the callback is called with. The channel ends when the callback is gone.
+/// Registers a callback that forwards its outcome. The channel closes when the callback is dropped.
 fn outcomes(ticket: Ticket) -> Outcomes {
     let (send, receive) = channel();
     ticket.on_done(move |outcome| {
@@ -34,7 +34,7 @@ fn outcomes(ticket: Ticket) -> Outcomes {
     receive
 }
 
-/// The one outcome, and the thread that it came on.
+/// Waits for the outcome, and checks that there is no second one.
 fn once(outcomes: &Outcomes) -> (Result<Lsn>, String) {
     let outcome = outcomes.recv_timeout(DEADLINE).unwrap();
     assert!(outcomes.recv_timeout(DEADLINE).is_err(), "called twice");
@@ -42,7 +42,7 @@ fn once(outcomes: &Outcomes) -> (Result<Lsn>, String) {
 }
 
 #[test]
-fn it_is_called_when_the_batch_is_durable_and_not_before() {
+fn called_after_sync() {
     let dir = quick_dir();
     let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir.path()).unwrap()));
     let wal = options().open_on(disk).unwrap();
@@ -60,7 +60,7 @@ fn it_is_called_when_the_batch_is_durable_and_not_before() {
 }
 
 #[test]
-fn a_known_outcome_is_told_at_once_on_the_same_thread() {
+fn completed_ticket_calls_inline() {
     let dir = quick_dir();
     let wal = options().open(dir.path()).unwrap();
     let ticket = wal.submit(one(b"x")).unwrap();
@@ -75,7 +75,7 @@ fn a_known_outcome_is_told_at_once_on_the_same_thread() {
 }
 
 #[test]
-fn it_brings_a_batch_to_disk_that_no_one_else_would_flush() {
+fn callback_triggers_deferred_flush() {
     for flush in [Flush::Now, Flush::WithNext, Flush::ByCaller] {
         let dir = quick_dir();
         let wal = options().open(dir.path()).unwrap();
@@ -87,10 +87,10 @@ fn it_brings_a_batch_to_disk_that_no_one_else_would_flush() {
 }
 
 #[test]
-fn closing_and_dropping_the_log_call_it_first() {
+fn close_and_drop_run_callbacks() {
     for close in [true, false] {
         let dir = quick_dir();
-        // Without threads nobody flushes before that.
+        // Without threads, nothing is flushed before the close.
         let wal = options().threads(false).open(dir.path()).unwrap();
         let called = outcomes(wal.submit(one(b"x")).unwrap());
         assert!(called.try_recv().is_err());
@@ -105,7 +105,7 @@ fn closing_and_dropping_the_log_call_it_first() {
 }
 
 #[test]
-fn after_a_failed_sync_every_callback_gets_the_error_once() {
+fn failed_sync_reaches_every_callback() {
     let disk = SimDisk::new();
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     for _ in 0..2 {
@@ -127,7 +127,7 @@ fn after_a_failed_sync_every_callback_gets_the_error_once() {
             }
             .fetch_add(1, Ordering::SeqCst);
         });
-        // The first one has a sync of its own, and the next sync fails.
+        // Give the first batch its own sync, so that the next sync is the one that fails.
         while n == 0 && good.load(Ordering::SeqCst) == 0 {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -138,9 +138,9 @@ fn after_a_failed_sync_every_callback_gets_the_error_once() {
     assert!(bad.load(Ordering::SeqCst) > 0);
 }
 
-/// No lock is held: the callback asks the log, and submits.
+/// Callbacks run without locks, so they can query the log and submit.
 #[test]
-fn it_may_use_the_log() {
+fn callback_may_use_log() {
     let dir = quick_dir();
     let wal = options().open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
@@ -152,7 +152,7 @@ fn it_may_use_the_log() {
             assert!(log.durable_lsn() > lsn && log.next_lsn() > lsn);
             assert_eq!(log.read(lsn).unwrap().payload(), [n]);
             let ticket = log.try_submit(one(&[n, n])).unwrap();
-            // A callback in a callback.
+            // Register a callback from inside a callback.
             ticket.on_done(move |outcome| send.send(outcome.unwrap()).unwrap());
         });
     }
@@ -163,7 +163,7 @@ fn it_may_use_the_log() {
 }
 
 #[test]
-fn each_of_many_is_called_once_whoever_flushes() {
+fn called_once_under_concurrency() {
     let dir = quick_dir();
     let wal = options().open(dir.path()).unwrap();
     let calls: Arc<Vec<AtomicUsize>> = Arc::new((0..4 * 200).map(|_| AtomicUsize::new(0)).collect());
@@ -205,7 +205,7 @@ fn lazy() -> SubmitOptions {
 }
 
 #[test]
-fn one_that_panics_on_a_caller_s_thread_keeps_no_other_from_being_called() {
+fn panic_on_caller_thread_spares_other_callbacks() {
     let dir = quick_dir();
     // Without threads the caller flushes.
     let wal = options().threads(false).open(dir.path()).unwrap();
@@ -219,7 +219,7 @@ fn one_that_panics_on_a_caller_s_thread_keeps_no_other_from_being_called() {
 }
 
 #[test]
-fn one_that_panics_on_the_log_s_own_thread_poisons_the_log() {
+fn panic_on_commit_thread_poisons_log() {
     let dir = quick_dir();
     let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir.path()).unwrap()));
     let wal = options().open_on(disk).unwrap();
@@ -237,6 +237,6 @@ fn one_that_panics_on_the_log_s_own_thread_poisons_the_log() {
         }
     };
     assert!(matches!(poisoned, Error::Poisoned { .. }) && poisoned.to_string().contains("seawall-commit"));
-    // Registered afterwards: told at once.
+    // Closing reports the poisoning too.
     assert!(wal.close().is_err());
 }

@@ -78,7 +78,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("InPlace", "prepared files are copied on write where the file system does that", at("wal", &["copy_on_write::preallocated_space_stays_writable"])),
     ("MakeRoom", "a block that finds the disk full poisons the log", at("wal", &["copy_on_write::shared_extents_make_log_free_space"])),
     ("ReserveHole", "a reserve is believed to hold as much space as it is long", at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])),
-    ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::a_standby"])),
+    ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::standby_"])),
     ("LateBlock", "a block that a disk finished after the log had left it is overlooked, and comes back later", TWO_DISKS),
     ("CountedTwice", "what a disk wrote after the log had left it counts, and so does the copy", TWO_DISKS),
     ("ExcludedLast", "an open removes an empty segment before those that it had replaced", TWO_DISKS),
