@@ -1,5 +1,5 @@
-//! W7: runs the bodies of the fuzz targets over the committed seeds and pseudo-random inputs. A finding of the fuzzer
-//! becomes a seed, and so a permanent test.
+//! W7: runs the bodies of the fuzz targets over the committed seeds and pseudo-random inputs. A
+//! finding of the fuzzer becomes a seed, and so a permanent test.
 
 // `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
 #![allow(clippy::useless_conversion)]
@@ -14,7 +14,7 @@ fn seeds(target: &str) -> PathBuf {
 }
 
 #[test]
-fn every_seed_holds() {
+fn seed_corpus() {
     for (target, run) in TARGETS {
         let mut count = 0;
         for file in std::fs::read_dir(seeds(target)).unwrap() {
@@ -30,9 +30,9 @@ fn every_seed_holds() {
     }
 }
 
-/// The negative control: a log that lost its last batches, and one that returns other data, are detected.
+/// Negative control: the fuzz checks detect lost batches and altered payloads.
 #[test]
-fn a_wrong_log_is_noticed() {
+fn checks_detect_wrong_log() {
     let log = &seawall_test_support::fuzz::real_log::logs()[0];
     let (older, now) = (&log.versions[1], log.versions.last().unwrap());
     let noticed = |files: &seawall_test_support::fuzz::directory::Files, change: fn(&mut Vec<u8>)| {
@@ -54,7 +54,7 @@ fn a_wrong_log_is_noticed() {
         .is_err()
     };
     assert!(!noticed(now, |_| {}));
-    assert!(noticed(older, |_| {}), "records that are proven are gone");
+    assert!(noticed(older, |_| {}), "lost durable records went undetected");
     assert!(noticed(now, |payload| payload.push(0)), "a payload was changed");
 }
 
@@ -69,38 +69,38 @@ fn random_inputs(target: &str, count: u64) {
 }
 
 #[test]
-fn arbitrary_directories_open_to_what_verifies_or_are_refused() {
+fn random_open_arbitrary() {
     random_inputs("open_arbitrary", 2000);
 }
 
 #[test]
-fn damaged_logs_open_to_a_correct_prefix_or_are_refused() {
+fn random_open_mutated() {
     random_inputs("open_mutated", 1500);
 }
 
 #[test]
-fn every_decoder_has_one_spelling() {
+fn random_decode() {
     random_inputs("decode", 20_000);
 }
 
 #[test]
-fn verify_agrees_with_open() {
+fn random_verify_tool() {
     random_inputs("verify_tool", 1000);
 }
 
 #[cfg(feature = "raft")]
 #[test]
-fn raft_groups_survive_what_happens_to_them() {
+fn random_raft_ops() {
     random_inputs("raft_ops", 300);
 }
 
 #[cfg(feature = "raft")]
 #[test]
-fn records_that_claim_to_be_the_raft_layers_do_no_harm() {
+fn random_raft_arbitrary() {
     random_inputs("raft_arbitrary", 1000);
 }
 
-/// Regenerates the seeds: inputs with different behaviour, as far as that is visible from outside.
+/// Regenerates the seeds, choosing inputs whose observable outcomes differ.
 #[test]
 #[ignore = "writes tests/fuzz_seeds"]
 fn make_seeds() {

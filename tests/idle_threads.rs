@@ -1,5 +1,5 @@
-//! The log's threads watch each other (W15) at no cost: an idle log wakes no thread, and a busy one does not wake
-//! them for each commit. A separate test program, because it counts by thread names.
+//! The stall watchdog (W15) is cheap: an idle log wakes no thread, and a busy one does not wake its
+//! threads for each commit. This is a separate test binary because it finds the threads by name.
 
 use std::fs::read_to_string;
 use std::path::PathBuf;
@@ -14,7 +14,8 @@ const MANAGER: &str = "seawall-manager";
 
 const SLOW: Duration = Duration::from_millis(100);
 
-/// How often the thread with this name has gone to sleep so far. Waits until it exists: a new thread names itself.
+/// Returns the voluntary context switches of the named thread. Waits for the thread, because a new
+/// thread sets its own name.
 fn sleeps(name: &str) -> u64 {
     let begun = Instant::now();
     loop {
@@ -35,8 +36,8 @@ fn of_both() -> [u64; 2] {
     [COMMITTER, MANAGER].map(sleeps)
 }
 
-/// Returns when the next segment is made, the marker block is written, and the last look found nothing: one for hanging calls,
-/// and one for the log's files, a second after the last write.
+/// Waits for the preallocation, the marker block, and the last background checks: one for stalled
+/// calls, and one for deleted files, a second after the last write.
 fn fall_idle(wal: &Wal) {
     let begun = Instant::now();
     while wal.stats().segments_prepared < 2 || wal.stats().markers == 0 {
@@ -48,7 +49,7 @@ fn fall_idle(wal: &Wal) {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-fn nobody_is_woken_when_nothing_goes_on_and_nobody_for_each_commit() {
+fn threads_wake_rarely() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new()
         .segment_size(16 << 20)
@@ -63,7 +64,7 @@ fn nobody_is_woken_when_nothing_goes_on_and_nobody_for_each_commit() {
     drop(wal.submit(&batch).unwrap());
 
     fall_idle(&wal);
-    // With a slow disk the last work may go on for a while.
+    // On a slow disk the remaining background work may take a while.
     let begun = Instant::now();
     let idle = loop {
         let before = of_both();
@@ -75,8 +76,8 @@ fn nobody_is_woken_when_nothing_goes_on_and_nobody_for_each_commit() {
         assert!(begun.elapsed() < Duration::from_secs(60), "an idle log wakes its threads");
     };
 
-    // One caller commits for a while, within one segment: the committer checks every few milliseconds, the segment
-    // manager rarely.
+    // One caller commits for a while, within one segment: the committer checks every few
+    // milliseconds, the segment manager rarely.
     let (begun, mut commits) = (Instant::now(), 0u64);
     while begun.elapsed() < 10 * SLOW && commits < 2000 {
         wal.append(b"one of many").unwrap();
@@ -93,8 +94,8 @@ fn nobody_is_woken_when_nothing_goes_on_and_nobody_for_each_commit() {
 
     wal.close().unwrap();
 
-    // No caller waits, so the committer flushes each one, on a disk so fast that the segment manager comes too late
-    // to see it. It still checks rarely.
+    // No caller waits, so the commit thread flushes each batch, on a disk too fast for the segment
+    // manager to see the flush. The manager must still wake rarely.
     let wal = Options::new()
         .segment_size(16 << 20)
         .first_segment_size(16 << 20)
@@ -113,7 +114,7 @@ fn nobody_is_woken_when_nothing_goes_on_and_nobody_for_each_commit() {
     assert!(times < 20 + took / 20, "{times} times in {took} ms, {commits} commits");
     wal.close().unwrap();
 
-    // What is written early waits for its sync, and nobody looks at it meanwhile.
+    // The commit thread does not poll while an unsynced write waits for its sync.
     let wal = Options::new().sync_every(10 * SLOW).slow_sync(SLOW).open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
     drop(wal.write(&batch).unwrap());

@@ -1,5 +1,6 @@
-//! Raft's own guarantees, and that nothing is sent before it is durable, under crashes, kills, failing disks and a
-//! bad network. The long form is `tests/checks/src/bin/raft_faults.rs`; negative controls are here, too.
+//! Checks Raft's safety properties, and that no message precedes the durability it promises, under
+//! crashes, kills, disk failures and network faults. Includes negative controls. The long form is
+//! `tests/checks/src/bin/raft_faults.rs`.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ fn run(seeds: Range<u64>, steps: u64, checks: Checks) -> Tally {
     total
 }
 
-/// The finding for each of these seeds when something is broken on purpose.
+/// Runs the seeds with a sabotage, and counts the violations by kind.
 fn found(seeds: Range<u64>, sabotage: Sabotage, checks: Checks) -> BTreeMap<Kind, u64> {
     let mut kinds = BTreeMap::new();
     for seed in seeds {
@@ -32,7 +33,7 @@ fn found(seeds: Range<u64>, sabotage: Sabotage, checks: Checks) -> BTreeMap<Kind
 }
 
 #[test]
-fn raft_holds_and_nothing_is_said_before_it_is_durable() {
+fn safety_and_durability_hold() {
     let tally = run(61..101, 4000, Checks::ALL);
     // The schedule reaches the intended situations.
     let least = [
@@ -62,22 +63,23 @@ fn raft_holds_and_nothing_is_said_before_it_is_durable() {
     assert!(least.iter().all(|(seen, least)| seen >= least), "{least:?}");
 }
 
-/// A crash between the state machine's snapshot and the log's is rare: as many seeds as it takes.
+/// A crash between installing a snapshot in the state machine and in the log is rare, so try seeds
+/// until one occurs.
 #[test]
-fn an_installation_that_a_crash_interrupted_is_completed_at_a_start() {
+fn interrupted_install_is_finished_at_start() {
     let completes = |seed| run(seed..seed + 1, 10_000, Checks::ALL).installations_completed > 0;
     assert!((911..1011).any(completes), "no installation was completed at a start");
 }
 
 #[test]
-fn every_output_is_true_of_a_disk_that_crashes_at_that_moment() {
+fn every_output_survives_immediate_crash() {
     let tally = run(500..512, 2000, Checks::paranoid());
     assert_eq!(tally.promises_checked, tally.promises_checked_by_crash);
     assert!(tally.promises_checked > 2000, "{tally:?}");
 }
 
 #[test]
-fn a_seed_is_a_run() {
+fn episode_is_deterministic() {
     for seed in 3..7 {
         let [one, two] = [0; 2].map(|_| episode(seed, 3000, Checks::ALL, Sabotage::None));
         assert_eq!((one.digest, one.tally), (two.digest, two.tally), "seed {seed}");
@@ -90,22 +92,22 @@ fn a_seed_is_a_run() {
 
 /// The negative control for "sent before it was durable": disks that claim to sync but do not.
 #[test]
-fn what_is_said_before_it_is_durable_is_found_at_once() {
+fn early_message_is_detected() {
     let found = found(1..17, Sabotage::Lies, Checks { by_crash: 1, ..Checks::NONE });
     assert!(found[&Kind::SaidBeforeDurable] >= 10, "{found:?}");
 }
 
-/// The same disks after a crash: the unsynced tail is gone, with acknowledged data in it.
+/// With the same lying disks, a crash loses an unsynced tail that holds acknowledged data.
 #[test]
-fn a_tail_that_is_gone_after_a_crash_is_found_at_the_restart() {
+fn lost_tail_is_detected_at_restart() {
     let found = found(1..17, Sabotage::Lies, Checks { at_restart: true, ..Checks::NONE });
     assert!(found[&Kind::Forgotten] >= 8, "{found:?}");
 }
 
-/// Votes and entries forgotten at a restart break Raft; that is detected from outside, without knowing what the nodes
-/// had promised.
+/// Losing votes and entries at a restart violates Raft's safety. The oracle detects that from
+/// outside, without tracking what the nodes promised.
 #[test]
-fn votes_that_are_forgotten_break_raft_and_that_is_found() {
+fn rollback_violates_safety() {
     let found = found(1..49, Sabotage::Rollback, Checks::NONE);
     for kind in [Kind::ElectionSafety, Kind::LogMatching, Kind::LeaderCompleteness] {
         assert!(found.contains_key(&kind), "{found:?}");
@@ -119,7 +121,7 @@ fn entry(index: u64, term: u64, data: &[u8]) -> Entry {
 }
 
 #[test]
-fn the_oracle_knows_two_leaders_from_one() {
+fn oracle_detects_two_leaders() {
     let mut facts = Facts::default();
     assert!(facts.leads(1, 4).unwrap());
     assert!(!facts.leads(1, 4).unwrap());
@@ -128,7 +130,7 @@ fn the_oracle_knows_two_leaders_from_one() {
 }
 
 #[test]
-fn the_oracle_knows_logs_that_do_not_match() {
+fn oracle_detects_log_mismatch() {
     let mut facts = Facts::default();
     facts.add(1, 0, &[entry(1, 1, b"a"), entry(2, 1, b"b"), entry(3, 2, b"c")]).unwrap();
     facts.add(2, 1, &[entry(2, 1, b"b"), entry(3, 3, b"d")]).unwrap();
@@ -138,7 +140,7 @@ fn the_oracle_knows_logs_that_do_not_match() {
 }
 
 #[test]
-fn the_oracle_knows_state_machines_that_differ() {
+fn oracle_detects_diverging_state_machines() {
     let mut facts = Facts::default();
     let (a, b, x) = (entry(1, 1, b"a"), entry(2, 1, b"b"), entry(2, 1, b"x"));
     facts.add(1, 0, &[a.clone(), b.clone()]).unwrap();

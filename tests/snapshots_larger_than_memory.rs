@@ -1,6 +1,6 @@
-//! A snapshot of any length is written and read with memory for one chunk.
+//! Writing or reading a snapshot of any size needs memory for only one chunk.
 //!
-//! The allocator counts, so this program has only one test.
+//! This binary has a single test, because its allocator counts all allocations.
 #![cfg(feature = "raft")]
 
 use std::io::{Read as _, Write as _};
@@ -24,7 +24,7 @@ fn fill(piece: &mut [u8], n: u32) {
 }
 
 #[test]
-fn a_snapshot_of_64_mib_takes_the_memory_of_a_chunk() {
+fn memory_is_bounded_by_chunk_size() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(1 << 20).threads(false);
     let log = RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(256 << 10).open(dir.path()).unwrap();

@@ -1,9 +1,9 @@
-//! Groups that grow, are overwritten, save snapshots in one piece and in many, compact, lag, are left behind, removed
-//! and created again, by several threads in one log that is purged and reopened repeatedly: every read is correct,
-//! and the segments stay within twice the live bytes plus three segments.
+//! Several threads append, overwrite, snapshot, compact, abandon, remove and recreate groups in one
+//! log, which is purged and reopened repeatedly. Every read is correct, and the segments stay
+//! within twice the live bytes plus three segments.
 //!
-//! The quick form of the program `soak`, which also monitors memory, file descriptors and threads for any length of
-//! time.
+//! The quick form of the program `soak`, which also monitors memory, file descriptors and threads
+//! for any length of time.
 #![cfg(feature = "raft")]
 
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use seawall_test_support::soak::{live, open, start};
 const SEGMENT: u64 = 512 << 10;
 
 #[test]
-fn many_groups_live_side_by_side_in_bounded_space() {
+fn many_groups_stay_within_space_bound() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path(), SEGMENT).unwrap();
     let mut workers = start(&log, 60, 4, 1).unwrap();
@@ -23,7 +23,7 @@ fn many_groups_live_side_by_side_in_bounded_space() {
         let shared = Shared::default();
         live(&log, &mut workers, &shared, || {
             std::thread::sleep(Duration::from_millis(700));
-            // Some of them append. With a slow disk it takes longer.
+            // Wait for enough operations to include appends, which takes longer on a slow disk.
             while shared.operations.load(Ordering::Relaxed) < 100 && !shared.stop.load(Ordering::Relaxed) {
                 std::thread::sleep(Duration::from_millis(10));
             }

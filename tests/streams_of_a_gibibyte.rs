@@ -1,7 +1,7 @@
-//! A snapshot of 1 GiB goes through two nodes with memory for a chunk.
+//! Streaming a 1 GiB snapshot between two nodes needs memory for only one chunk.
 //!
-//! The allocator counts, so this program has only one test. The data are made and checked as they pass, so that the test
-//! measures the nodes and not a disk.
+//! This binary has a single test, because its allocator counts all allocations. The data is
+//! generated and checked on the fly, so that the test measures the nodes and not a disk.
 #![cfg(feature = "raft")]
 
 use std::io::{self, Read, Write};
@@ -33,7 +33,7 @@ static DATA: LazyLock<Vec<u8>> = LazyLock::new(|| {
     numbers.take(PERIOD).map(|n| n.to_be_bytes()[0]).collect()
 });
 
-/// The data from a position on, as far as they lie in one piece.
+/// Returns the data from position `at` to the end of the current period.
 fn piece(at: u64) -> &'static [u8] {
     &DATA[usize::try_from(at % PERIOD as u64).unwrap()..]
 }
@@ -85,7 +85,8 @@ fn start(dir: &TempDir, id: u64) -> (RaftLog, Node) {
     (log, node)
 }
 
-/// Drives until nothing is left to do; applies entries, and returns the messages and what cannot be applied here.
+/// Drives a node until it is idle, applying entries. Returns its messages, outgoing snapshots and
+/// snapshots to install.
 fn settle(node: &mut Node) -> (Vec<Message>, Vec<OutgoingSnapshot>, Vec<Apply>) {
     let (mut messages, mut snapshots, mut rest) = (Vec::new(), Vec::new(), Vec::new());
     loop {

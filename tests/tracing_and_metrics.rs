@@ -1,5 +1,5 @@
-//! With the features `metrics` and `tracing`, a log reports its work through those facades, under the documented
-//! names.
+//! With the features `metrics` and `tracing`, a log reports its work through those facades, under
+//! the documented names.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,17 +16,18 @@ use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure,
 use seawall::{Options, Wal};
 use seawall_test_support::gate::{DEADLINE, HangingDisk};
 
-/// Interest in a span is determined where it is first reached, so a concurrent test without a subscriber can make it
-/// be missed.
+/// `tracing` caches interest at a span's first use, so a concurrent test without a subscriber could
+/// disable the span.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// A single thread does everything, so that a recorder and a subscriber of this thread see all of it.
+/// A single thread does everything, so that a recorder and a subscriber of this thread see all of
+/// it.
 fn open(disk: &SimDisk) -> Wal {
     let options = Options::new().segment_size(64 << 10).slow_sync(Duration::ZERO).threads(false);
     options.open_on(Arc::new(disk.clone())).unwrap()
 }
 
-fn use_it(wal: &Wal) {
+fn run_workload(wal: &Wal) {
     for n in 0..100u8 {
         let lsn = wal.append(vec![n; 3000]).unwrap();
         if n % 10 == 9 {
@@ -122,13 +123,13 @@ impl metrics::Recorder for TestRecorder {
 }
 
 #[test]
-fn metrics_have_the_documented_names_and_the_values_of_the_statistics() {
+fn metrics_match_documented_names_and_stats() {
     let _alone = ONE_AT_A_TIME.lock();
     let recorder = TestRecorder::default();
     let disk = SimDisk::new();
     let stats = metrics::with_local_recorder(&recorder, || {
         let wal = open(&disk);
-        use_it(&wal);
+        run_workload(&wal);
         wal.close().unwrap();
         wal.stats()
     });
@@ -161,7 +162,7 @@ fn metrics_have_the_documented_names_and_the_values_of_the_statistics() {
 }
 
 #[test]
-fn the_largest_groups_have_gauges_and_the_others_share_one() {
+fn largest_groups_get_own_gauges() {
     let recorder = TestRecorder::default();
     let log = GroupOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
     let grow = |id: u64, bytes: usize| {
@@ -199,19 +200,19 @@ fn the_largest_groups_have_gauges_and_the_others_share_one() {
 
 /// Reported by a thread of the log, so both facades are installed for the whole process here.
 #[test]
-fn a_call_that_hangs_is_told_through_both_facades_while_it_does() {
+fn stall_is_reported_to_metrics_and_tracing() {
     let _alone = ONE_AT_A_TIME.lock();
     let (recorder, written) = (Arc::new(TestRecorder::default()), Written::default());
     metrics::set_global_recorder(SharedRecorder(Arc::clone(&recorder))).ok().unwrap();
     tracing::subscriber::set_global_default(written.clone()).unwrap();
 
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
-    // Only the gate makes a call last so long, on busy machines too.
+    // High enough that only the gate causes a stall, even on a busy machine.
     let options = Options::new().segment_size(64 << 10).slow_sync(Duration::from_secs(2));
     let wal = options.open_on(disk).unwrap();
     wal.append(b"in time").unwrap();
     assert!(!written.text().contains("hang"), "{}", written.text());
-    let told = |counter: &str, event: &str| recorder.sum(counter) > 0 && written.text().contains(event);
+    let reported = |counter: &str, event: &str| recorder.sum(counter) > 0 && written.text().contains(event);
     let until = |what: &str, done: &dyn Fn() -> bool| {
         let begun = Instant::now();
         let in_time = || begun.elapsed() < DEADLINE;
@@ -221,22 +222,24 @@ fn a_call_that_hangs_is_told_through_both_facades_while_it_does() {
         if !in_time() {
             // Otherwise the log could not be closed.
             gate.open();
-            panic!("{what}: never, in\n{}", written.text());
+            panic!("timed out waiting until {what}, in\n{}", written.text());
         }
     };
-    // Not the superblock's, because then the reporting thread would hang.
+    // Stall only segment syncs. A stalled superblock sync would block the reporting thread.
     gate.close("fdatasync", ".seg");
     let ticket = wal.submit({
         let mut batch = seawall::Batch::new();
         batch.push(b"hangs");
         batch
     });
-    until("told", &|| told("seawall_stalls_total", "WARN a disk call hangs"));
+    until("it is reported", &|| reported("seawall_stalls_total", "WARN a disk call hangs"));
     let before = written.text();
     assert!(recorder.sum("seawall_stalls_ended_total") == 0 && !before.contains("has returned"), "{before}");
     gate.open();
     ticket.unwrap().wait().unwrap();
-    until("told", &|| told("seawall_stalls_ended_total", "WARN a hanging disk call has returned"));
+    until("it is reported", &|| {
+        reported("seawall_stalls_ended_total", "WARN a hanging disk call has returned")
+    });
     wal.close().unwrap();
     let stats = wal.stats();
     assert_eq!(recorder.sum("seawall_stalls_total"), stats.stalls);
@@ -287,13 +290,13 @@ impl tracing::Subscriber for Written {
 }
 
 #[test]
-fn spans_and_events_are_where_the_documentation_says() {
+fn documented_spans_and_events() {
     let _alone = ONE_AT_A_TIME.lock();
     let written = Written::default();
     let disk = SimDisk::new();
     tracing::subscriber::with_default(written.clone(), || {
         let wal = open(&disk);
-        use_it(&wal);
+        run_workload(&wal);
         disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::KeepsDirty)));
         wal.append(vec![0; 9000]).unwrap_err();
         drop(wal.close());

@@ -1,5 +1,4 @@
-//! W14: from open to close a log reads and writes the directory that it opened, even if its path leads elsewhere
-//! meanwhile.
+//! W14: a log keeps using the directory that it opened, even if its path later resolves elsewhere.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,8 +25,8 @@ fn holds_200(dir: &Path) {
 }
 
 #[test]
-fn w14_a_relative_path_is_where_it_was_when_the_log_was_opened() {
-    if !alone("directory_moved::w14_a_relative_path_is_where_it_was_when_the_log_was_opened") {
+fn w14_relative_path_survives_chdir() {
+    if !alone("directory_moved::w14_relative_path_survives_chdir") {
         return;
     }
     let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -53,7 +52,7 @@ fn w14_a_relative_path_is_where_it_was_when_the_log_was_opened() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
-fn w14_a_directory_that_is_renamed_and_replaced_takes_the_log_along() {
+fn w14_log_follows_renamed_directory() {
     let above = tempfile::tempdir().unwrap();
     let (dir, old) = (above.path().join("log"), above.path().join("log.old"));
     let wal = options().open(&dir).unwrap();
@@ -67,25 +66,26 @@ fn w14_a_directory_that_is_renamed_and_replaced_takes_the_log_along() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
-fn w14_a_directory_that_is_removed_is_an_error_before_anything_more_is_acknowledged() {
+fn w14_removed_directory_is_an_error() {
     let above = tempfile::tempdir().unwrap();
     let dir = above.path().join("log");
     let wal = options().open(&dir).unwrap();
     wal.append(b"one").unwrap();
-    // The log is making its second segment, and may add that file while the directory is emptied.
+    // The second segment may be preallocated while the directory is being emptied.
     while let Err(e) = std::fs::remove_dir_all(&dir) {
         assert_eq!(e.kind(), std::io::ErrorKind::DirectoryNotEmpty);
     }
-    // What the open files have is kept; the next file is not made.
+    // Writes to open files still succeed, but creating the next segment fails.
     let error = (0..200).find_map(|_| wal.append([7; 3000]).err()).expect("an error at the next file");
     assert!(error.to_string().contains("while the log was open"), "{error}");
     assert!(!dir.exists());
 }
 
-/// Where the path of an open log could lead elsewhere, the system must refuse to move anything on it.
+/// On platforms where the log uses paths rather than a directory handle, the OS must refuse the
+/// move.
 #[test]
 #[cfg_attr(not(windows), ignore = "other systems let it be moved, and the log goes along")]
-fn w14_the_directory_of_an_open_log_cannot_be_moved() {
+fn w14_windows_refuses_to_move_open_log() {
     let above = tempfile::tempdir().unwrap();
     let (dir, old) = (above.path().join("log"), above.path().join("log.old"));
     let wal = options().open(&dir).unwrap();
@@ -99,7 +99,7 @@ fn w14_the_directory_of_an_open_log_cannot_be_moved() {
 
 /// The simulated disk behaves like a real one.
 #[test]
-fn w14_the_same_on_the_simulated_disk() {
+fn w14_moved_directory_on_sim_disk() {
     let top = SimDisk::new();
     let log = top.subdir("log").unwrap();
     let wal = options().threads(false).open_on(Arc::clone(&log)).unwrap();
@@ -123,7 +123,7 @@ fn w14_the_same_on_the_simulated_disk() {
 #[cfg(feature = "raft")]
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
-fn w14_snapshots_and_backups_follow_the_directory() {
+fn w14_snapshots_and_backups_follow_directory() {
     use raft::eraftpb::ConfState;
     use seawall::raft::RaftOptions;
     use seawall_test_support::raft::write_applied;

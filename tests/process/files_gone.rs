@@ -1,5 +1,5 @@
-//! Files that are removed, renamed or replaced while the log is open. What is written to them is lost with the process, so
-//! the log says so, and acknowledges nothing more.
+//! Files that are removed, renamed or replaced while the log is open. Writes to them would be lost
+//! when the process exits, so the log reports an error and acknowledges nothing more.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -22,14 +22,15 @@ fn fill(wal: &Wal, with: std::ops::Range<u8>) {
     }
 }
 
-/// A log of some segments.
+/// Returns an open log of several segments.
 fn filled(dir: &Path, threads: bool) -> Wal {
     let wal = options().threads(threads).open(dir).unwrap();
     fill(&wal, 0..100);
     wal
 }
 
-/// The file of the segment with this number, counted from the oldest; negative numbers count from the newest.
+/// The file of the segment with this number, counted from the oldest; negative numbers count from
+/// the newest.
 fn segment(dir: &Path, nth: isize) -> PathBuf {
     let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut segments: Vec<PathBuf> =
@@ -46,10 +47,10 @@ fn replace(file: &Path) {
     fs::rename(new, file).unwrap();
 }
 
-/// Does something to the log's files; returns the file that the error names.
-type Deed = fn(&Path) -> PathBuf;
+/// Tampers with the log's files, and returns the path that the error must name.
+type Tamper = fn(&Path) -> PathBuf;
 
-const DEEDS: &[(&str, Deed)] = &[
+const TAMPERINGS: &[(&str, Tamper)] = &[
     ("the directory is removed", |dir| {
         fs::remove_dir_all(dir).unwrap();
         dir.join("superblock")
@@ -76,7 +77,7 @@ const DEEDS: &[(&str, Deed)] = &[
         fs::rename(&file, file.with_extension("seg.old")).unwrap();
         file
     }),
-    // The last one is ready, and the log writes to the one before, or is about to.
+    // The last segment is the preallocated one, and the one before it is active or about to be.
     ("the segment that is ready is removed", |dir| {
         let file = segment(dir, -1);
         fs::remove_file(&file).unwrap();
@@ -89,7 +90,7 @@ const DEEDS: &[(&str, Deed)] = &[
     }),
 ];
 
-/// Returns once the next segment is made, so that it is known which files there are.
+/// Waits for the preallocation and the footers, so that the set of files is stable.
 fn settled(wal: &Wal, dir: &Path) {
     let begun = Instant::now();
     let files =
@@ -101,52 +102,52 @@ fn settled(wal: &Wal, dir: &Path) {
 }
 
 #[track_caller]
-fn names(error: &Error, file: &Path, deed: &str) {
-    assert_eq!(error.io_kind(), Some(ErrorKind::NotFound), "{deed}: {error}");
+fn names(error: &Error, file: &Path, case: &str) {
+    assert_eq!(error.io_kind(), Some(ErrorKind::NotFound), "{case}: {error}");
     let text = error.to_string();
     assert!(
         text.contains(&format!("find {} ", file.display()))
             || text.contains(&format!("find {}:", file.display())),
-        "{deed}: {text}"
+        "{case}: {text}"
     );
     assert!(
         text.contains("while the log was open") && text.contains("copy them before you stop"),
-        "{deed}: {text}"
+        "{case}: {text}"
     );
 }
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows keeps the directory of an open log in its place")]
-fn files_that_are_gone_are_noticed_at_the_next_segment() {
+fn detected_at_next_rotation() {
     for threads in [true, false] {
-        for (deed, on) in DEEDS {
+        for (case, tamper) in TAMPERINGS {
             let above = tempfile::tempdir().unwrap();
             let dir = above.path().join("log");
             let wal = filled(&dir, threads);
             if threads {
                 settled(&wal, &dir);
             }
-            let gone = on(&dir);
-            // More than what is ready holds.
+            let gone = tamper(&dir);
+            // Append more than the preallocated space holds.
             let refused = (0..60).find_map(|n| wal.append([n; 3000]).err());
-            let error = refused.unwrap_or_else(|| panic!("{deed}: everything is acknowledged"));
-            assert!(matches!(error, Error::Poisoned { .. }), "{deed}: {error}");
-            names(&error, &gone, deed);
-            assert!(matches!(wal.health().condition(), Condition::Poisoned(_)), "{deed}");
+            let error = refused.unwrap_or_else(|| panic!("{case}: everything is acknowledged"));
+            assert!(matches!(error, Error::Poisoned { .. }), "{case}: {error}");
+            names(&error, &gone, case);
+            assert!(matches!(wal.health().condition(), Condition::Poisoned(_)), "{case}");
             assert!(wal.append(b"more").is_err() && wal.release(wal.durable_lsn()).is_err());
-            // What the process has open can still be saved.
-            assert!(wal.iter().take(100).all(|record| record.is_ok()), "{deed}");
+            // Records in files that are still open can be read and rescued.
+            assert!(wal.iter().take(100).all(|record| record.is_ok()), "{case}");
             assert!(wal.close().is_err());
         }
     }
 }
 
-/// Does something to one file.
-type Harm = fn(&Path);
+/// Tampers with one file.
+type TamperFile = fn(&Path);
 
-/// Wine keeps the name of a removed file until nobody has it open, so the file is renamed here. For the second one, a copy takes
-/// its name.
-const ON_EACH_SYSTEM: [(&str, Harm); 2] = [
+/// Wine keeps a removed file's name while the file is open, so these cases rename it instead. In
+/// the second, a copy takes its name.
+const PORTABLE_TAMPERINGS: [(&str, TamperFile); 2] = [
     ("renamed", |file| fs::rename(file, file.with_extension("old")).unwrap()),
     ("replaced", |file| {
         let old = file.with_extension("old");
@@ -155,35 +156,36 @@ const ON_EACH_SYSTEM: [(&str, Harm); 2] = [
     }),
 ];
 
-/// Also if the log needs no further segment.
+/// The loss is detected even if the log never rotates.
 #[test]
-fn files_that_are_gone_are_noticed_after_a_second_and_at_the_close() {
-    for (deed, on) in ON_EACH_SYSTEM {
+fn detected_periodically_and_at_close() {
+    for (case, tamper) in PORTABLE_TAMPERINGS {
         let dir = tempfile::tempdir().unwrap();
         let superblock = dir.path().join("superblock");
         let wal = options().open(dir.path()).unwrap();
         wal.append(b"first").unwrap();
-        on(&superblock);
-        // It has somebody look. On a slow machine that is over before the record is written.
+        tamper(&superblock);
+        // This append schedules the check. On a slow machine the check may finish first and fail
+        // the append.
         drop(wal.append(b"second"));
         let begun = Instant::now();
         while wal.health().is_healthy() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{deed}: it says that it is healthy");
+            assert!(begun.elapsed() < Duration::from_secs(60), "{case}: the log still reports healthy");
             std::thread::sleep(Duration::from_millis(10));
         }
-        names(&wal.append(b"third").unwrap_err(), &superblock, deed);
+        names(&wal.append(b"third").unwrap_err(), &superblock, case);
 
         let dir = tempfile::tempdir().unwrap();
         let superblock = dir.path().join("superblock");
         let wal = options().threads(false).open(dir.path()).unwrap();
         wal.append(b"first").unwrap();
-        on(&superblock);
-        names(&wal.close().unwrap_err(), &superblock, deed);
+        tamper(&superblock);
+        names(&wal.close().unwrap_err(), &superblock, case);
     }
 }
 
 #[test]
-fn a_name_leads_to_the_file_that_has_it() {
+fn leads_to_compares_file_identity() {
     let dir = tempfile::tempdir().unwrap();
     let disk = open_directory(dir.path()).unwrap();
     let (file, _other) = (disk.create("new").unwrap(), disk.create("other").unwrap());
@@ -192,10 +194,11 @@ fn a_name_leads_to_the_file_that_has_it() {
     assert_eq!(leads, [true, false, false]);
 }
 
-/// A backup is restored in place of a log that is still open: nothing is done to its files.
+/// A backup is restored over a log that is still open. The open log must not modify the restored
+/// files.
 #[test]
 #[cfg_attr(windows, ignore = "Windows keeps the directory of an open log in its place")]
-fn files_that_came_in_place_of_the_log_are_left_alone() {
+fn restored_files_are_not_modified() {
     let above = tempfile::tempdir().unwrap();
     let (dir, copy) = (above.path().join("log"), above.path().join("copy"));
     let wal = filled(&dir, false);
@@ -210,9 +213,9 @@ fn files_that_came_in_place_of_the_log_are_left_alone() {
     assert_eq!(options().open(&dir).unwrap().iter().count(), 100);
 }
 
-/// What the log can do without is made again, and what belongs to others is theirs.
+/// Expendable files are recreated, and foreign files are ignored.
 #[test]
-fn files_that_the_log_can_do_without_are_not_missed() {
+fn expendable_files_may_be_removed() {
     let dir = tempfile::tempdir().unwrap();
     let wal = filled(dir.path(), false);
     fs::write(dir.path().join("note"), b"").unwrap();
@@ -223,7 +226,7 @@ fn files_that_the_log_can_do_without_are_not_missed() {
     for name in ["reserve", "note"] {
         fs::remove_file(dir.path().join(name)).unwrap();
     }
-    // Windows lets nobody remove it.
+    // Windows does not allow removing the lock file.
     assert_eq!(fs::remove_file(dir.path().join("lock")).is_ok(), !cfg!(windows));
     (0..usize::try_from(spare).unwrap()).for_each(|_| fs::remove_file(segment(dir.path(), 0)).unwrap());
     fill(&wal, 0..100);
@@ -234,7 +237,7 @@ fn files_that_the_log_can_do_without_are_not_missed() {
 
 /// The simulated disk behaves like a real one.
 #[test]
-fn files_that_are_gone_from_the_simulated_disk_are_noticed_too() {
+fn detected_on_sim_disk() {
     for gone in ["superblock", "a segment", "the directory"] {
         let top = SimDisk::new();
         let wal = options().threads(false).open_on(top.subdir("log").unwrap()).unwrap();

@@ -1,7 +1,8 @@
 //! W13: a handle belongs to the process that opened it.
 //!
-//! In a forked child each call returns a typed error and dropping does nothing; the lock ends when the opener closes
-//! or dies, even if other processes have inherited a descriptor.
+//! In a forked child, every call returns a typed error and dropping a handle does nothing. The lock
+//! is released when the opener closes the log or dies, even if other processes inherited its
+//! descriptor.
 
 use std::future::Future as _;
 use std::io::{BufRead as _, BufReader};
@@ -18,7 +19,7 @@ use seawall_test_support::process::{alone, fork_and, in_forked_child, is_alive, 
 
 const DIR: &str = "SEAWALL_TEST_FORKED_DIR";
 
-/// Ends at once.
+/// A program that exits immediately.
 const PROGRAM: &str = if cfg!(windows) { "hostname" } else { "true" };
 
 fn options() -> Options {
@@ -48,8 +49,8 @@ fn payloads(wal: &Wal) -> Vec<Vec<u8>> {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn w13_every_call_of_an_inherited_handle_is_an_error_and_dropping_it_does_nothing() {
-    if !alone("forked::w13_every_call_of_an_inherited_handle_is_an_error_and_dropping_it_does_nothing") {
+fn w13_inherited_handle_refuses_every_call() {
+    if !alone("forked::w13_inherited_handle_refuses_every_call") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -68,7 +69,7 @@ fn w13_every_call_of_an_inherited_handle_is_an_error_and_dropping_it_does_nothin
         wal.capture().unwrap(),
     );
     let unfinished = wal.capture().unwrap().copy_to(Options::new().disk(copy.path()).unwrap()).unwrap();
-    // The background thread has finished the work from the appends.
+    // Wait for the background work that the appends caused.
     while wal.segments().iter().any(|s| s.sealed && s.footer_bytes == 0) {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -120,7 +121,7 @@ fn w13_every_call_of_an_inherited_handle_is_an_error_and_dropping_it_does_nothin
             calls.fetch_add(1, Ordering::SeqCst);
         });
         assert_eq!(called.load(Ordering::SeqCst), 1);
-        // Calls that cannot fail answer like an empty log, and take no lock.
+        // Infallible calls return the values of an empty log, and take no lock.
         assert_eq!((wal.first_lsn(), wal.next_lsn()), (wal.durable_lsn(), wal.durable_lsn()));
         assert!(wal.segments().is_empty() && wal.stats().syncs > 0);
         refused(wal.close());
@@ -143,8 +144,8 @@ fn w13_every_call_of_an_inherited_handle_is_an_error_and_dropping_it_does_nothin
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn w13_a_lock_that_the_parent_held_at_the_fork_keeps_nobody_waiting() {
-    if !alone("forked::w13_a_lock_that_the_parent_held_at_the_fork_keeps_nobody_waiting") {
+fn w13_mutex_held_at_fork_does_not_block_child() {
+    if !alone("forked::w13_mutex_held_at_fork_does_not_block_child") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -175,13 +176,14 @@ fn w13_a_lock_that_the_parent_held_at_the_fork_keeps_nobody_waiting() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn w13_a_child_opens_a_log_of_its_own_and_its_parents_when_that_is_closed() {
-    if !alone("forked::w13_a_child_opens_a_log_of_its_own_and_its_parents_when_that_is_closed") {
+fn w13_child_can_open_logs_itself() {
+    if !alone("forked::w13_child_can_open_logs_itself") {
         return;
     }
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    // Without threads: whatever a thread has locked when the child is made, in the allocator or a library, stays
-    // locked in the child, and POSIX permits it little. Here it should do more.
+    // No background threads: a lock that another thread holds at the fork, for example in the
+    // allocator, stays held in the child. This child does more than POSIX allows after a
+    // multithreaded fork.
     let wal = options().threads(false).open(dir.path()).unwrap();
     wal.append(b"parent").unwrap();
     let wal = in_forked_child(wal, |inherited| {
@@ -209,8 +211,8 @@ fn w13_a_child_opens_a_log_of_its_own_and_its_parents_when_that_is_closed() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn w13_the_lock_ends_with_the_openers_close_whoever_inherited_its_file() {
-    if !alone("forked::w13_the_lock_ends_with_the_openers_close_whoever_inherited_its_file") {
+fn w13_close_releases_lock_despite_child() {
+    if !alone("forked::w13_close_releases_lock_despite_child") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -220,7 +222,7 @@ fn w13_the_lock_ends_with_the_openers_close_whoever_inherited_its_file() {
     wal.close().unwrap();
     options().open(dir.path()).unwrap().close().unwrap();
     drop(wal);
-    // The child's end does not release what belongs to the parent.
+    // The child's exit does not release the parent's lock.
     let wal = options().open(dir.path()).unwrap();
     child.kill();
     child.wait();
@@ -228,14 +230,14 @@ fn w13_the_lock_ends_with_the_openers_close_whoever_inherited_its_file() {
     wal.close().unwrap();
 }
 
-/// Not a test: opens the log, forks a child that stays, prints its number, and waits to be killed.
+/// Not a test: opens the log, forks a long-lived child that prints its pid, and waits to be killed.
 #[test]
 fn opener() {
     let Ok(dir) = std::env::var(DIR) else { return };
     let wal = options().open(&dir).unwrap();
     wal.append(b"acknowledged").unwrap();
     let (_wal, _child) = fork_and(wal, |_inherited| {
-        // Printed by the child, which is then running: until then it has the descriptors of its parent.
+        // The child prints this itself, because it holds its parent's descriptors until it runs.
         println!("child {}", std::process::id());
         std::thread::sleep(Duration::from_secs(20));
     });
@@ -244,7 +246,7 @@ fn opener() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn w13_the_lock_ends_with_the_openers_death_whoever_inherited_its_file() {
+fn w13_death_releases_lock_despite_child() {
     let dir = tempfile::tempdir().unwrap();
     let mut opener =
         process_for("forked::opener").env(DIR, dir.path()).stdout(Stdio::piped()).spawn().unwrap();
@@ -262,10 +264,10 @@ fn w13_the_lock_ends_with_the_openers_death_whoever_inherited_its_file() {
     kill(orphan);
 }
 
-/// `SEAWALL_REOPENS=10000` for more. If a closed log kept its lock until its last descriptor was closed, nearly every
-/// open would be refused.
+/// Set `SEAWALL_REOPENS=10000` for a longer run. If the lock lasted until its last descriptor was
+/// closed, nearly every open would be refused.
 #[test]
-fn w13_a_log_is_opened_directly_after_close_while_other_threads_start_processes() {
+fn w13_reopen_while_spawning_processes() {
     let reopens: usize = std::env::var("SEAWALL_REOPENS").map_or(60, |n| n.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
     let (stop, started) = (AtomicBool::new(false), AtomicUsize::new(0));
@@ -322,7 +324,7 @@ mod raft_layer {
         assert!(result.as_ref().is_err_and(other), "{:?}", result.err());
     }
 
-    /// The files, once the log's background thread leaves them alone.
+    /// Returns the files' contents once background work has stopped changing them.
     fn contents_at_rest(dir: &Path) -> Vec<(String, Vec<u8>)> {
         loop {
             let before = contents(dir);
@@ -341,10 +343,8 @@ mod raft_layer {
 
     #[test]
     #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-    fn w13_every_call_of_the_raft_layer_is_an_error_and_dropping_does_nothing() {
-        if !alone(
-            "forked::raft_layer::w13_every_call_of_the_raft_layer_is_an_error_and_dropping_does_nothing",
-        ) {
+    fn w13_inherited_raft_handles_refuse_every_call() {
+        if !alone("forked::raft_layer::w13_inherited_raft_handles_refuse_every_call") {
             return;
         }
         let dir = tempfile::tempdir().unwrap();

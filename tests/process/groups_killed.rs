@@ -1,6 +1,6 @@
-//! A process is killed with SIGKILL while many groups append, overwrite, compact, save and install snapshots, are
-//! created and removed, and are relocated: every group is found as it was acknowledged, or with complete operations
-//! that were in flight.
+//! SIGKILL while many groups append, overwrite, compact, save and install snapshots, and are
+//! created, removed and relocated. Each group recovers to its acknowledged state, possibly plus
+//! whole operations that were in flight.
 //!
 //! `SEAWALL_KILLS=N cargo test --release --test process groups_killed::` is the long form.
 #![cfg(feature = "raft")]
@@ -16,22 +16,22 @@ use seawall_test_support::process::{process_for, was_killed};
 
 const DIR: &str = "SEAWALL_TEST_RAFT_KILLED_DIR";
 const SEED: &str = "SEAWALL_TEST_RAFT_KILLED_SEED";
-const HASTY: &str = "SEAWALL_TEST_RAFT_KILLED_HASTY";
+const ACK_EARLY: &str = "SEAWALL_TEST_RAFT_KILLED_HASTY";
 
-/// Not a test: the child's part.
+/// Not a test: the process that gets killed.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
-    let hasty = std::env::var_os(HASTY).is_some();
-    killed::run(Path::new(&dir), std::env::var(SEED).unwrap().parse().unwrap(), hasty);
+    let ack_early = std::env::var_os(ACK_EARLY).is_some();
+    killed::run(Path::new(&dir), std::env::var(SEED).unwrap().parse().unwrap(), ack_early);
 }
 
 /// When a child is killed.
 #[derive(Clone, Copy, Debug)]
 enum When {
-    /// After it has printed this many things.
+    /// After it has printed this many lines.
     Lines(usize),
-    /// After this time, which may be while it opens the log.
+    /// After this time, possibly while it opens the log.
     Time(Duration),
 }
 
@@ -44,40 +44,40 @@ impl When {
     }
 }
 
-fn run_and_kill(dir: &Path, cycle: u64, hasty: bool, known: &mut Known) {
+fn run_and_kill(dir: &Path, cycle: u64, ack_early: bool, known: &mut Known) {
     let mut command = process_for("groups_killed::child");
     command.env(DIR, dir).env(SEED, cycle.to_string()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    if hasty {
-        command.env(HASTY, "yes");
+    if ack_early {
+        command.env(ACK_EARLY, "yes");
     }
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut heard: Vec<String> = Vec::new();
+    let mut printed: Vec<String> = Vec::new();
     match When::of(cycle) {
         When::Time(time) => std::thread::sleep(time),
-        When::Lines(n) => heard.extend(lines.by_ref().take(n).map_while(Result::ok)),
+        When::Lines(n) => printed.extend(lines.by_ref().take(n).map_while(Result::ok)),
     }
     child.kill().unwrap();
-    // What it printed before it died counts.
-    heard.extend(lines.map_while(Result::ok));
+    // Lines printed before the kill count as acknowledgements.
+    printed.extend(lines.map_while(Result::ok));
     let ended = child.wait_with_output().unwrap();
-    // A child that panicked was not killed.
+    // Make sure that the child was killed and did not panic.
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(was_killed(ended.status), "cycle {cycle}: {:?}: {said}", ended.status);
-    heard.iter().for_each(|line| known.take(line));
+    printed.iter().for_each(|line| known.take(line));
 }
 
 #[test]
-fn every_group_is_as_it_was_acknowledged() {
+fn acknowledged_state_survives_kill() {
     let dir = tempfile::tempdir().unwrap();
     let cycles = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(100);
-    // Before there is a log, there is nothing to verify.
+    // Create the log first, so that there is always one to verify.
     drop(options().open(dir.path()).unwrap());
     let mut known = Known::default();
     let (mut rewritten, mut segments) = (0u64, 0);
     for cycle in 0..cycles {
         run_and_kill(dir.path(), cycle, false, &mut known);
-        // The next child finds some logs as the kill left them.
+        // Sometimes skip the check, so that the next child recovers the killed log itself.
         if cycle % 3 == 1 && cycle + 1 < cycles {
             continue;
         }
@@ -101,9 +101,9 @@ fn every_group_is_as_it_was_acknowledged() {
     assert_eq!(by_kind.len(), 6, "{by_kind:?}");
 }
 
-/// The negative control: a child that acknowledges what is merely submitted is detected.
+/// Negative control: a child that acknowledges batches before they are written is detected.
 #[test]
-fn an_acknowledgement_ahead_of_the_disk_is_found() {
+fn early_acknowledgement_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let mut known = Known::default();
     let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

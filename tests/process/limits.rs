@@ -1,5 +1,5 @@
-//! System calls whose results depend on the process around the log: signals, and limits on descriptors, address space
-//! and file sizes. Other failures of system calls are covered in `real_system/injected.rs`.
+//! The effects of signals and of process limits on descriptors, address space and file size.
+//! `real_system/injected.rs` covers other system call failures.
 
 use seawall::{Error, Options, Wal, verify};
 use seawall_test_support::process::{Limit, address_space, alone, ignore_file_size_signal, interrupt_every};
@@ -14,8 +14,8 @@ fn read_all(wal: &Wal) -> Vec<u8> {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no signals")]
-fn signals_without_restart_interrupt_nothing() {
-    if !alone("limits::signals_without_restart_interrupt_nothing") {
+fn signals_without_sa_restart_are_harmless() {
+    if !alone("limits::signals_without_sa_restart_are_harmless") {
         return;
     }
     let (dir, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -42,8 +42,8 @@ fn signals_without_restart_interrupt_nothing() {
     target_env = "musl",
     ignore = "musl keeps no addresses back for memory when mappings take all of them"
 )]
-fn what_cannot_be_mapped_is_read() {
-    if !alone("limits::what_cannot_be_mapped_is_read") {
+fn failed_mmap_falls_back_to_reads() {
+    if !alone("limits::failed_mmap_falls_back_to_reads") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -75,8 +75,8 @@ fn what_cannot_be_mapped_is_read() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
-fn the_limit_of_open_files_is_named() {
-    if !alone("limits::the_limit_of_open_files_is_named") {
+fn open_file_limit() {
+    if !alone("limits::open_file_limit") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -94,7 +94,8 @@ fn the_limit_of_open_files_is_named() {
     Limit::OpenFiles.set(before);
     let wal = small.open(dir.path()).unwrap();
     assert_eq!(read_all(&wal), (0..200).collect::<Vec<u8>>());
-    // An open log reaches the limit at the next file: an error, without damage.
+    // An open log hits the limit at its next segment. The append fails, but the log is not
+    // poisoned.
     Limit::OpenFiles.set(100);
     let error = (0..200).find_map(|_| wal.append([7; 7000]).err()).unwrap();
     assert!(error.to_string().contains("`ulimit -n`"), "{error}");
@@ -105,8 +106,8 @@ fn the_limit_of_open_files_is_named() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
-fn the_limit_of_a_files_size_is_named_and_poisons_nothing() {
-    if !alone("limits::the_limit_of_a_files_size_is_named_and_poisons_nothing") {
+fn file_size_limit() {
+    if !alone("limits::file_size_limit") {
         return;
     }
     ignore_file_size_signal();
@@ -139,9 +140,10 @@ fn the_limit_of_a_files_size_is_named_and_poisons_nothing() {
     assert!(verify(dir.path()).unwrap().is_ok());
 }
 
-/// `TMPDIR=/dev/shm cargo test --release --test process limits:: -- --ignored`: more segments than a process may have
-/// mappings. Where fewer files may be open, `SEAWALL_SEGMENTS=18000` after `sysctl vm.max_map_count=8000` does as
-/// well.
+/// Opens more segments than a process may have mappings. Run `TMPDIR=/dev/shm cargo test --release
+/// --test process limits:: --
+/// --ignored`. With a lower limit on open files, use `SEAWALL_SEGMENTS=18000` after `sysctl
+/// vm.max_map_count=8000`.
 #[test]
 #[ignore = "needs 1.2 GB, a limit of 71,000 open files, and minutes"]
 fn seventy_thousand_segments() {
@@ -156,12 +158,12 @@ fn seventy_thousand_segments() {
     let dir = tempfile::tempdir().unwrap();
     let small = Options::new().segment_size(16 << 10).block_align(8);
     let wal = small.clone().open(dir.path()).unwrap();
-    // One fits into each.
+    // One record fills a segment.
     for _ in 0..segments {
         wal.append([7; 7000]).unwrap();
     }
     let stats = wal.stats();
-    // A segment has a mapping, and one of its footer.
+    // Each segment needs one mapping for its data and one for its footer.
     assert!(stats.without_mapping + maps / 4 * 3 >= segments, "{}", stats.without_mapping);
     // Threads can still be started, and memory allocated.
     std::thread::spawn(|| drop(vec![1u8; 64 << 20])).join().unwrap();

@@ -1,5 +1,5 @@
-//! A process killed with SIGKILL while it appends loses nothing that it acknowledged, nor what it gave to the system without waiting for
-//! the device, and leaves no lock.
+//! SIGKILL during appends loses no acknowledged record, including those written without a sync, and
+//! leaves no lock behind.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -15,7 +15,7 @@ fn options() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(Duration::from_millis(1))
 }
 
-/// The payload of record `n`: told apart, and of many sizes.
+/// A distinct payload for record `n`, of varying size.
 fn payload(n: u64) -> Vec<u8> {
     let mut bytes = n.to_le_bytes().to_vec();
     let len = 8 + usize::try_from(n.wrapping_mul(0x9e37_79b9) % 3000).unwrap();
@@ -27,7 +27,8 @@ fn number(payload: &[u8]) -> u64 {
     u64::from_le_bytes(payload[..8].try_into().unwrap())
 }
 
-/// Not a test: the child's part. It appends from four threads and prints what was acknowledged.
+/// Not a test: the process that gets killed. It appends from four threads and prints each
+/// acknowledgement.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
@@ -81,7 +82,7 @@ fn run_and_kill(dir: &Path, acks: usize) -> Vec<(u64, Lsn)> {
         take(&line.unwrap());
     }
     child.kill().unwrap();
-    // What it printed before it died counts.
+    // Lines printed before the kill count as acknowledgements.
     for line in lines.map_while(Result::ok) {
         take(&line);
     }
@@ -90,7 +91,7 @@ fn run_and_kill(dir: &Path, acks: usize) -> Vec<(u64, Lsn)> {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost() {
+fn acknowledged_records_survive_kill() {
     let dir = tempfile::tempdir().unwrap();
     let cycles = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(25);
     let mut acknowledged: Vec<(u64, Lsn)> = Vec::new();
@@ -112,7 +113,7 @@ fn nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn w8_one_writer_and_a_killed_one_leaves_no_lock() {
+fn w8_kill_releases_lock() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     let e = options().open(dir.path()).unwrap_err();
@@ -126,7 +127,7 @@ fn w8_one_writer_and_a_killed_one_leaves_no_lock() {
 }
 
 #[test]
-fn verify_beside_a_running_writer_sees_no_damage() {
+fn verify_during_writes() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     let stop = std::sync::atomic::AtomicBool::new(false);

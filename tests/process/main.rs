@@ -1,4 +1,4 @@
-//! What the process around the log does to it: it is killed, forks, moves, or may not have more. Each file says what it shows.
+//! Tests of process-level events: kills, forks, moved or deleted files, and resource limits.
 
 mod directory_moved;
 mod files_gone;

@@ -1,4 +1,5 @@
-//! W8: one writer at a time, whatever is done to the file `lock`, and whichever release the other one is.
+//! W8: only one writer at a time, even if the `lock` file is tampered with or the other writer is
+//! an older release.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -21,10 +22,10 @@ fn locked<T>(result: Result<T, Error>) {
     assert!(matches!(result, Err(Error::Locked { .. })), "{:?}", result.err());
 }
 
-/// What somebody may do to the file, taking it for a leftover.
-type Deed = fn(&Path);
+/// Ways in which an operator might clean up what looks like a stale lock file.
+type Tamper = fn(&Path);
 
-const DEEDS: &[(&str, Deed)] = &[
+const TAMPERINGS: &[(&str, Tamper)] = &[
     ("removed", |file| fs::remove_file(file).unwrap()),
     ("renamed", |file| fs::rename(file, file.with_extension("old")).unwrap()),
     ("replaced", |file| {
@@ -40,11 +41,11 @@ const DEEDS: &[(&str, Deed)] = &[
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to touch the file")]
-fn w8_the_lock_holds_whatever_is_done_to_its_file() {
-    if !alone("one_writer::w8_the_lock_holds_whatever_is_done_to_its_file") {
+fn w8_lock_survives_tampering() {
+    if !alone("one_writer::w8_lock_survives_tampering") {
         return;
     }
-    for (deed, on) in DEEDS {
+    for (case, on) in TAMPERINGS {
         let (dir, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let wal = options().open(dir.path()).unwrap();
         wal.append(b"first").unwrap();
@@ -57,9 +58,9 @@ fn w8_the_lock_holds_whatever_is_done_to_its_file() {
         };
         everybody_else();
         let wal = in_forked_child(wal, |_inherited| everybody_else());
-        wal.append(deed).unwrap();
+        wal.append(case).unwrap();
         wal.close().unwrap();
-        // The lock ends with the log, as always.
+        // Closing the log still releases the lock.
         let wal = in_forked_child(wal, |_closed| {
             let next = options().open(dir.path()).unwrap();
             next.append(b"third").unwrap();
@@ -69,14 +70,14 @@ fn w8_the_lock_holds_whatever_is_done_to_its_file() {
         assert!(verify(dir.path()).unwrap().is_ok());
         let wal = options().open(dir.path()).unwrap();
         let read: Vec<Vec<u8>> = wal.iter().map(|record| record.unwrap().payload().to_vec()).collect();
-        assert_eq!(read, [b"first", deed.as_bytes(), b"third"], "{deed}");
+        assert_eq!(read, [b"first", case.as_bytes(), b"third"], "{case}");
     }
 }
 
-/// Earlier releases have an `flock` on the file, and nothing else.
+/// Earlier releases take only an `flock` on the lock file.
 #[test]
 #[cfg_attr(windows, ignore = "no earlier release runs on Windows")]
-fn w8_an_earlier_release_and_this_one_exclude_each_other() {
+fn w8_excludes_earlier_release() {
     let dir = tempfile::tempdir().unwrap();
     options().open(dir.path()).unwrap().close().unwrap();
     let file = File::open(dir.path().join("lock")).unwrap();
@@ -91,7 +92,7 @@ fn w8_an_earlier_release_and_this_one_exclude_each_other() {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `flock`")]
-fn other_locks_in_the_directory_are_in_nobodys_way() {
+fn unrelated_locks_do_not_conflict() {
     let dir = tempfile::tempdir().unwrap();
     // A service may be started by `flock DIRECTORY COMMAND`.
     let around = File::open(dir.path()).unwrap();
@@ -106,7 +107,7 @@ fn other_locks_in_the_directory_are_in_nobodys_way() {
 /// The simulated disk behaves like a real one, also if the directory is renamed.
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
-fn w8_the_lock_stays_with_its_directory() {
+fn w8_lock_follows_renamed_directory() {
     let real = tempfile::tempdir().unwrap();
     let (top, above) = (SimDisk::new(), RealDisk::open(real.path()).unwrap());
     let rename: [(&dyn Disk, &dyn Fn()); 2] = [
@@ -125,7 +126,7 @@ fn w8_the_lock_stays_with_its_directory() {
     }
 }
 
-/// A service is started again while its predecessor is still being taken down.
+/// A service restarts while its previous process is still shutting down.
 #[test]
 fn an_open_waits_for_the_lock_as_long_as_it_is_told_to() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! A process without standard input, output and error: what it prints lands in none of the log's files.
+//! In a process with closed stdin, stdout and stderr, printed output must not end up in the log's
+//! files.
 
 use std::fs::File;
 use std::path::Path;
@@ -15,12 +16,12 @@ fn options() -> Options {
 /// No record has such bytes.
 const NOISE: &[u8] = &[0xee; 10_000];
 
-/// Prints to all three, as a program does that does not know that they are closed.
+/// Writes to descriptors 0 to 2, like a program that does not know that they are closed.
 fn print() {
     (0..3).for_each(|descriptor| print_to(descriptor, NOISE));
 }
 
-/// Uses the log in every way that makes files, and prints in between.
+/// Runs every operation that creates files, and prints in between.
 fn work(dir: &Path) {
     let wal = options().open(dir.join("log")).unwrap();
     print();
@@ -38,8 +39,8 @@ fn work(dir: &Path) {
 
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn what_a_process_prints_lands_in_no_file_of_the_log() {
-    if !alone("standard_descriptors::what_a_process_prints_lands_in_no_file_of_the_log") {
+fn output_does_not_reach_log_files() {
+    if !alone("standard_descriptors::output_does_not_reach_log_files") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -60,11 +61,11 @@ fn what_a_process_prints_lands_in_no_file_of_the_log() {
     }
 }
 
-/// The control: an ordinary file gets such a descriptor, and what is printed.
+/// Control: an ordinary file does get descriptor 0, and receives the output.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no `fork`")]
-fn what_a_process_prints_lands_in_other_files() {
-    if !alone("standard_descriptors::what_a_process_prints_lands_in_other_files") {
+fn output_reaches_ordinary_files() {
+    if !alone("standard_descriptors::output_reaches_ordinary_files") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

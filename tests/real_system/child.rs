@@ -1,5 +1,5 @@
-//! The program whose system calls are made to fail. It prints its results and never panics: a failure that ends it is
-//! a failure of the log.
+//! The child process whose system calls are made to fail. It prints its results and never panics
+//! itself, so any abnormal exit is the log's fault.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ pub const SINGLE: &str = "SEAWALL_TEST_INJECTED_SINGLE";
 
 pub const RECORDS: u64 = 40;
 pub const SEGMENT: u64 = 64 << 10;
-/// The records that are kept when the log is released.
+/// The number of records that a release keeps.
 pub const KEPT: u64 = 6;
 
 pub fn options() -> Options {

@@ -1,5 +1,6 @@
-//! W19 with a real file system that hangs: a process appends to a log with a standby, is killed while the file system of its first directory is
-//! frozen, or shortly before or after, and the next process finds everything that was acknowledged.
+//! W19 on a real frozen file system. A process appends to a log with a standby, and is killed
+//! before, during or after a freeze of the primary. The next process must find every acknowledged
+//! record.
 //!
 //! `SEAWALL_KILLS` sets the number of kills.
 
@@ -19,7 +20,7 @@ const SECOND: &str = "SEAWALL_TEST_SECOND_DISK";
 
 pub fn trials() -> Vec<Trial> {
     let possible = Frozen::new().is_some_and(|frozen| frozen.freeze() && frozen.thaw());
-    let name = "w19_a_process_is_killed_while_one_of_its_two_disks_hangs";
+    let name = "w19_kill_while_primary_is_frozen";
     vec![Trial::test(name, killed).with_kind("needs mount and fsfreeze").with_ignored_flag(!possible)]
 }
 
@@ -65,11 +66,11 @@ impl Drop for Frozen {
     }
 }
 
-/// Checks what is there, and appends until it is killed.
+/// Checks the recovered records, then appends until it is killed.
 pub fn append(first: &Path) -> ! {
     let second = std::env::var_os(SECOND).unwrap_or_default();
     let options = Options::new().segment_size(256 << 10).wait_for_lock(Duration::from_secs(60));
-    // Soon back, so that many changes are under way.
+    // Fail back quickly, so that kills often hit a failover or failback.
     let options = options.standby(second).return_after(Duration::from_millis(50));
     let wal = options.open(first).unwrap();
     let found = wal.iter().map(|record| number(record.unwrap().payload())).collect::<Vec<_>>();
@@ -92,9 +93,9 @@ fn number(payload: &[u8]) -> u64 {
 
 fn killed() -> Result<(), Failed> {
     let kills = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(8);
-    let frozen = Frozen::new().ok_or("it could be mounted a moment ago")?;
+    let frozen = Frozen::new().ok_or("mounting failed, although it worked earlier")?;
     let (first, second) = (frozen.at.join("log"), tempfile::tempdir()?);
-    let (mut rng, acknowledged, mut changes) = (Rng::new(19), AtomicU64::new(0), 0);
+    let (mut rng, acknowledged, mut failovers) = (Rng::new(19), AtomicU64::new(0), 0);
     for kill in 0..kills {
         let mut child = Command::new(std::env::current_exe()?)
             .env(FIRST, &first)
@@ -111,7 +112,7 @@ fn killed() -> Result<(), Failed> {
                     assert!(n >= before, "kill {kill}: {before} were acknowledged, and {what} {n}");
                 }
             });
-            // It has begun when it has acknowledged something more.
+            // The child is running once it acknowledges a new record.
             let (begun, before) = (std::time::Instant::now(), acknowledged.load(Ordering::SeqCst));
             while acknowledged.load(Ordering::SeqCst) <= before && begun.elapsed() < Duration::from_secs(60) {
                 std::thread::sleep(Duration::from_millis(1));
@@ -120,13 +121,13 @@ fn killed() -> Result<(), Failed> {
             assert!(frozen.freeze());
             let at_freeze = acknowledged.load(Ordering::SeqCst);
             std::thread::sleep(Duration::from_millis(rng.below(700)));
-            let has_gone_on = || acknowledged.load(Ordering::SeqCst) > at_freeze + 20;
-            // One of them gets all the time that it needs.
+            let has_failed_over = || acknowledged.load(Ordering::SeqCst) > at_freeze + 20;
+            // Wait as long as needed until at least one child has failed over.
             let begun = std::time::Instant::now();
-            while changes == 0 && !has_gone_on() && begun.elapsed() < Duration::from_secs(60) {
+            while failovers == 0 && !has_failed_over() && begun.elapsed() < Duration::from_secs(60) {
                 std::thread::sleep(Duration::from_millis(1));
             }
-            changes += u64::from(has_gone_on());
+            failovers += u64::from(has_failed_over());
             let is_thawed_first = rng.below(3) == 0;
             if is_thawed_first {
                 assert!(frozen.thaw());
@@ -134,7 +135,7 @@ fn killed() -> Result<(), Failed> {
             }
             child.kill().unwrap();
             if !is_thawed_first {
-                // A process cannot end while a call of it hangs.
+                // A process cannot exit while one of its calls is stalled.
                 std::thread::sleep(Duration::from_millis(rng.below(50)));
                 assert!(frozen.thaw());
             }
@@ -142,8 +143,8 @@ fn killed() -> Result<(), Failed> {
             reader.join().unwrap();
         });
     }
-    println!("{} acknowledged, {changes} of {kills} processes went on elsewhere", acknowledged.into_inner());
-    assert!(changes > 0, "no process went on while its disk hung");
+    println!("{} acknowledged, {failovers} of {kills} processes failed over", acknowledged.into_inner());
+    assert!(failovers > 0, "no process failed over");
     assert!(verify(&first)?.is_ok());
     Ok(())
 }

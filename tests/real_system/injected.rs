@@ -1,7 +1,9 @@
-//! Each system call of the log is made to fail: once, and from some point on, with each error that it may return.
+//! Fails each of the log's system calls with each error that it can return, both once and from some
+//! point on.
 //!
-//! `strace -e inject` answers in place of the kernel, so the library is not modified for it. Whatever fails: what was
-//! acknowledged is recovered, nothing is left behind, nothing panics or hangs, and messages say what to do.
+//! `strace -e inject` supplies the errors, so the library is unmodified. After any failure,
+//! acknowledged records are recovered, no file is leaked, nothing panics or hangs, and the messages
+//! give advice.
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -14,7 +16,8 @@ use seawall::{Lsn, SegmentId, verify};
 
 use crate::child::{self, RECORDS, SEGMENT, number, options, payload};
 
-/// A call and its possible errors. Errors marked `Once` would be retried forever.
+/// A system call and its possible errors. Errors marked `Once` are retried, so injecting them
+/// permanently would loop forever.
 struct Case {
     call: &'static str,
     errors: &'static [(&'static str, How)],
@@ -26,7 +29,7 @@ enum How {
     Any,
     /// Only once.
     Once,
-    /// Like `Any`, in the long form.
+    /// Like `Any`, but only with `SEAWALL_INJECT=all`.
     AnyLong,
 }
 
@@ -149,7 +152,7 @@ fn all() -> bool {
     std::env::var("SEAWALL_INJECT").is_ok_and(|v| v == "all")
 }
 
-/// Stands beside each name, and so is the reason where it is ignored.
+/// Shown next to each test's name, to explain why it may be ignored.
 const NEEDS: &str = "needs strace";
 
 pub fn trials() -> Vec<Trial> {
@@ -157,14 +160,14 @@ pub fn trials() -> Vec<Trial> {
     CASES
         .iter()
         .map(|case| {
-            Trial::test(format!("w6_{}_that_fails", case.call.replace(',', "_or_")), || try_case(case))
+            Trial::test(format!("w6_failing_{}", case.call.replace(',', "_or_")), || try_case(case))
                 .with_kind(NEEDS)
                 .with_ignored_flag(!possible)
         })
-        .chain([Trial::test("w1_the_directories_above_a_new_log_are_synced", path_is_synced)
+        .chain([Trial::test("w1_parent_directories_are_synced", path_is_synced)
             .with_kind(NEEDS)
             .with_ignored_flag(!possible)])
-        .chain([Trial::test("what_is_acknowledged_falsely_is_found", control)
+        .chain([Trial::test("lost_records_are_detected", control)
             .with_kind(NEEDS)
             .with_ignored_flag(!possible)])
         .collect()
@@ -177,7 +180,7 @@ fn can_inject() -> bool {
 
 fn try_case(case: &Case) -> Result<(), Failed> {
     let places: &[u32] = if all() { &[1, 2, 3, 4, 5, 6, 8, 10, 13, 17, 23] } else { &[1, 2, 5] };
-    let (mut runs, mut told) = (0, 0);
+    let (mut runs, mut with_errors) = (0, 0);
     for (error, how) in case.errors {
         if *how == AnyLong && !all() {
             continue;
@@ -193,16 +196,16 @@ fn try_case(case: &Case) -> Result<(), Failed> {
                     let seen = run(&inject, case.call, *single)
                         .map_err(|why| format!("{inject} single={single}: {why}"))?;
                     runs += 1;
-                    told += usize::from(seen.errors > 0);
+                    with_errors += usize::from(seen.errors > 0);
                 }
             }
         }
     }
-    println!("{}: {runs} runs, {told} of them told of an error", case.call);
+    println!("{}: {runs} runs, {with_errors} of them reported an error", case.call);
     Ok(())
 }
 
-/// The program has made the log's directory itself, and the one above it, and synced neither.
+/// The application created the log's directory and its parent, and synced neither.
 fn path_is_synced() -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     let dir = dir.path().canonicalize()?;
@@ -224,8 +227,8 @@ fn path_is_synced() -> Result<(), Failed> {
     Ok(())
 }
 
-/// A device that returns `Ok` for a sync that it did not do, and loses the data, is not a failure of the log: the
-/// checks must detect it. Here it is simulated by truncating the newest segment's file after the child has ended.
+/// Negative control: the checks must detect lost data. Truncating the newest segment after the
+/// child exits simulates a device that acknowledged a sync and lost the data.
 fn control() -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     let out = strace(dir.path(), "inject=flock:error=EINTR:when=1", "flock", false)?;
@@ -238,7 +241,7 @@ fn control() -> Result<(), Failed> {
     drop(log);
     std::fs::OpenOptions::new().write(true).open(file)?.set_len(8192)?;
     match check(dir.path(), &acknowledged) {
-        Ok(()) => Err("lost records were not missed".into()),
+        Ok(()) => Err("lost records went undetected".into()),
         Err(_) => Ok(()),
     }
 }
@@ -251,29 +254,29 @@ fn run(inject: &str, call: &str, single: bool) -> Result<Seen, String> {
     let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
     let out = strace(dir.path(), inject, call, single)?;
     if out.contains("WRONG") {
-        return Err(format!("a record was read that is not what was written:\n{out}"));
+        return Err(format!("a read returned wrong data:\n{out}"));
     }
     let errors: Vec<&str> = out.lines().filter_map(|line| line.strip_prefix("error ")).collect();
-    for said in &errors {
-        hinted(said)?;
+    for message in &errors {
+        hinted(message)?;
     }
     check(dir.path(), &acknowledged(&out)).map_err(|e| format!("{e}\n{out}"))?;
     Ok(Seen { errors: errors.len() })
 }
 
-fn hinted(said: &str) -> Result<(), String> {
-    let code = said.split_once("(os error ").and_then(|(_, rest)| rest.split_once(')')?.0.parse().ok());
-    let poisoned = said.starts_with("the log is poisoned");
-    let Some((code, rest)) = code.zip(said.split_once("(os error ").map(|(_, rest)| rest)) else {
+fn hinted(message: &str) -> Result<(), String> {
+    let code = message.split_once("(os error ").and_then(|(_, rest)| rest.split_once(')')?.0.parse().ok());
+    let poisoned = message.starts_with("the log is poisoned");
+    let Some((code, rest)) = code.zip(message.split_once("(os error ").map(|(_, rest)| rest)) else {
         return Ok(());
     };
     if HINTED.contains(&code) && !poisoned && !rest.contains(" (") {
-        return Err(format!("no hint: {said}"));
+        return Err(format!("no hint: {message}"));
     }
     Ok(())
 }
 
-/// All files that the log will have, for `strace` to look at their calls and no others.
+/// Returns every path that the log may use, so that `strace` injects errors only there.
 fn paths(dir: &Path) -> Vec<PathBuf> {
     let capacity = SEGMENT - 8192;
     let mut paths = vec![dir.to_owned()];
@@ -281,7 +284,7 @@ fn paths(dir: &Path) -> Vec<PathBuf> {
     for id in 1..40 {
         for nth in 0..20 {
             let name = seawall::format::segment::file_name(SegmentId::new(id), Lsn::new(nth * capacity));
-            // Each segment is full, or one of its preparations failed and took a number.
+            // A segment id is at least its position, plus one for each failed preallocation.
             if nth < id && id <= nth + 12 {
                 paths.push(dir.join(name));
             }
@@ -291,7 +294,7 @@ fn paths(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn strace(dir: &Path, inject: &str, call: &str, single: bool) -> Result<String, String> {
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
     let mut command = Command::new("strace");
     command.args([
         "-f",
@@ -325,7 +328,7 @@ fn strace(dir: &Path, inject: &str, call: &str, single: bool) -> Result<String, 
     let status = loop {
         match running.try_wait().map_err(|e| e.to_string())? {
             Some(status) => break status,
-            None if began.elapsed() > PATIENCE => {
+            None if began.elapsed() > TIMEOUT => {
                 running.kill().map_err(|e| e.to_string())?;
                 return Err("the program hangs".to_owned());
             }
@@ -345,7 +348,8 @@ fn acknowledged(out: &str) -> BTreeSet<u64> {
     out.lines().filter_map(|line| line.strip_prefix("ack ")?.parse().ok()).collect()
 }
 
-/// Everything acknowledged is there, except what was released; everything else was submitted; nothing is left behind.
+/// Checks that all acknowledged, unreleased records are present, that no record is invented, and
+/// that no file is leaked.
 fn check(dir: &Path, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
     let log = options().open(dir).map_err(|e| format!("the next open: {e}"))?;
     let mut found = BTreeSet::new();
@@ -360,7 +364,7 @@ fn check(dir: &Path, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
         }
         found.insert(n);
     }
-    // Releases start with the oldest, and never reach what is kept.
+    // Releases remove a prefix, and always keep the newest `KEPT` records.
     let first = found.first().copied().unwrap_or(RECORDS);
     let released = acknowledged.iter().filter(|n| **n < first).count() as u64;
     let kept = (acknowledged.len() as u64).min(child::KEPT);
@@ -370,7 +374,7 @@ fn check(dir: &Path, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
     if let Some(lost) = acknowledged.iter().find(|n| **n >= first && !found.contains(n)) {
         return Err(format!("record {lost} was acknowledged, and is lost; there are {found:?}"));
     }
-    log.append(payload(0)).map_err(|e| format!("it does not go on: {e}"))?;
+    log.append(payload(0)).map_err(|e| format!("the append after the reopen: {e}"))?;
     log.close().map_err(|e| e.to_string())?;
     let segments = log.segments().len();
     drop(log);
@@ -378,7 +382,7 @@ fn check(dir: &Path, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
         .map_err(|e| e.to_string())?
         .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
         .collect();
-    // A spare, and the one that is ready; superblock, lock and reserve.
+    // Allow for a spare, the preallocated segment, the superblock, the lock and the reserve.
     if names.len() > segments + 5 {
         return Err(format!("{segments} segments, and left behind: {names:?}"));
     }

@@ -1,8 +1,9 @@
-//! Tests that need privileges on a real system: system calls that are made to fail (`strace`), separate file systems
-//! (`mount`), and files of several users. Where these are unavailable, a test is shown as ignored, not as
-//! passed. What it needs stands beside its name.
+//! Tests that need privileges: system call fault injection (`strace`), separate file systems
+//! (`mount`), and files of several users. A test whose requirement is missing is reported as
+//! ignored, with the requirement next to its name.
 //!
-//! `SEAWALL_INJECT=all` tries every call with every error that its manual page lists, at more places.
+//! `SEAWALL_INJECT=all` tries every call with every error in its manual page, at more injection
+//! points.
 
 mod child;
 mod frozen;
@@ -22,7 +23,7 @@ fn main() {
         frozen::append(first.as_ref());
     }
     let mut arguments = Arguments::from_args();
-    // They wait for the disk and for other processes nearly all the time.
+    // These tests mostly wait for the disk or for other processes.
     arguments.test_threads.get_or_insert(6);
     #[allow(unused_mut)] // without the Raft layer, on Windows
     let mut trials: Vec<Trial> = injected::trials();

@@ -1,4 +1,5 @@
-//! Logs on separate file systems: small ones, ones mounted over a log, and newly made ones.
+//! Logs on real file systems: small ones that fill up, one mounted over an open log, and a newly
+//! created one.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,20 +18,18 @@ pub fn trials() -> Vec<Trial> {
         Trial::test(name, test).with_kind("needs mount").with_ignored_flag(!possible)
     };
     vec![
-        trial("a_full_ext4", ext4, || full("ext4")),
-        trial("a_full_xfs", xfs, || full("xfs")),
-        trial("a_full_btrfs", btrfs, || full("btrfs")),
-        trial("a_full_tmpfs", tmpfs, || full("tmpfs")),
-        trial("an_ext4_that_others_fill", ext4, || filled_by_others("ext4", Copied::Not)),
-        trial("an_xfs_that_others_fill", xfs, || filled_by_others("xfs", Copied::Not)),
-        trial("a_btrfs_that_others_fill", btrfs, || filled_by_others("btrfs", Copied::Not)),
-        trial("an_xfs_that_others_fill_after_a_copy_that_shares_the_files", xfs, || {
-            filled_by_others("xfs", Copied::ByCp)
-        }),
-        trial("a_btrfs_that_others_fill_after_a_copy", btrfs, || filled_by_others("btrfs", Copied::ByCp)),
-        trial("a_log_on_btrfs_takes_no_more_space_than_its_files", btrfs, size_on_btrfs),
-        trial("w14_a_file_system_mounted_over_an_open_log", tmpfs, mounted_over),
-        trial("a_backup_onto_a_new_file_system_by_a_user_who_may_not_read_all_of_it", ext4, backup_onto_new),
+        trial("full_ext4", ext4, || full("ext4")),
+        trial("full_xfs", xfs, || full("xfs")),
+        trial("full_btrfs", btrfs, || full("btrfs")),
+        trial("full_tmpfs", tmpfs, || full("tmpfs")),
+        trial("ext4_filled_externally", ext4, || filled_by_others("ext4", Copied::Not)),
+        trial("xfs_filled_externally", xfs, || filled_by_others("xfs", Copied::Not)),
+        trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
+        trial("xfs_filled_externally_after_reflink", xfs, || filled_by_others("xfs", Copied::ByCp)),
+        trial("btrfs_filled_externally_after_copy", btrfs, || filled_by_others("btrfs", Copied::ByCp)),
+        trial("btrfs_space_usage", btrfs, size_on_btrfs),
+        trial("w14_mount_over_open_log", tmpfs, mounted_over),
+        trial("backup_with_unreadable_lost_and_found", ext4, backup_onto_new),
     ]
 }
 
@@ -44,11 +43,11 @@ impl Drop for Mounted {
     fn drop(&mut self) {
         let mut tries = 0;
         while !run("umount", &[self.at.to_str().unwrap_or_default()]) {
-            // A test that failed may still have files open.
+            // A failed test may still have files open.
             if std::thread::panicking() {
                 return;
             }
-            // So may a process that another test has just started, until it runs its program.
+            // A process that another test has just forked may hold them too, until it calls `exec`.
             tries += 1;
             assert!(tries < 100, "{} stays mounted", self.at.display());
             std::thread::sleep(std::time::Duration::from_millis(50));
@@ -61,7 +60,7 @@ fn run(command: &str, args: &[&str]) -> bool {
 }
 
 impl Mounted {
-    /// `None` where this process may not mount.
+    /// Returns `None` if this process cannot mount.
     fn new(kind: &str) -> Option<Mounted> {
         let dir = tempfile::tempdir().ok()?;
         let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
@@ -73,7 +72,7 @@ impl Mounted {
                     && run("mkfs.ext4", &["-q", "-F", "-O", "^has_journal", from])
                     && run("mount", &["-o", "loop", from, target])
             }
-            // These cannot be made as small.
+            // These have a larger minimum size.
             "xfs" | "btrfs" => {
                 run("truncate", &["-s", "320M", from])
                     && run(&format!("mkfs.{kind}"), &["-q", from])
@@ -81,12 +80,13 @@ impl Mounted {
             }
             _ => mount_memory(&at),
         };
-        // Made only if there is something to unmount.
+        // Create the guard only if the mount succeeded.
         let mounted = mounted.then(|| Mounted { at, _dir: dir })?;
         mounted.leave(8 << 20).then_some(mounted)
     }
 
-    /// Removes a file or a directory, and returns when its space is free: btrfs frees it with its next commit only.
+    /// Removes a file or directory and syncs, because btrfs frees the space only at its next
+    /// commit.
     fn remove(&self, name: &str) -> Result<(), Failed> {
         let path = self.at.join(name);
         if path.is_dir() {
@@ -103,7 +103,7 @@ impl Mounted {
         fs2::available_space(&self.at).ok()
     }
 
-    /// Takes space until only this much is left.
+    /// Allocates a file so that only `bytes` remain free.
     fn leave(&self, bytes: u64) -> bool {
         let Some(more) = self.free().and_then(|free| free.checked_sub(bytes)) else { return true };
         let file = self.at.join("taken");
@@ -116,10 +116,10 @@ fn mount_memory(at: &Path) -> bool {
 }
 
 fn full(kind: &str) -> Result<(), Failed> {
-    let mounted = Mounted::new(kind).ok_or("it could be mounted a moment ago")?;
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
     let place = mounted.at.join("log");
-    // A snapshot file cannot use the reserve. The next segment and the reserve, which are made in the background, may
-    // exist before it.
+    // Set aside space for snapshots, which cannot use the reserve. The background preallocation
+    // could otherwise take it first.
     std::fs::write(mounted.at.join("something"), vec![1; 768 << 10])?;
     let log = options(256 << 10).open(&place)?;
     create(&log);
@@ -145,11 +145,11 @@ fn full(kind: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// What happens to the log's files before the disk is full.
+/// Whether the log's files are copied before the disk fills up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Copied {
     Not,
-    /// The copies share their bytes, if the file system lets them.
+    /// Copied with `cp`, which uses reflinks where the file system supports them.
     ByCp,
 }
 
@@ -165,16 +165,16 @@ fn fill_up(path: &Path) -> std::io::Result<()> {
             size /= 2;
         }
     }
-    // Some file systems notice only now.
+    // Some file systems report a full disk only at the sync.
     drop(file.sync_all());
     Ok(())
 }
 
-/// Others fill the disk beside a log: prepared space serves, then the log is full and not poisoned, and can be released,
-/// closed and opened.
+/// Another file fills the disk. The log uses its preallocated space, then reports a full disk
+/// without being poisoned, and can be released, closed and reopened.
 fn filled_by_others(kind: &str, copied: Copied) -> Result<(), Failed> {
     const RECORD: usize = 30_000;
-    let mounted = Mounted::new(kind).ok_or("it could be mounted a moment ago")?;
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
     let place = mounted.at.join("log");
     let options = Options::new().segment_size(1 << 20).max_staged_size(256 << 10);
     let wal = options.open(&place)?;
@@ -187,7 +187,7 @@ fn filled_by_others(kind: &str, copied: Copied) -> Result<(), Failed> {
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     if copied == Copied::ByCp {
-        // Files that are written in place are copied whole, and there may not be room for all.
+        // Files marked for in-place writes are copied in full, so the copy may run out of space.
         run("cp", &["-r", place.to_str().unwrap(), mounted.at.join("copy").to_str().unwrap()]);
         assert!(std::fs::read_dir(mounted.at.join("copy"))?.count() > 3);
     }
@@ -207,7 +207,7 @@ fn filled_by_others(kind: &str, copied: Copied) -> Result<(), Failed> {
     let after_release = until_full(&wal, &mut lsns)?;
     println!("{kind}: {served} records on the full disk, and {after_release} after a release");
     if copied == Copied::Not {
-        // What was left of the segment in use, and the next one.
+        // The rest of the active segment and the preallocated one were writable.
         assert!(served >= 30 && after_release >= 30, "{served} {after_release}");
     }
     wal.close()?;
@@ -226,7 +226,7 @@ fn filled_by_others(kind: &str, copied: Copied) -> Result<(), Failed> {
 }
 
 fn size_on_btrfs() -> Result<(), Failed> {
-    let mounted = Mounted::new("btrfs").ok_or("it could be mounted a moment ago")?;
+    let mounted = Mounted::new("btrfs").ok_or("mounting failed, although it worked earlier")?;
     mounted.remove("taken")?;
     let before = mounted.free().ok_or("free space")?;
     let wal = Options::new().segment_size(8 << 20).open(mounted.at.join("log"))?;
@@ -251,17 +251,17 @@ fn mounted_over() -> Result<(), Failed> {
     let over = std::fs::read_dir(dir.path()).map(Iterator::count);
     assert!(run("umount", &[dir.path().to_str().unwrap()]));
     appended?;
-    assert_eq!(over?, 0, "something was written into what was mounted over the log");
+    assert_eq!(over?, 0, "the log wrote to the file system mounted over it");
     assert!(verify(dir.path())?.is_ok());
     assert_eq!(Wal::open(dir.path())?.iter().count(), 200);
     Ok(())
 }
 
 fn backup_onto_new() -> Result<(), Failed> {
-    if !alone("a_backup_onto_a_new_file_system_by_a_user_who_may_not_read_all_of_it") {
+    if !alone("backup_with_unreadable_lost_and_found") {
         return Ok(());
     }
-    let mounted = Mounted::new("ext4").ok_or("it could be mounted a moment ago")?;
+    let mounted = Mounted::new("ext4").ok_or("mounting failed, although it worked earlier")?;
     assert!(mounted.at.join("lost+found").is_dir());
     let source = tempfile::tempdir()?;
     for dir in [source.path(), mounted.at.as_path(), mounted.at.parent().unwrap()] {

@@ -1,4 +1,4 @@
-//! An administrator does something to a service's log as root: afterwards the service's user goes on with it.
+//! After root opens or repairs a service's log, the service's user can still use it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use seawall::repair::{Choice, Plan, undo};
 use seawall::{Options, Wal};
 use seawall_test_support::process::{alone, drop_privileges, in_forked_child};
 
-/// The user that [`drop_privileges`] leaves, and that group.
+/// The uid and gid that [`drop_privileges`] switches to.
 const SERVICE: u32 = 65_534;
 
 pub fn trials() -> Vec<Trial> {
@@ -24,8 +24,8 @@ pub fn trials() -> Vec<Trial> {
             .with_ignored_flag(!is_root)
     };
     vec![
-        trial("what_root_does_to_a_log_leaves_it_to_its_user", used_by_root),
-        trial("what_root_makes_in_an_empty_directory_belongs_to_its_owner", made_by_root),
+        trial("root_preserves_ownership", used_by_root),
+        trial("new_log_inherits_directory_owner", made_by_root),
     ]
 }
 
@@ -79,7 +79,7 @@ fn used_by_root() -> Result<(), Failed> {
     fs::remove_file(dir.path().join("lock"))?;
     let theirs = BTreeSet::from([(SERVICE, SERVICE, 0o640)]);
 
-    // It is opened, and used.
+    // Root opens the log and writes to it.
     let wal = options().open(dir.path())?;
     fill(&wal);
     wal.disk().subdir("beside")?.create("a file")?;
@@ -89,7 +89,7 @@ fn used_by_root() -> Result<(), Failed> {
     drop(wal);
     assert_eq!(owners(dir.path()), theirs);
 
-    // It is damaged, repaired, and the repair undone.
+    // Root repairs the corrupt log and undoes the repair.
     let mut bytes = fs::read(&damaged)?;
     bytes[9000] ^= 1;
     fs::write(&damaged, &bytes)?;
@@ -102,7 +102,7 @@ fn used_by_root() -> Result<(), Failed> {
     Plan::of(&disk, Choice::Cut)?.apply(None)?;
     serve(dir.path());
 
-    // The control: other files are root's, and are told apart.
+    // Control: other files created by root stay root's, and `owners` sees that.
     fs::write(dir.path().join("note"), b"by root")?;
     assert!(owners(dir.path()).iter().any(|(user, ..)| *user == 0));
     Ok(())
