@@ -355,7 +355,7 @@ fn normal_messages_are_not_evidence() {
 }
 
 #[test]
-fn a_restored_backup_can_be_declared() {
+fn restored_backup_does_not_vote() {
     let mut group = Group::new(MEMBERS);
     group.elect(1);
     for n in 2..=5_u8 {

@@ -128,7 +128,7 @@ fn w8_lock_follows_renamed_directory() {
 
 /// A service restarts while its previous process is still shutting down.
 #[test]
-fn an_open_waits_for_the_lock_as_long_as_it_is_told_to() {
+fn open_waits_for_lock() {
     let dir = tempfile::tempdir().unwrap();
     let earlier = options().open(dir.path()).unwrap();
     earlier.append(b"first").unwrap();
