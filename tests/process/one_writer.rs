@@ -104,7 +104,7 @@ fn unrelated_locks_do_not_conflict() {
     wal.disk().lock("of the program").unwrap();
 }
 
-/// The simulated disk behaves like a real one, also if the directory is renamed.
+/// Checks the simulated disk too, which must behave like a real one.
 #[test]
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
 fn w8_lock_follows_renamed_directory() {
