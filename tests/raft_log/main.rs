@@ -16,7 +16,7 @@ mod raw_node_loop;
 mod read_only;
 mod refused_opens;
 mod repair;
-mod repair_model;
+mod repair_properties;
 mod snapshot_streaming;
 mod snapshots;
 mod snapshots_on_demand;

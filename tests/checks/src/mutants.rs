@@ -69,7 +69,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("Poison", "after a failed write or sync the handle continues", CALLS),
     ("PoisonWakesFew", "a failed flush wakes only those who wait for its own block", MODEL),
     ("HandOver", "the flush is kept when nobody waits for the next block", MODEL),
-    ("DurableInBlock", "blocks do not say what was durable", at("wal", &["corruption::"])),
+    ("DurableInBlock", "blocks do not say what was durable", at("wal", &["corruption::", "corruption_isolation::"])),
     ("Marker", "no marker block is written when the log falls idle or is closed", at("wal", &["basics::"])),
     ("Salt", "each generation of a file has the same salt", at("wal", &["basics::each_generation"])),
     ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is taken for safe", SWEEP),
