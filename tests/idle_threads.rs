@@ -60,7 +60,7 @@ fn threads_wake_rarely() {
     wal.append(b"first").unwrap();
     let mut batch = Batch::new();
     batch.push(b"second");
-    // No caller waits, so the committer flushes, and the segment manager watches it.
+    // No caller waits, so the commit thread flushes, and the segment manager watches it.
     drop(wal.submit(&batch).unwrap());
 
     fall_idle(&wal);

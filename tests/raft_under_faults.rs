@@ -134,7 +134,7 @@ fn oracle_detects_log_mismatch() {
     let mut facts = Facts::default();
     facts.add(1, 0, &[entry(1, 1, b"a"), entry(2, 1, b"b"), entry(3, 2, b"c")]).unwrap();
     facts.add(2, 1, &[entry(2, 1, b"b"), entry(3, 3, b"d")]).unwrap();
-    // Different content, and a different entry before it.
+    // First different content, then a different preceding term.
     assert_eq!(facts.add(2, 1, &[entry(3, 2, b"x")]).unwrap_err().kind, Kind::LogMatching);
     assert_eq!(facts.add(2, 2, &[entry(3, 3, b"d")]).unwrap_err().kind, Kind::LogMatching);
 }

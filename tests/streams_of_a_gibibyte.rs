@@ -24,7 +24,7 @@ static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_suppor
 const LEN: u64 = 1 << 30;
 const CHUNK: usize = 1 << 20;
 
-/// The data repeat after a prime number of bytes, so that no two chunks are the same.
+/// The data repeats after a prime number of bytes, so that no two chunks are the same.
 const PERIOD: usize = 1_048_573;
 
 static DATA: LazyLock<Vec<u8>> = LazyLock::new(|| {

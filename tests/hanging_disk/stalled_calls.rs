@@ -210,7 +210,7 @@ fn w15_stalled_sync_on_commit_thread() {
     assert_eq!(fixture.wal.health().oldest_write, None);
 }
 
-/// The committer writes the marker block when the log falls idle, and no caller waits for it.
+/// The commit thread writes a marker block when the log goes idle, and no caller waits for it.
 #[test]
 fn w15_stalled_marker_block() {
     // Time enough to close the gate.
@@ -257,7 +257,7 @@ fn stall_segment_manager(op: &'static str, file: &str, shown: &str) {
 
 #[test]
 fn w15_stalled_preallocation() {
-    // Segment names: the third one is prepared when the second is taken.
+    // The third segment is preallocated when the second becomes active.
     for op in ["create", "allocate", "write", "fsync"] {
         stall_segment_manager(op, "00000000000000000003-", "00000000000000000003-");
     }

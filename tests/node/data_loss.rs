@@ -220,7 +220,7 @@ fn older_snapshot_does_not_clear_state() {
     group.node(1).save_snapshot(10, data).unwrap();
     group.node(1).compact(10).unwrap();
     for n in 11..=14_u8 {
-        // 3 does not hear of these, but 2 does.
+        // Only node 2 receives these entries.
         group.cut = [3].into();
         drop(group.propose(1, &[n]));
         group.tick();

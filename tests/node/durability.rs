@@ -399,7 +399,7 @@ fn received_snapshot_waits_for_sync() {
     two.node().campaign().unwrap();
     two.take(out);
     two.settle();
-    // And it continues from there.
+    // Replication continues after the snapshot.
     two.node().step(append(9, (20, 3), &[(21, 9)], 21)).unwrap();
     two.settle();
     assert_eq!(two.commands.keys().copied().collect::<Vec<_>>(), [19, 21]);

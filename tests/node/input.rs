@@ -210,7 +210,7 @@ fn entry_above_batch_limit_is_refused() {
     assert!(matches!(over, NodeError::EntryTooLarge { max, .. } if max == most + 24), "{over}");
     let mut open = vec![one.node().propose(vec![0; most as usize], SOON).unwrap()];
     one.settle();
-    // One by one and many at a time, of any size.
+    // Fill the batch with proposals of various sizes.
     for size in [0, 1, 100, 10_000, 400_000] {
         let busy = loop {
             match one.node().propose(vec![0; size], SOON) {

@@ -39,7 +39,7 @@ fn acknowledged(open: &BTreeMap<u8, Proposal>) -> Vec<u8> {
     open.iter().filter(|(_, p)| matches!(p.outcome(), Some(Ok(_)))).map(|(n, _)| *n).collect()
 }
 
-/// Destroys these members and stops the others.
+/// Destroys the `lost` members and stops the others.
 fn destroy(group: &mut Group, lost: &[u64]) {
     for id in lost {
         drop(group.members.remove(id));

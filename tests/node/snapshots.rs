@@ -198,7 +198,7 @@ fn unreachable_member_does_not_hold_compaction() {
     group.deliver(vec![message]);
     group.settle();
     assert_eq!(progress(&mut group), (PeerState::Replicate, group.node(3).status().last));
-    // Before the leader's next tick.
+    // Member 3 becomes unreachable before the leader's next tick.
     group.cut.insert(3);
     group.node(1).report_unreachable(3).unwrap();
     assert_eq!(progress(&mut group).0, PeerState::Probe);
@@ -485,7 +485,7 @@ fn state_machine_installs_before_log() {
     (meta.index, meta.term) = (index + 5, 1);
     meta.set_conf_state(members());
     assert!(matches!(services[2].node().step(other), Err(NodeError::NotNow { .. })));
-    // Applied is not durably applied.
+    // `report_applied` alone does not complete the installation.
     services[2].node().report_applied(index).unwrap();
     settle(&mut services, &[]);
     assert_eq!(services[2].node().storage().last_index().unwrap(), before);
@@ -607,7 +607,7 @@ fn crash_after_log_install() {
 fn state_machine_ahead_of_wiped_log_is_refused() {
     let (mut services, _) = installing();
     settle(&mut services, &[3]);
-    // The log of node 1 is emptied and made again; its database stays.
+    // Wipe and recreate node 1's log, but keep its database.
     services[0].running = None;
     let dir = services[0].dir.path().to_owned();
     std::fs::remove_dir_all(&dir).unwrap();

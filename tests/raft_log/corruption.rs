@@ -266,7 +266,7 @@ fn w4_missing_snapshots_are_reported_after_cut() {
     assert_eq!(seawall::verify_on(&shared).unwrap().verdict(), Verdict::Whole);
     let report = verify_on(&shared, &RaftOptions::new(), |_| {}).unwrap();
     assert_eq!((report.verdict(), report.groups), (Verdict::Damaged, 2), "{report}");
-    // Both groups, not only the first that an open would encounter.
+    // `verify` reports both groups, not only the first.
     assert_eq!(report.problems.len(), 2, "{report}");
     let log = open(&disk).unwrap();
     for id in log.groups() {

@@ -130,7 +130,7 @@ fn skipped_sync_is_detected_and_shrunk() {
     }
 }
 
-/// The absence of the syncs that only snapshots need is detected too.
+/// Skipping either of a snapshot's syncs is detected too.
 #[test]
 fn skipped_snapshot_sync_is_detected() {
     for forgotten in [Forgotten::SnapshotSync, Forgotten::SnapshotName] {

@@ -57,7 +57,7 @@ impl Machine {
         })
     }
 
-    /// Durable when it returns; the old state or the new one after a crash.
+    /// Replaces the state atomically and durably.
     fn store(&self, disk: &SimDisk) -> io::Result<()> {
         let directory = disk.subdir("machine")?;
         // Left by a crash.

@@ -506,7 +506,7 @@ fn locked_or_changed_log_is_refused() {
     let e = shown.apply(Some(&on(&disk))).unwrap_err();
     assert_eq!(problem(&e), RepairProblem::UndoDirInUse);
     assert!(own(&disk) == own(&disk_of(&files)));
-    // After a reopen.
+    // The plan is stale after the log was reopened and written to.
     let log = open(&disk).unwrap();
     append(&log, 3, 41..=41, 5);
     log.close().unwrap();

@@ -80,7 +80,7 @@ fn crash_leaves_old_or_new_snapshot() {
             let found = before.crash(style);
             let log = open(&found).unwrap_or_else(|e| panic!("cut at {cut}, {style:?}: {e}"));
             seen[usize::from(index_of(&log, &found) == 20)] += 1;
-            // And it can be written again.
+            // The snapshot can be written again.
             if group(&log).recovered().snapshot == Some((10, 1)) {
                 stream(&log).unwrap();
             }
@@ -114,7 +114,7 @@ fn io_error_keeps_old_snapshot() {
                         kind != ErrorKind::StorageFull || below.is_full() && e.kind() == kind,
                         "{call:?} {n}: {e}"
                     );
-                    // Nothing is poisoned, nothing is left, and it can be retried.
+                    // The log is not poisoned, no file is leaked, and a retry succeeds.
                     assert_eq!(index_of(&log, &disk), 10);
                     stream(&log).unwrap();
                     assert_eq!(index_of(&log, &disk), 20);

@@ -81,7 +81,7 @@ fn compaction_is_limited_to_durably_applied() {
     let log = open(dir.path(), &app);
     let group = filled(&log);
     assert_eq!(group.snapshot_policy(), SnapshotPolicy::OnDemand);
-    // Applied is not durably applied.
+    // `set_applied` alone does not allow compaction.
     let mut batch = log.batch();
     batch.set_applied(7, 15, 2).unwrap();
     let refused = batch.compact(7, 10).unwrap_err();
@@ -142,7 +142,7 @@ fn provider_gets_required_range() {
     let metadata = made.get_metadata();
     assert_eq!((metadata.index, metadata.term), (10, 2));
     assert_eq!(metadata.get_conf_state(), &conf(&[1, 2, 3]));
-    // Streamed, the message has no data.
+    // With streaming enabled, the message carries no data.
     group.stream_snapshots();
     let made = group.snapshot(0, 3).unwrap();
     assert!(made.data.is_empty());

@@ -169,7 +169,7 @@ fn uninstalled_data_is_removed() {
     assert_eq!(files(&node), 0);
     drop(receive(&node, 20));
     assert_eq!(files(&node), 0);
-    // The same for a process that ends before the snapshot is installed.
+    // A process that exits before the installation leaves a file, which the next open removes.
     std::fs::write(node.dir.path().join("snapshots/README"), b"mine").unwrap();
     let received = receive(&node, 20);
     let name = std::fs::read_dir(node.dir.path().join("snapshots")).unwrap().map(|f| f.unwrap().path());

@@ -75,7 +75,7 @@ fn recount_during_purge() {
         });
         let (begun, mut freed) = (Instant::now(), 0);
         for n in 1u64.. {
-            // The other thread may come late.
+            // The recounting thread may start late.
             let is_enough = counts.load(Ordering::Relaxed) > 20 || begun.elapsed() > Duration::from_secs(60);
             if n > 300 && is_enough {
                 break;

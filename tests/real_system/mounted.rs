@@ -130,7 +130,7 @@ fn full(kind: &str) -> Result<(), Failed> {
     assert!(compact_and_purge(&log) > 0);
     assert!(fill(&log) > 50);
     drop(log);
-    // Another file takes the rest.
+    // Another file takes the remaining space.
     drop(std::fs::write(mounted.at.join("ballast"), vec![1; 8 << 20]));
     let log = options(256 << 10).open(&place)?;
     assert!(all_entries(&log)[0].last().unwrap().0 >= seen[0].last().unwrap().0);

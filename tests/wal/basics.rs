@@ -1,4 +1,4 @@
-//! The log works as documented on its first page: append, read, iterate, follow, release, reopen.
+//! The basic operations: append, read, iterate, follow, release and reopen.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -147,7 +147,7 @@ fn skipped_sync_is_detected_and_shrunk() {
     }
 }
 
-/// The absence of each other sync of the log is detected too.
+/// Skipping any of the log's other syncs is detected too.
 #[test]
 fn every_skipped_sync_is_detected() {
     for (forgotten, first) in [

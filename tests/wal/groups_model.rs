@@ -203,7 +203,7 @@ fn batch(log: &GroupLog, models: &mut BTreeMap<u64, Model>, ops: &[(u64, Op)], l
     *models = after;
 }
 
-/// Of two batches built concurrently, the second is refused and leaves nothing.
+/// Checks that the second of two conflicting batches is refused without effect.
 fn conflict(log: &GroupLog, models: &mut BTreeMap<u64, Model>, id: u64) {
     let Some(model) = models.get_mut(&id) else { return };
     let (field, at) = (Field::ALL[0], Position::default());

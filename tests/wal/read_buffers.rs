@@ -68,7 +68,7 @@ fn space_pinned_by_buffers_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).spare_segments(0).open(dir.path()).unwrap();
     fill(&wal, 9);
-    // Until then the log itself may hold a segment.
+    // Until its footer is written, the log itself may hold a segment.
     await_footers(&wal);
     assert_eq!((wal.stats().unfreed_bytes, wal.unfreed_segments().len()), (0, 0));
     let (first, held) = (wal.segments()[0], wal.iter().next().unwrap().unwrap().into_bytes());

@@ -354,7 +354,7 @@ fn refused_repair_changes_nothing() {
     assert!(files_of(&disk).keys().all(|n| !n.contains('/')), "{:?}", disk.files());
     disk.set_space(None);
     assert!(own(&disk) == own(&disk_of(&files)));
-    // A damaged copy, and then a damaged manifest.
+    // A corrupt copy, then a corrupt manifest.
     plan.apply(None).unwrap();
     let after = own(&disk);
     let copy = disk.take("repair-1/superblock").unwrap();

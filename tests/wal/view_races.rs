@@ -137,7 +137,7 @@ fn no_false_corruption_with_suspended_writer() {
     }
 }
 
-/// The converse: damage is found, however busy the writer is.
+/// Control: real corruption is found, however busy the writer is.
 #[test]
 fn real_corruption_is_found_with_fast_writer() {
     let dir = directory();
@@ -224,7 +224,7 @@ fn verify_during_raft_writes(passes: u64) {
     let (wrong, completed) = std::thread::scope(|scope| {
         let writer = scope.spawn(write);
         let (mut wrong, mut completed) = (Vec::new(), 0);
-        // As above: the writer must have done something.
+        // Continue until the writer has released segments and saved snapshots.
         let has_worked = || log.wal().stats().segments_released > 5 && snapshots.load(Ordering::Relaxed) > 10;
         while (completed < passes || !has_worked()) && !writer.is_finished() {
             match seawall::raft::verify(dir.path()) {
