@@ -491,7 +491,7 @@ fn w15_health_reports_full_disk() {
     wal.submit_from_reserve(one(b"frees room")).unwrap().wait().unwrap();
     assert!(matches!(wal.health().condition(), Condition::Full(_)));
     disk.set_space(None);
-    assert!(matches!(wal.health().condition(), Condition::Full(_)), "nobody has tried yet");
+    assert!(matches!(wal.health().condition(), Condition::Full(_)), "no preallocation was retried yet");
     (0..200).for_each(|_| drop(wal.append([0; 3000])));
     assert!(wal.health().is_healthy(), "{}", wal.health().condition());
 }

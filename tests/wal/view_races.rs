@@ -54,7 +54,7 @@ fn false_reports(dir: &Path, passes: u64) -> Vec<String> {
             1 => LogView::open_damaged(dir).map(|view| view.damage().map(ToString::to_string)),
             _ => LogView::open(dir).map(|_| None),
         };
-        wrong.extend(problem.unwrap_or_else(|e| Some(e.to_string())).map(|word| format!("look {n}: {word}")));
+        wrong.extend(problem.unwrap_or_else(|e| Some(e.to_string())).map(|word| format!("pass {n}: {word}")));
     }
     wrong
 }
@@ -82,7 +82,7 @@ fn no_false_corruption_with_fast_writer() {
         });
         let stats = wal.stats();
         println!(
-            "{} spares: {} looks beside {} commits and {} releases in {:.1?}: {} false",
+            "{} spares: {} read passes during {} commits and {} releases in {:.1?}: {} false",
             spares,
             completed,
             commits.load(Ordering::Relaxed),
@@ -90,7 +90,7 @@ fn no_false_corruption_with_fast_writer() {
             start.elapsed(),
             wrong.len()
         );
-        assert!(wrong.is_empty(), "{} of {completed} looks, e.g. {}", wrong.len(), wrong[0]);
+        assert!(wrong.is_empty(), "{} of {completed} read passes, e.g. {}", wrong.len(), wrong[0]);
     }
 }
 
@@ -229,8 +229,8 @@ fn verify_during_raft_writes(passes: u64) {
         while (completed < passes || !has_worked()) && !writer.is_finished() {
             match seawall::raft::verify(dir.path()) {
                 Ok(report) if report.verdict() == Verdict::Whole && report.groups == 3 => {}
-                Ok(report) => wrong.push(format!("look {completed}: {report}")),
-                Err(e) => wrong.push(format!("look {completed}: {e}")),
+                Ok(report) => wrong.push(format!("pass {completed}: {report}")),
+                Err(e) => wrong.push(format!("pass {completed}: {e}")),
             }
             completed += 1;
         }
@@ -239,7 +239,7 @@ fn verify_during_raft_writes(passes: u64) {
     });
     let released = log.wal().stats().segments_released;
     println!(
-        "{completed} looks at groups beside {} snapshots and {released} releases: {} false",
+        "{completed} read passes during {} snapshots and {released} releases: {} false",
         snapshots.load(Ordering::Relaxed),
         wrong.len()
     );
