@@ -6,11 +6,11 @@ use seawall::error::Corruption;
 use seawall::{Error, SegmentReader};
 use serde_json::json;
 
-use crate::account::{self, Kind};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::{self, say};
 use crate::records::{Choice, Shown};
+use crate::usage::{self, Kind};
 use crate::{style, view};
 
 #[derive(clap::Args)]
@@ -29,7 +29,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let log = view::open_damaged(&args.dir)?;
-    let kind = account::kind(&args.dir, &log);
+    let kind = usage::kind(&args.dir, &log);
     let mut health = Health::Good;
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
     for segment in log.segments() {

@@ -8,11 +8,11 @@ use seawall::groups::GroupView;
 use seawall::raft::Recovered;
 use serde_json::{Value, json};
 
-use crate::account::{self, Part, Segment};
-use crate::damage::Damage;
+use crate::corruption::Damage;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
+use crate::usage::{self, Part, Segment};
 use crate::{style, view};
 
 /// The state of a group.
@@ -46,7 +46,7 @@ impl State {
             end: indexes.end,
             last_term: view.last(id).map_or(0, |last| last.term),
             fields: state.fields().map(field).collect(),
-            openraft: account::openraft_codec(view, id).map(str::to_owned),
+            openraft: usage::openraft_codec(view, id).map(str::to_owned),
         })
     }
 }
@@ -110,7 +110,7 @@ impl Field {
     }
 }
 
-pub(crate) fn rows(groups: &account::Groups, segments: &[Segment]) -> Vec<Row> {
+pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
     let row = |id: u64| {
         let mut total = Part::default();
         let mut pins = Vec::new();
@@ -123,8 +123,8 @@ pub(crate) fn rows(groups: &account::Groups, segments: &[Segment]) -> Vec<Row> {
         }
         let state = match groups {
             #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-            account::Groups::Raft(view) => State::Raft(Box::new(view.recovered(id)?)),
-            account::Groups::Plain(view) => State::plain(view, id)?,
+            usage::Groups::Raft(view) => State::Raft(Box::new(view.recovered(id)?)),
+            usage::Groups::Plain(view) => State::plain(view, id)?,
         };
         Some(Row { id, state, total, pins })
     };
@@ -133,11 +133,11 @@ pub(crate) fn rows(groups: &account::Groups, segments: &[Segment]) -> Vec<Row> {
 
 pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
     let look = |log: &LogView| {
-        let (groups, refused) = account::groups(account::kind(dir, log), log)?;
+        let (groups, refused) = usage::groups(usage::kind(dir, log), log)?;
         let Some(groups) = groups else {
             return Err(Failure::Undone(format!("{} holds no groups", dir.display())));
         };
-        let (segments, places) = account::segments(log, Some(&groups))?;
+        let (segments, places) = usage::segments(log, Some(&groups))?;
         Ok((rows(&groups, &segments), Damage { places, refused }))
     };
     let (rows, met) = view::read(dir, look, |(_, damage)| !damage.is_none())?;

@@ -7,11 +7,11 @@ use seawall::error::quoted;
 use seawall::report::Cut;
 use serde_json::{Value, json};
 
-use crate::account::{self, Groups, Segment};
-use crate::damage::Damage;
+use crate::corruption::Damage;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
+use crate::usage::{self, Groups, Segment};
 use crate::{style, view};
 
 #[derive(clap::Args)]
@@ -46,8 +46,8 @@ struct LogFacts {
 }
 
 fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-    let (groups, refused) = account::groups(account::kind(dir, log), log)?;
-    let (segments, places) = account::segments(log, groups.as_ref())?;
+    let (groups, refused) = usage::groups(usage::kind(dir, log), log)?;
+    let (segments, places) = usage::segments(log, groups.as_ref())?;
     let facts = LogFacts {
         uuid: log.uuid().to_string(),
         owner: log.owner(),

@@ -12,14 +12,13 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
-mod account;
 mod archive;
 mod bench;
-mod damage;
+mod corruption;
 mod dump;
+mod exit;
 mod failure;
 mod groups;
-mod health;
 #[cfg(feature = "import-raft-engine")]
 mod import;
 mod inspect;
@@ -27,7 +26,6 @@ mod manual;
 mod map;
 mod new_log;
 mod output;
-mod picture;
 mod records;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 mod recover;
@@ -38,6 +36,7 @@ mod tail;
 mod time;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 mod upgrade;
+mod usage;
 mod verify;
 mod view;
 
@@ -46,8 +45,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
+use exit::Health;
 use failure::Failure;
-use health::Health;
 
 #[derive(Parser)]
 #[command(

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Command;
 use clap_complete::Shell;
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output;
 
 #[derive(clap::Args)]

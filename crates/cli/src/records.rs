@@ -7,7 +7,7 @@ use seawall::groups::GroupView;
 use seawall::{Error, Label, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
-use crate::account::Kind;
+use crate::usage::Kind;
 
 #[derive(clap::Args)]
 pub(crate) struct Choice {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 
-use crate::account::{self, Kind};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::{self, say};
 use crate::records::{Choice, Shown};
+use crate::usage::{self, Kind};
 use crate::view;
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether they are durable.
@@ -113,6 +113,6 @@ fn news(args: &Args, log: &LogView, at: &Progress, most: u64) -> Result<(Vec<Sho
             }
         }
     }
-    let kind = if records.is_empty() { at.kind } else { account::kind(&args.dir, log) };
+    let kind = if records.is_empty() { at.kind } else { usage::kind(&args.dir, log) };
     Ok((records, Progress { next, kind, is_behind }))
 }

@@ -10,10 +10,10 @@ use seawall::{Verdict, VerifyProgress, VerifyReport};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::account::{self, Kind};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
+use crate::usage::{self, Kind};
 use crate::{style, view};
 
 /// The result for a log.
@@ -132,7 +132,7 @@ pub(crate) fn watched(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
 
 fn verify(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
     // If the log cannot be read, its groups are skipped, and the verification reports the problem.
-    match view::open_damaged(dir).map_or(Kind::Records, |log| account::kind(dir, &log)) {
+    match view::open_damaged(dir).map_or(Kind::Records, |log| usage::kind(dir, &log)) {
         Kind::Raft => verify_raft(dir, progress),
         Kind::Groups => verify_groups(dir, progress),
         Kind::Records => {

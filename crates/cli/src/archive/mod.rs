@@ -8,8 +8,8 @@ mod verify;
 
 use std::path::PathBuf;
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {

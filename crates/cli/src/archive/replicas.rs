@@ -5,8 +5,8 @@ use std::path::Path;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 
-use crate::account::{Kind, kind};
 use crate::failure::Failure;
+use crate::usage::{Kind, kind};
 use crate::view;
 
 /// What became of the replicas of Raft groups in a restored log.

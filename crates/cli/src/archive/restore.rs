@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::place::{document, failed, moment, open, watched};
 use super::replicas::prepare;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::new_log::NewLog;
 use crate::output::{say, warn};
 use crate::time;

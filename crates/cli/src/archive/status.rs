@@ -8,8 +8,8 @@ use seawall_archive::{Status, status};
 use serde_json::json;
 
 use super::place::{document, failed, moment, open};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 
 pub(crate) fn run(archive: &Path, as_json: bool) -> Result<Health, Failure> {

@@ -8,8 +8,8 @@ use seawall_archive::{Error, Report, verify};
 use serde_json::{Value, json};
 
 use super::place::{document, failed, moment, open, watched};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 use crate::style;
 

@@ -5,22 +5,22 @@
 //! them equally. All files are in a temporary subdirectory that is removed at the end; a log in DIR
 //! is not touched.
 
+mod file_system;
 mod latency;
-mod load;
-mod medium;
+mod workload;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::{self, say};
 use crate::style;
+use file_system::Medium;
 use latency::Latencies;
-use load::{Device, Load, Log};
-use medium::Medium;
+use workload::{Device, Load, Log};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -106,7 +106,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             "{:#}",
             json!({
                 "directory": args.dir.display().to_string(), "file_system": medium.name(), "seconds": args.seconds,
-                "when_full": medium.when_full(), "record_bytes": load::RECORD, "loads": loads,
+                "when_full": medium.when_full(), "record_bytes": workload::RECORD, "loads": loads,
                 "sync": { "verdict": verdict.word(), "text": verdict.to_string(), "p50_ns": syncs.quantile(0.5) },
             })
         );
@@ -125,7 +125,11 @@ fn row(load: Box<dyn Load>) -> Row {
 fn print_table(table: &[(String, Latencies, Duration)]) {
     say!(
         "{}",
-        style::heading(&format!("{:<40} {}", format!("records of {} bytes", load::RECORD), latency::HEADING))
+        style::heading(&format!(
+            "{:<40} {}",
+            format!("records of {} bytes", workload::RECORD),
+            latency::HEADING
+        ))
     );
     for (name, latencies, time) in table {
         say!("{name:<40} {}", latencies.line(*time));

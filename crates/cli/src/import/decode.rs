@@ -5,7 +5,7 @@ use protobuf::wire_format::WireType;
 use protobuf::{CodedInputStream, Message};
 use raft::eraftpb::{ConfState, HardState, SnapshotMetadata};
 
-use super::choice::{HardStateFormat, TruncatedStateFormat};
+use super::args::{HardStateFormat, TruncatedStateFormat};
 use crate::new_log::groups::Boundary;
 
 /// A HardState, and the last index stored with it, if any.

@@ -11,22 +11,22 @@
 //! compacted entry are (`args`). These are decoded strictly (`decode`), and inconsistencies are
 //! rejected (`plan`).
 
+mod args;
 mod catch_panic;
-mod choice;
 mod decode;
 mod plan;
 mod print;
 mod read_only_files;
 mod reason;
+mod scan;
 mod source;
-mod survey;
 
 use std::path::Path;
 
-pub(crate) use choice::Args;
+pub(crate) use args::Args;
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::new_log::{NewLog, groups};
 use crate::output::say;
 use plan::Plan;

@@ -15,11 +15,11 @@
 
 use raft::eraftpb::{ConfState, HardState};
 
-use super::choice::{Args, Given, Key, given};
+use super::args::{Args, Given, Key, given};
 use super::decode::{self, Stored};
 use super::reason::Reason;
+use super::scan::{Log, Stop};
 use super::source::Source;
-use super::survey::{Log, Stop};
 use crate::failure::Failure;
 use crate::new_log::groups::{Boundary, NewGroup};
 use crate::style;

@@ -13,11 +13,11 @@ use seawall::raft::lost_quorum::Survey;
 use self::apply::apply;
 pub(crate) use self::args::Args;
 use self::decision::Decision;
-use crate::account::{self, Kind};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 use crate::repair::directories::open;
+use crate::usage::{self, Kind};
 use crate::view;
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
@@ -46,7 +46,7 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
     }
     let mut surveys: Vec<Survey> = Vec::new();
     for dir in &args.dirs {
-        if view::open_damaged(dir).is_ok_and(|log| account::kind(dir, &log) == Kind::Groups) {
+        if view::open_damaged(dir).is_ok_and(|log| usage::kind(dir, &log) == Kind::Groups) {
             let why = format!(
                 "{} holds groups of another protocol: this is for groups of the raft crate",
                 dir.display()

@@ -14,9 +14,9 @@ use super::args::Args;
 use super::directories::{open, undo_dir};
 use super::print::{print_done, print_problems};
 use super::undo::or_restore;
-use crate::account::{self, Kind};
 use crate::failure::Failure;
 use crate::output::say;
+use crate::usage::{self, Kind};
 use crate::{style, view};
 
 const REJOIN: &str = "THE DROPPED REPLICAS LOSE ENTRIES AND VOTES THAT THEY HAD ACKNOWLEDGED. This node must not vote or rejoin as the \
@@ -50,8 +50,8 @@ pub(super) fn run(
 ) -> Result<(Vec<Corruption>, Option<Repaired>), Failure> {
     // If the log cannot even be viewed, creating the plan reports why.
     let look = |log: LogView| {
-        let kind = account::kind(&args.dir, &log);
-        (kind, account::are_replicas(kind, &log))
+        let kind = usage::kind(&args.dir, &log);
+        (kind, usage::are_replicas(kind, &log))
     };
     let (kind, are_replicas) = view::open_damaged(&args.dir).map_or((Kind::Raft, true), look);
     let (plan, done) = match kind {
@@ -80,7 +80,7 @@ pub(crate) struct Cost {
 /// `None` if the affected groups cannot be determined, so that --drop-groups does not apply.
 pub(crate) fn cost(dir: &Path) -> Option<Cost> {
     let disk = open(dir).ok()?;
-    match account::kind(dir, &view::open_damaged(dir).ok()?) {
+    match usage::kind(dir, &view::open_damaged(dir).ok()?) {
         Kind::Groups => {
             let plan = DropPlan::of(&disk, &view::options()).ok()?;
             let groups = plan.dropped().keys().copied().collect();

@@ -1,10 +1,10 @@
 //! `seawall repair`: plans and applies the repair of a corrupt log.
 
-mod after;
 mod args;
 pub(crate) mod directories;
 mod drop_groups;
 mod print;
+mod remaining_groups;
 mod standby;
 pub(crate) mod undo;
 
@@ -12,16 +12,16 @@ use seawall::SegmentId;
 use seawall::error::Corruption;
 use seawall::repair::{Choice, Layer, Plan, Repaired};
 
-use self::after::After;
 pub(crate) use self::args::Args;
 use self::directories::{open_both, undo_dir};
 pub(crate) use self::drop_groups::{Cost, cost};
 use self::print::{document, print_end, print_plan};
+use self::remaining_groups::After;
 use self::undo::{or_restore, undo};
-use crate::account;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
+use crate::usage;
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.give_up_standby {
@@ -37,7 +37,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     }
     let mut plan = Plan::of(&disk, choice(args))?;
     let groups = After::of(&args.dir, &plan);
-    if let Some(Layer { directory, ending }) = account::files_of_raft(&args.dir) {
+    if let Some(Layer { directory, ending }) = usage::files_of_raft(&args.dir) {
         plan = plan.with_directory(directory, ending);
     }
     let done = match args.yes {

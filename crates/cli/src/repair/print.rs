@@ -5,8 +5,8 @@ use seawall::error::Corruption;
 use seawall::repair::{Loss, NewSuperblock, Plan, Repaired};
 use serde_json::{Value, json};
 
-use super::after::After;
 use super::args::Args;
+use super::remaining_groups::After;
 use super::undo;
 use crate::output::say;
 use crate::style;

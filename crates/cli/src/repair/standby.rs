@@ -7,8 +7,8 @@ use seawall::{Error, LogView, Lsn};
 use serde_json::json;
 
 use super::args::Args;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 use crate::view;
 

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::args::Args;
 use super::directories::{complete_copies, last_undo_dir, open};
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 
 /// The command that restores the copies.

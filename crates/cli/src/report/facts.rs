@@ -5,11 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use seawall::{LogView, Verdict};
 
-use crate::account::{self, Segment};
 use crate::failure::Failure;
 use crate::groups::{self, Row};
-use crate::picture::Picture;
+use crate::map::Picture;
 use crate::repair::{self, Cost};
+use crate::usage::{self, Segment};
 use crate::{verify, view};
 
 pub(super) struct Facts {
@@ -73,7 +73,7 @@ impl Facts {
             .ok()
             .flatten();
         let cost = if found.verdict == Verdict::Damaged { repair::cost(dir) } else { None };
-        let layer = account::files_of_raft(dir);
+        let layer = usage::files_of_raft(dir);
         let snapshots = layer.map_or_else(Files::default, |layer| {
             Files::ending_with(&dir.join(layer.directory), &layer.ending)
         });
@@ -111,8 +111,8 @@ fn path_of(dir: &Path) -> std::io::Result<PathBuf> {
 
 impl Contents {
     fn of(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-        let (groups, wrong) = account::groups(account::kind(dir, log), log)?;
-        let (segments, _) = account::segments(log, groups.as_ref())?;
+        let (groups, wrong) = usage::groups(usage::kind(dir, log), log)?;
+        let (segments, _) = usage::segments(log, groups.as_ref())?;
         let rows = groups.as_ref().map(|groups| groups::rows(groups, &segments));
         let refused = log.damage().is_some() || !wrong.is_empty();
         let map = Picture::of(log, groups.filter(|_| !refused).as_ref())?;

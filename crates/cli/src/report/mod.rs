@@ -15,8 +15,8 @@ use seawall::Verdict;
 use serde_json::json;
 
 use self::facts::Facts;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::{self, say};
 
 #[derive(clap::Args)]

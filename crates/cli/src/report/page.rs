@@ -11,9 +11,9 @@ use seawall::error::{Corruption, quoted};
 
 use super::advice::{self, Answer, Grade, Step, list};
 use super::facts::{Contents, Facts, Files};
-use crate::account::Segment;
 use crate::groups::{Row, State};
 use crate::time::utc;
+use crate::usage::Segment;
 use crate::verify::Problem;
 use crate::view::CHANGED;
 

@@ -11,7 +11,7 @@
 
 mod copy;
 mod groups;
-mod old_disk;
+mod legacy_disk;
 mod print;
 mod records;
 mod snapshot;
@@ -22,14 +22,14 @@ use std::sync::Arc;
 use seawall::LogView;
 use seawall::io::Disk;
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::new_log::NewLog;
 use crate::new_log::groups::{compare, write};
 use crate::style;
 use crate::view::decoding;
 use groups::{Groups, Plan};
-use old_disk::OldDisk;
+use legacy_disk::OldDisk;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {

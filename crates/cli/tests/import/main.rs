@@ -3,5 +3,5 @@
 
 mod import_support;
 
-mod any_history;
 mod convert;
+mod random_histories;

@@ -9,9 +9,11 @@ mod tool_support;
 mod archive;
 mod bench;
 #[cfg(feature = "raft-protobuf")]
-mod json;
+mod exit_status;
 #[cfg(feature = "raft-protobuf")]
-mod looks;
+mod inspection;
+#[cfg(feature = "raft-protobuf")]
+mod json;
 #[cfg(feature = "raft-protobuf")]
 mod openraft_groups;
 #[cfg(feature = "raft-protobuf")]
@@ -33,5 +35,3 @@ mod standby;
 #[cfg(feature = "raft-protobuf")]
 mod undo;
 mod upgrade;
-#[cfg(feature = "raft-protobuf")]
-mod verdicts;

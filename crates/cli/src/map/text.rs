@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use anstyle::AnsiColor;
 
-use super::content::{CELLS, Cell, Kind, Picture, UNKNOWN};
+use super::model::{CELLS, Cell, Kind, Picture, UNKNOWN};
 use crate::style;
 
 const COLUMNS: usize = 40;

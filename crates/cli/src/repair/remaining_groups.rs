@@ -6,8 +6,8 @@ use seawall::groups::GroupView;
 use seawall::repair::Plan;
 use serde_json::{Value, json};
 
-use crate::account::{self, Kind};
 use crate::output::say;
+use crate::usage::{self, Kind};
 use crate::{style, view};
 
 const REJOIN: &str = "THIS RAFT REPLICA LOSES ENTRIES AND VOTES THAT IT HAD ACKNOWLEDGED. It must not vote or rejoin as the same \
@@ -28,13 +28,13 @@ impl After {
     /// Evaluates the groups that remain after the plan. `None` if the log has no groups.
     pub(super) fn of(dir: &Path, plan: &Plan) -> Option<After> {
         let log = view::decoding(plan.remaining());
-        let kind = account::kind(dir, &log);
+        let kind = usage::kind(dir, &log);
         let read = match kind {
             Kind::Raft => of_raft(dir, &log),
             Kind::Groups => of_groups(&log),
             Kind::Records => return None,
         };
-        let is_raft = account::are_replicas(kind, &log);
+        let is_raft = usage::are_replicas(kind, &log);
         Some(match read {
             Ok((last, incomplete)) => After { is_raft, incomplete, last, unread: None },
             Err(why) => After { is_raft, incomplete: Vec::new(), last: Vec::new(), unread: Some(why) },

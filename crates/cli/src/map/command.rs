@@ -1,14 +1,14 @@
-//! `seawall map`.
+//! The arguments and the entry point of `seawall map`.
 
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::damage::Damage;
+use crate::corruption::Damage;
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
+use crate::map::Picture;
 use crate::output::{self, say};
-use crate::picture::Picture;
 use crate::view::Seen;
 
 #[derive(clap::Args)]

@@ -6,7 +6,8 @@
 //!                                        \--> text::draw   lines for a terminal
 //! ```
 
-mod content;
+mod command;
+mod model;
 mod svg;
 mod text;
 
@@ -16,17 +17,18 @@ use std::path::Path;
 use seawall::{Error, LogView, SegmentReader};
 use serde_json::{Value, json};
 
-pub(crate) use self::content::Picture;
-use self::content::{CELLS, Cell, Kind, Strip};
-use crate::account::{self, Fate, Groups, fate, size};
+pub(crate) use self::command::{Args, run};
+pub(crate) use self::model::Picture;
+use self::model::{CELLS, Cell, Kind, Strip};
 use crate::failure::Failure;
+use crate::usage::{self, Fate, Groups, fate, size};
 use crate::view::{self, Seen};
 
 impl Picture {
     /// Reads the whole log in `dir`, skipping corrupt records. Works while a writer is running.
     pub(crate) fn look(dir: &Path) -> Result<Seen<Picture>, Failure> {
         let look = |log: &LogView| {
-            let (groups, wrong) = account::groups(account::kind(dir, log), log)?;
+            let (groups, wrong) = usage::groups(usage::kind(dir, log), log)?;
             Picture::of(log, groups.filter(|_| log.damage().is_none() && wrong.is_empty()).as_ref())
         };
         let mut seen = view::read_roughly(dir, look, Picture::is_damaged)?;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use seawall::error::Corruption;
 
+use crate::exit::Health;
 use crate::failure::Failure;
-use crate::health::Health;
 use crate::output::say;
 use crate::style;
 use crate::verify::{self, Problem};

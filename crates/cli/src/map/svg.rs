@@ -13,7 +13,7 @@
 // Writing to a string cannot fail.
 use std::fmt::Write as _;
 
-use super::content::{CELLS, Cell, Kind, Picture, Strip, UNKNOWN};
+use super::model::{CELLS, Cell, Kind, Picture, Strip, UNKNOWN};
 
 /// Height of the lines above the first strip, of a strip with its text, and of a line of the legend.
 const TOP: usize = 62;
