@@ -27,7 +27,7 @@ impl Damage {
     /// Runs a full verification, because a command can display a log without reading its corrupt
     /// parts. If that finds nothing, returns `met`, the problems that the command itself ran into.
     pub(crate) fn of(dir: &Path, met: Damage, as_json: bool) -> Result<Damage, Failure> {
-        let found = verify::watched(dir, as_json)?;
+        let found = verify::verify_with_progress(dir, as_json)?;
         let mut damage = Damage { places: found.log.problems, refused: Vec::new() };
         for problem in found.groups.into_iter().flat_map(|of| of.problems) {
             match problem {
@@ -40,10 +40,10 @@ impl Damage {
 
     pub(crate) fn print(&self) {
         for place in &self.places {
-            say!("{}", style::wrong(&format!("damaged: {place}")));
+            say!("{}", style::wrong(&format!("corrupt: {place}")));
         }
         for why in &self.refused {
-            say!("{}", style::wrong(&format!("an open refuses: {why}")));
+            say!("{}", style::wrong(&format!("open would fail: {why}")));
         }
     }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::records::{Choice, Shown};
+use crate::records::{DisplayRecord, Filter};
 use crate::usage::{self, Kind};
 use crate::{style, view};
 
@@ -24,7 +24,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = u64::MAX)]
     to: u64,
     #[command(flatten)]
-    choice: Choice,
+    filter: Filter,
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
                 Err(e) => return Err(e.into()),
             };
             say!("{line}");
-            if !output::is_taken() {
+            if !output::is_open() {
                 return Ok(health);
             }
         }
@@ -84,15 +84,15 @@ fn lines<'a>(
     as_json: bool,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     segment.salvage().filter_map(move |head| match head {
-        Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !args.choice.takes(&head) => None,
-        Ok(head) => {
-            Some(Shown::read(segment, head.lsn).map(|record| args.choice.line(&record, kind, as_json)))
-        }
+        Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !args.filter.matches(&head) => None,
+        Ok(head) => Some(
+            DisplayRecord::read(segment, head.lsn).map(|record| args.filter.line(&record, kind, as_json)),
+        ),
         Err(Error::Corruption(c)) if c.lsns.end.get() <= args.from || c.lsns.start.get() >= args.to => None,
         Err(e) => Some(Err(e)),
     })
 }
 
 fn damage(c: &Corruption, as_json: bool) -> String {
-    if as_json { json!({ "damage": c }).to_string() } else { style::wrong(&format!("damage: {c}")) }
+    if as_json { json!({ "damage": c }).to_string() } else { style::wrong(&format!("corrupt: {c}")) }
 }

@@ -34,12 +34,12 @@ impl fmt::Display for Failure {
 }
 
 /// The error's message, reworded so that it names no Rust function.
-fn in_words(e: &Error) -> String {
+fn without_rust_names(e: &Error) -> String {
     match e {
         Error::UnknownCodec { file, lsn, id } => {
             let hint = match id.get() {
                 1 => "install this tool with its feature `lz4`",
-                _ => "only the program that wrote it can read it, or a tool built with that codec",
+                _ => "only the application that wrote it, or a tool built with that codec, can read it",
             };
             let file = file.display();
             format!(
@@ -50,12 +50,12 @@ fn in_words(e: &Error) -> String {
         Error::Undecodable { file, offset, lsn, id, source: DecodeError::TooLong { len, max } } => {
             let file = file.display();
             format!(
-                "{file} at offset {offset}: codec {id} makes {len} bytes of the record at LSN {lsn}, and this tool reads at most \
+                "{file} at offset {offset}: codec {id} expands the record at LSN {lsn} to {len} bytes, and this tool reads at most \
                  {max}. The stored bytes are intact"
             )
         }
         Error::RecordTooLarge { size, max } | Error::BatchTooLarge { size, max } => {
-            format!("{size} bytes exceed what the log takes at once, {max}. Nothing was written")
+            format!("{size} bytes exceed the log's limit of {max}. Nothing was written")
         }
         other => other.to_string(),
     }
@@ -65,7 +65,7 @@ impl From<Error> for Failure {
     fn from(e: Error) -> Self {
         match e {
             Error::Corruption(c) => Failure::Damaged(c.to_string()),
-            other => Failure::Undone(in_words(&other)),
+            other => Failure::Undone(without_rust_names(&other)),
         }
     }
 }

@@ -190,7 +190,8 @@ pub(crate) fn recovered(_: &Row) -> Option<String> {
 }
 
 /// The caveat printed for the groups of a corrupt log.
-const BEHIND: &str = "the groups are shown as far as they can be read; after damage in a segment without a footer, a group may have more or less";
+const BEHIND: &str = "the groups are shown as far as they can be read; after corruption in a segment \
+                      without a footer, a group's state may be inaccurate";
 
 /// The heading for rows like this one.
 pub(crate) fn heading(row: &Row) -> String {

@@ -135,7 +135,7 @@ fn whole(found: &Contents, as_json: bool) {
         of_groups(Segment::dead)
     );
     for cut in &log.cuts {
-        say!("\n{} {cut}", style::wrong("the next open would cut:"));
+        say!("\n{} {cut}", style::wrong("the next open would truncate:"));
     }
 }
 

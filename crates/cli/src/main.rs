@@ -52,11 +52,13 @@ use failure::Failure;
 #[command(
     name = "seawall",
     version,
-    about = "Examines a Seawall log without locking or changing it; only `repair` and `recover` change it, on request",
-    after_help = "Exit status: 0 all is well, 1 the log is damaged, 2 the command could not be carried out, 3 (verify, report) the log opens and an open cuts off an unproven tail"
+    about = "Inspects, verifies and repairs Seawall logs; only `repair` and `recover` modify a log",
+    after_help = "Exit status: 0 success, 1 the log is corrupt, 2 the command could not be carried out, \
+                  3 (verify, report) the log opens and the open truncates a torn tail"
 )]
 struct Args {
-    /// Print JSON to standard output instead of text: one document, or one on each line for `dump` and `tail`
+    /// Print JSON to standard output instead of text: one document, or one on each line for `dump`
+    /// and `tail`
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -126,7 +128,8 @@ enum Command {
     /// checked, then written beside INTO, synced, read back and compared. Only then is the result
     /// renamed to INTO.
     ///
-    /// --dry-run alone lists the groups and their keys. A KEY is text, or 0x followed by bytes in hexadecimal.
+    /// --dry-run alone lists the groups and their keys. A KEY is text, or 0x followed by bytes in
+    /// hexadecimal.
     #[cfg(feature = "import-raft-engine")]
     ImportRaftEngine(import::Args),
     /// Benchmark the device and a log on it, and check that its fsync latency is plausible

@@ -4,7 +4,7 @@
 //! ```text
 //!  say! ──> buffer, flushed in chunks ─> standard output ──> finish: the exit status
 //!                                            │
-//!  dump, tail  <── is_taken, flush ──────────┘  so that they stop on a closed pipe
+//!  dump, tail  <── is_open, flush ──────────┘  so that they stop on a closed pipe
 //! ```
 
 use std::fmt;
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 const READER_GONE: u8 = 141;
 
 /// Size of the output buffer.
-const PIECE: usize = 64 << 10;
+const BUFFER_SIZE: usize = 64 << 10;
 
 /// Prints a line to standard output, like `println!`. A write error is reflected in the exit
 /// status.
@@ -29,12 +29,12 @@ macro_rules! say {
 pub(crate) use say;
 
 struct Output {
-    kept: Vec<u8>,
+    buffer: Vec<u8>,
     /// The first write error. Nothing more is written after it.
-    lost: Option<io::Error>,
+    error: Option<io::Error>,
 }
 
-static OUTPUT: Mutex<Output> = Mutex::new(Output { kept: Vec::new(), lost: None });
+static OUTPUT: Mutex<Output> = Mutex::new(Output { buffer: Vec::new(), error: None });
 
 fn output() -> MutexGuard<'static, Output> {
     OUTPUT.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,12 +42,12 @@ fn output() -> MutexGuard<'static, Output> {
 
 impl Output {
     fn write(&mut self) {
-        let kept = std::mem::take(&mut self.kept);
-        if kept.is_empty() || self.lost.is_some() {
+        let buffer = std::mem::take(&mut self.buffer);
+        if buffer.is_empty() || self.error.is_some() {
             return;
         }
         let mut out = io::stdout().lock();
-        self.lost = out.write_all(&kept).and_then(|()| out.flush()).err();
+        self.error = out.write_all(&buffer).and_then(|()| out.flush()).err();
     }
 }
 
@@ -59,25 +59,25 @@ pub(crate) fn line(text: fmt::Arguments<'_>) {
 /// Prints bytes without adding a newline.
 pub(crate) fn print(text: &[u8]) {
     let mut output = output();
-    output.kept.extend_from_slice(text);
-    if output.kept.len() >= PIECE {
+    output.buffer.extend_from_slice(text);
+    if output.buffer.len() >= BUFFER_SIZE {
         output.write();
     }
 }
 
 /// Whether all writes so far have succeeded. If not, a command with long output can stop.
-pub(crate) fn is_taken() -> bool {
-    output().lost.is_none()
+pub(crate) fn is_open() -> bool {
+    output().error.is_none()
 }
 
 /// Flushes the buffer, for long-running commands. Returns whether the output is still open.
 pub(crate) fn flush() -> bool {
     let mut output = output();
     output.write();
-    if output.lost.is_none() && reader_has_gone() {
-        output.lost = Some(io::ErrorKind::BrokenPipe.into());
+    if output.error.is_none() && reader_has_gone() {
+        output.error = Some(io::ErrorKind::BrokenPipe.into());
     }
-    output.lost.is_none()
+    output.error.is_none()
 }
 
 /// Detects a closed pipe without writing to it.
@@ -99,7 +99,7 @@ fn reader_has_gone() -> bool {
 pub(crate) fn finish(status: u8) -> u8 {
     let mut output = output();
     output.write();
-    match &output.lost {
+    match &output.error {
         None => status,
         Some(e) if e.kind() == io::ErrorKind::BrokenPipe => READER_GONE,
         Some(e) => {

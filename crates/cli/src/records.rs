@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::usage::Kind;
 
 #[derive(clap::Args)]
-pub(crate) struct Choice {
+pub(crate) struct Filter {
     /// Only records of this stream (a Raft group)
     #[arg(long, visible_alias = "stream")]
     group: Option<u64>,
@@ -35,15 +35,15 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     }
 }
 
-impl Choice {
-    pub(crate) fn takes(&self, head: &RecordHead) -> bool {
+impl Filter {
+    pub(crate) fn matches(&self, head: &RecordHead) -> bool {
         let of = |f: fn(&seawall::Label) -> u64| head.label.as_ref().map(f);
         self.group.is_none_or(|g| of(|l| l.stream) == Some(g))
             && self.index.as_ref().is_none_or(|i| of(|l| l.sequence).is_some_and(|s| i.contains(&s)))
     }
 
     /// Formats one line, without a line break, of a log that `kind` writes.
-    pub(crate) fn line(&self, record: &Shown, kind: Kind, as_json: bool) -> String {
+    pub(crate) fn line(&self, record: &DisplayRecord, kind: Kind, as_json: bool) -> String {
         let payload = record.payload.as_slice();
         let (lsn, label) = (record.lsn, record.label);
         let value = if self.messagepack { messagepack(payload) } else { None };
@@ -64,7 +64,7 @@ impl Choice {
         let text = match value {
             Some(value) => value.to_string(),
             None if self.hex => hex(payload),
-            None => legible(payload),
+            None => printable_prefix(payload),
         };
         let encoded = record.encoded_by.map_or(String::new(), |id| format!(" encoded by codec {id}"));
         let colon = if text.is_empty() { "" } else { ": " };
@@ -73,7 +73,7 @@ impl Choice {
 }
 
 /// A record with its payload or, if that cannot be decoded, the stored bytes.
-pub(crate) struct Shown {
+pub(crate) struct DisplayRecord {
     lsn: Lsn,
     label: Option<Label>,
     /// The codec that is not available here, or that failed.
@@ -81,10 +81,10 @@ pub(crate) struct Shown {
     payload: Vec<u8>,
 }
 
-impl Shown {
+impl DisplayRecord {
     /// Bytes of memory that it takes.
     pub(crate) fn size(&self) -> usize {
-        size_of::<Shown>() + self.payload.len()
+        size_of::<DisplayRecord>() + self.payload.len()
     }
 
     /// A description of the record, and the application's part of its payload.
@@ -110,12 +110,12 @@ impl Shown {
         match segment.read(lsn) {
             Ok(record) => {
                 let (label, payload) = (record.label(), record.payload().to_vec());
-                Ok(Shown { lsn, label, encoded_by: None, payload })
+                Ok(DisplayRecord { lsn, label, encoded_by: None, payload })
             }
             Err(Error::UnknownCodec { .. } | Error::Undecodable { .. }) => {
                 let record = segment.read_stored(lsn)?;
                 let (label, payload) = (record.label(), record.bytes().to_vec());
-                Ok(Shown { lsn, label, encoded_by: record.codec(), payload })
+                Ok(DisplayRecord { lsn, label, encoded_by: record.codec(), payload })
             }
             Err(e) => Err(e),
         }
@@ -123,7 +123,7 @@ impl Shown {
 }
 
 /// The start of a payload as text, with control characters and invalid UTF-8 escaped.
-fn legible(bytes: &[u8]) -> String {
+fn printable_prefix(bytes: &[u8]) -> String {
     const MOST: usize = 100;
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
@@ -148,7 +148,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// The payload as JSON, if all of it is one value of MessagePack. Bytes become lists of numbers, and keys strings.
+/// The payload as JSON, if all of it is one value of MessagePack. Bytes become lists of numbers,
+/// and keys strings.
 fn messagepack(payload: &[u8]) -> Option<serde_json::Value> {
     // The default codec of `seawall-openraft` marks its two other forms with a prefix.
     let mut rest = match payload {

@@ -70,7 +70,8 @@ fn late_bytes_on(
     bar
 }
 
-/// Like [`bar`], for a command that writes to standard output while it runs: only if that is not a terminal.
+/// Like [`bar`], for a command that writes to standard output while it runs: only if that is not a
+/// terminal.
 pub(crate) fn bar_beside_output(steps: u64, what: &'static str) -> ProgressBar {
     if std::io::stdout().is_terminal() { ProgressBar::hidden() } else { bar(steps, what) }
 }
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_its_time_shows_how_far_it_is_without_waiting_for_the_next_step() {
+    fn slow_work_shows_a_bar_without_waiting_for_the_next_update() {
         let (_bar, terminal) = half_done(Duration::from_millis(50));
         let start = Instant::now();
         while terminal.text().is_empty() && start.elapsed() < Duration::from_secs(60) {
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_soon_done_shows_nothing() {
+    fn quick_work_shows_no_bar() {
         let (bar, terminal) = half_done(Duration::from_secs(3600));
         std::thread::sleep(Duration::from_millis(200));
         bar.inc(1 << 20);
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_shows_nothing_afterwards() {
+    fn a_finished_or_dropped_bar_never_appears() {
         let (bar, terminal) = half_done(Duration::from_millis(50));
         bar.finish_and_clear();
         let (dropped, other_terminal) = half_done(Duration::from_millis(50));

@@ -8,11 +8,12 @@ use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::records::{Choice, Shown};
+use crate::records::{DisplayRecord, Filter};
 use crate::usage::{self, Kind};
 use crate::view;
 
-/// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether they are durable.
+/// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
+/// they are durable.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The log's directory
@@ -27,7 +28,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 100)]
     every: u64,
     #[command(flatten)]
-    choice: Choice,
+    filter: Filter,
 }
 
 /// Maximum bytes of records buffered before they are printed.
@@ -49,18 +50,19 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
-        let (records, seen) = match view::read(&args.dir, |log| news(args, log, &at, left), |_| false) {
-            // Retry once: a read that races with the writer may fail spuriously.
-            Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
-                std::thread::sleep(Duration::from_millis(args.every));
-                continue;
-            }
-            found => found?,
-        };
+        let (records, seen) =
+            match view::read(&args.dir, |log| read_new_records(args, log, &at, left), |_| false) {
+                // Retry once: a read that races with the writer may fail spuriously.
+                Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
+                    std::thread::sleep(Duration::from_millis(args.every));
+                    continue;
+                }
+                found => found?,
+            };
         is_doubtful = false;
         at = seen;
         for record in &records {
-            say!("{}", args.choice.line(record, at.kind, as_json));
+            say!("{}", args.filter.line(record, at.kind, as_json));
             left -= 1;
         }
         if !output::flush() {
@@ -93,7 +95,12 @@ fn heads(segment: &SegmentReader, lsn: Lsn) -> impl Iterator<Item = Result<Recor
 
 /// Reads up to `most` new records and about [`AT_ONCE`] bytes. Also returns the position after
 /// them.
-fn news(args: &Args, log: &LogView, at: &Progress, most: u64) -> Result<(Vec<Shown>, Progress), Failure> {
+fn read_new_records(
+    args: &Args,
+    log: &LogView,
+    at: &Progress,
+    most: u64,
+) -> Result<(Vec<DisplayRecord>, Progress), Failure> {
     let (mut records, mut next, mut bytes, mut is_behind) = (Vec::new(), at.next, 0, false);
     'all: for segment in whole(log)?.segments().iter().filter(|s| s.end_lsn() > at.next) {
         for head in heads(segment, at.next) {
@@ -106,8 +113,8 @@ fn news(args: &Args, log: &LogView, at: &Progress, most: u64) -> Result<(Vec<Sho
                 continue;
             }
             next = head.lsn.plus(1);
-            if args.choice.takes(&head) {
-                let record = Shown::read(segment, head.lsn)?;
+            if args.filter.matches(&head) {
+                let record = DisplayRecord::read(segment, head.lsn)?;
                 bytes += record.size();
                 records.push(record);
             }

@@ -184,19 +184,19 @@ fn groups_of_raft(_: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure>
 
 /// Whether a record is still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Liveness {
     Live,
     Relocated,
     Dead,
 }
 
-pub(crate) fn fate(groups: Option<&Groups>, head: &RecordHead) -> Fate {
+pub(crate) fn liveness(groups: Option<&Groups>, head: &RecordHead) -> Liveness {
     match groups {
-        Some(g) if g.is_live(head) && GroupView::is_relocated(head) => Fate::Relocated,
-        Some(g) if g.is_live(head) => Fate::Live,
-        Some(_) => Fate::Dead,
+        Some(g) if g.is_live(head) && GroupView::is_relocated(head) => Liveness::Relocated,
+        Some(g) if g.is_live(head) => Liveness::Live,
+        Some(_) => Liveness::Dead,
         // Without groups, everything not released is live.
-        None => Fate::Live,
+        None => Liveness::Live,
     }
 }
 
@@ -241,12 +241,12 @@ fn segment(
         };
         records += 1;
         let Some(label) = head.label else { continue };
-        let (bytes, fate) = (size(&head), fate(groups, &head));
+        let (bytes, liveness) = (size(&head), liveness(groups, &head));
         streams.entry(label.stream).or_default().add(Part {
             records: 1,
             bytes,
-            live: if fate == Fate::Dead { 0 } else { bytes },
-            relocated: if fate == Fate::Relocated { bytes } else { 0 },
+            live: if liveness == Liveness::Dead { 0 } else { bytes },
+            relocated: if liveness == Liveness::Relocated { bytes } else { 0 },
         });
     }
     Ok(Segment {

@@ -94,7 +94,7 @@ impl Verified {
 }
 
 pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
-    let found = watched(dir, as_json)?;
+    let found = verify_with_progress(dir, as_json)?;
     if as_json {
         say!("{:#}", json!(document(&found)));
     } else {
@@ -117,7 +117,7 @@ pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
 }
 
 /// Verifies the log. Shows a progress bar if it takes a while, except with JSON output.
-pub(crate) fn watched(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
+pub(crate) fn verify_with_progress(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
     if as_json {
         return verify(dir, |_| {});
     }

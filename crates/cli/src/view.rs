@@ -12,11 +12,11 @@ use crate::output;
 /// A log that changes during a read is read at least this many times, and for at least the duration
 /// below.
 const READS: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_FOR: Duration = Duration::from_secs(5);
 
 /// The warning for a log that changed during every attempt.
 pub(crate) const CHANGED: &str = "a writer released segments while the log was read, so what is shown is uncertain: \
-                                  there may be more records, and what looks damaged may be whole";
+                                  there may be more records, and apparent corruption may not be real";
 
 /// The result of reading a log that may have a concurrent writer.
 pub(crate) struct Seen<T> {
@@ -43,17 +43,17 @@ pub(crate) fn read<T>(
     read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
 ) -> Result<T, Failure> {
-    read_for(PATIENCE, dir, read, wrong)?.certain()
+    read_for(RETRY_FOR, dir, read, wrong)?.certain()
 }
 
 /// Like [`read`], but returns an uncertain result instead of an error, for commands whose output is
 /// useful anyway. Prints a warning; the caller must also mark its own output as uncertain.
-pub(crate) fn read_roughly<T>(
+pub(crate) fn read_best_effort<T>(
     dir: &Path,
     read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
 ) -> Result<Seen<T>, Failure> {
-    let seen = read_for(PATIENCE, dir, read, wrong)?;
+    let seen = read_for(RETRY_FOR, dir, read, wrong)?;
     if !seen.is_certain {
         output::warn(&CHANGED);
     }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_log_that_changes_all_the_time_is_read_a_few_times() {
+    fn a_corrupt_log_that_keeps_changing_is_read_a_bounded_number_of_times() {
         let dir = tempfile::tempdir().unwrap();
         let wal = Options::new().segment_size(16 << 10).threads(false).open(dir.path()).unwrap();
         let mut reads = 0;

@@ -11,7 +11,7 @@ const IMPLAUSIBLE: u64 = 30_000;
 
 /// The file system that a directory is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Medium {
+pub(super) enum FileSystemKind {
     /// An in-memory file system.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // other systems are not asked
     Memory(&'static str),
@@ -19,60 +19,60 @@ pub(super) enum Medium {
     Other(Option<&'static str>),
 }
 
-impl Medium {
+impl FileSystemKind {
     #[cfg(target_os = "linux")]
     pub(super) fn of(dir: &Path) -> Self {
         #[allow(clippy::unnecessary_cast)] // the field is narrower on some machines
         let kind = rustix::fs::statfs(dir).map(|found| found.f_type as i64);
         match kind {
-            Ok(0x0102_1994) => Medium::Memory("tmpfs"),
-            Ok(0x8584_58f6) => Medium::Memory("ramfs"),
-            Ok(0xef53) => Medium::Other(Some("ext4 (or ext2, ext3)")),
-            Ok(0x5846_5342) => Medium::Other(Some("xfs")),
-            Ok(0x9123_683e) => Medium::Other(Some("btrfs")),
-            Ok(0x2fc1_2fc1) => Medium::Other(Some("zfs")),
-            Ok(0xf2f5_2010) => Medium::Other(Some("f2fs")),
-            Ok(0x794c_7630) => Medium::Other(Some("overlayfs")),
-            Ok(0x6969) => Medium::Other(Some("nfs")),
-            Ok(0x0102_1997) => Medium::Other(Some("9p")),
-            Ok(0x6573_5546) => Medium::Other(Some("fuse")),
-            _ => Medium::Other(None),
+            Ok(0x0102_1994) => FileSystemKind::Memory("tmpfs"),
+            Ok(0x8584_58f6) => FileSystemKind::Memory("ramfs"),
+            Ok(0xef53) => FileSystemKind::Other(Some("ext4 (or ext2, ext3)")),
+            Ok(0x5846_5342) => FileSystemKind::Other(Some("xfs")),
+            Ok(0x9123_683e) => FileSystemKind::Other(Some("btrfs")),
+            Ok(0x2fc1_2fc1) => FileSystemKind::Other(Some("zfs")),
+            Ok(0xf2f5_2010) => FileSystemKind::Other(Some("f2fs")),
+            Ok(0x794c_7630) => FileSystemKind::Other(Some("overlayfs")),
+            Ok(0x6969) => FileSystemKind::Other(Some("nfs")),
+            Ok(0x0102_1997) => FileSystemKind::Other(Some("9p")),
+            Ok(0x6573_5546) => FileSystemKind::Other(Some("fuse")),
+            _ => FileSystemKind::Other(None),
         }
     }
 
     #[cfg(not(target_os = "linux"))]
     pub(super) fn of(_: &Path) -> Self {
-        Medium::Other(None)
+        FileSystemKind::Other(None)
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Medium::Memory(name) => name,
-            Medium::Other(name) => name.unwrap_or("an unknown file system"),
+            FileSystemKind::Memory(name) => name,
+            FileSystemKind::Other(name) => name.unwrap_or("an unknown file system"),
         }
     }
 
     /// Describes how a log behaves when this file system is full.
     pub(super) fn when_full(self) -> &'static str {
         match self {
-            Medium::Memory(_) | Medium::Other(Some("ext4 (or ext2, ext3)")) => {
-                "the log gets an error and goes on once there is room: space that it has prepared serves what it was prepared for"
+            FileSystemKind::Memory(_) | FileSystemKind::Other(Some("ext4 (or ext2, ext3)")) => {
+                "the log returns an error and resumes once space is free; preallocated space is reliable"
             }
-            Medium::Other(Some("xfs")) => {
-                "the log gets an error and goes on once there is room. If `cp` copied it without copying its bytes, it needs its \
-                 reserve for what both share, and room for a new reserve before it accepts more"
+            FileSystemKind::Other(Some("xfs")) => {
+                "the log returns an error and resumes once space is free. A reflink copy (`cp`) uses its reserve \
+                 to unshare blocks, and needs space for a new reserve before it accepts more writes"
             }
-            Medium::Other(Some("btrfs")) => {
-                "the log gets an error and goes on once there is room, unless a snapshot of the subvolume was made: then every block \
-                 needs new space once, and the log may be poisoned until something is deleted and it is opened again. Keep it in a \
-                 subvolume of its own of which no snapshots are made"
+            FileSystemKind::Other(Some("btrfs")) => {
+                "the log returns an error and resumes once space is free, unless its subvolume was snapshotted: \
+                 every block is then copied on its first write, and the log may be poisoned until space is freed \
+                 and it is reopened. Keep it in a separate subvolume without snapshots"
             }
-            Medium::Other(Some("zfs")) => {
-                "the log may be poisoned until something is deleted and it is opened again, because no space can be prepared. Give it \
-                 a dataset of its own with a `reservation`"
+            FileSystemKind::Other(Some("zfs")) => {
+                "the log may be poisoned until space is freed and it is reopened, because space cannot be \
+                 preallocated. Give it a separate dataset with a `reservation`"
             }
-            Medium::Other(_) => {
-                "it is not known here whether space that a log has prepared serves it. Fill a test disk beside a log to find out"
+            FileSystemKind::Other(_) => {
+                "whether preallocated space is reliable here is unknown. To find out, fill a test disk that holds a log"
             }
         }
     }
@@ -80,9 +80,9 @@ impl Medium {
     pub(super) fn verdict(self, syncs: &Latencies) -> Verdict {
         let median = syncs.quantile(0.5);
         match self {
-            Medium::Memory(_) => Verdict::Memory,
-            Medium::Other(_) if median < IMPLAUSIBLE => Verdict::TooFast(median),
-            Medium::Other(_) => Verdict::Plausible(median),
+            FileSystemKind::Memory(_) => Verdict::Memory,
+            FileSystemKind::Other(_) if median < IMPLAUSIBLE => Verdict::TooFast(median),
+            FileSystemKind::Other(_) => Verdict::Plausible(median),
         }
     }
 }
@@ -114,9 +114,9 @@ impl fmt::Display for Verdict {
             ),
             Verdict::TooFast(median) => write!(
                 f,
-                "half of the syncs return within {}, faster than flash can be written. That is fine if the memory that \
-                 answers is protected against power loss (a drive with capacitors, a controller with a battery). If you do \
-                 not know of one, something between the program and the medium acknowledges data that is not durable: a drive's \
+                "half of the syncs return within {}, faster than flash can be written. That is fine if the write \
+                 cache is protected against power loss (a drive with capacitors, a controller with a battery). If you do \
+                 not know of one, something between the application and the medium acknowledges data that is not durable: a drive's \
                  cache, a virtual machine, a mount without barriers. No figure tells which; only cutting the power does",
                 shown(*median)
             ),
@@ -136,24 +136,24 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn what_is_too_fast_is_said_and_memory_is_called_so() {
+    fn implausible_latency_and_memory_are_reported() {
         let with = |micros| {
             let mut syncs = Latencies::default();
             (0..10).for_each(|_| syncs.add(Duration::from_micros(micros)));
             syncs
         };
-        let word = |medium: Medium, micros| medium.verdict(&with(micros)).word();
-        assert_eq!(word(Medium::Memory("tmpfs"), 500), "memory");
-        assert_eq!(word(Medium::Other(None), 5), "too_fast");
-        assert_eq!(word(Medium::Other(Some("xfs")), 60), "plausible");
+        let word = |medium: FileSystemKind, micros| medium.verdict(&with(micros)).word();
+        assert_eq!(word(FileSystemKind::Memory("tmpfs"), 500), "memory");
+        assert_eq!(word(FileSystemKind::Other(None), 5), "too_fast");
+        assert_eq!(word(FileSystemKind::Other(Some("xfs")), 60), "plausible");
     }
 
     #[test]
-    fn what_a_full_disk_means_is_said_for_each_file_system() {
-        let said = |name| Medium::Other(name).when_full();
+    fn each_file_system_has_its_own_disk_full_advice() {
+        let said = |name| FileSystemKind::Other(name).when_full();
         let all = [Some("ext4 (or ext2, ext3)"), Some("xfs"), Some("btrfs"), Some("zfs"), None].map(said);
         let different: std::collections::BTreeSet<_> = all.into_iter().collect();
         assert_eq!(different.len(), all.len());
-        assert_eq!(Medium::Memory("tmpfs").when_full(), all[0]);
+        assert_eq!(FileSystemKind::Memory("tmpfs").when_full(), all[0]);
     }
 }

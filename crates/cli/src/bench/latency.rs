@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_right_within_a_thirty_second() {
+    fn quantiles_are_accurate_to_one_bucket() {
         let mut latencies = Latencies::default();
         (1..=100_000u64).for_each(|n| latencies.add(Duration::from_nanos(n * 100)));
         for share in [0.01, 0.5, 0.99, 0.999, 1.0] {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_is_as_counted_together() {
+    fn merging_equals_counting_together() {
         let (mut one, mut two, mut both) = (Latencies::default(), Latencies::default(), Latencies::default());
         for n in 0..1000u64 {
             let latency = Duration::from_nanos(n * n * 37);

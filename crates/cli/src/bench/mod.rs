@@ -18,13 +18,14 @@ use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::style;
-use file_system::Medium;
+use file_system::FileSystemKind;
 use latency::Latencies;
 use workload::{Device, Load, Log};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A directory on the device to measure; a temporary directory is created in it and removed at the end
+    /// A directory on the device to measure; a temporary directory is created in it and removed at
+    /// the end
     dir: PathBuf,
     /// Approximate total duration in seconds
     #[arg(long, default_value_t = 10.0, value_parser = seconds)]
@@ -77,7 +78,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         return Err(Failure::Undone(why));
     }
     let scratch = Scratch::new(&args.dir)?;
-    let medium = Medium::of(&scratch.0);
+    let medium = FileSystemKind::of(&scratch.0);
     let device = Device::new(&scratch.0)?;
     let mut rows = vec![
         row(Box::new(Log::blocking(&scratch.0, 1)?)),

@@ -36,8 +36,8 @@ pub(crate) struct Args {
     /// The learners in addition to those voters
     #[arg(long, value_name = "[GROUP=]ID,...", value_parser = ids, requires = "voters")]
     pub(super) learners: Vec<Given<Vec<u64>>>,
-    /// The last entry whose membership change is included in the given members: needed where the log does not
-    /// determine it
+    /// The last entry whose membership change is included in the given members: needed where the
+    /// log does not determine it
     #[arg(long, value_name = "[GROUP=]INDEX", value_parser = index)]
     pub(super) conf_state_index: Vec<Given<u64>>,
     /// The raft node that the new directory will belong to
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_groups_own_value_goes_before_one_for_all() {
+    fn a_per_group_value_overrides_the_default() {
         let all = [ids("1,2,3").unwrap(), ids("7=4,5").unwrap()];
         assert_eq!(given(&all, 7), Some(&vec![4, 5]));
         assert_eq!(given(&all, 8), Some(&vec![1, 2, 3]));

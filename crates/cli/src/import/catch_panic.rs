@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Runs `work`, and returns the panic message if it panics. After a panic, the objects that it used
-/// must not be used again.
+/// Runs `work`, and returns the panic message if it panics. After a panic, the objects
+/// that it used must not be used again.
 pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let said = Arc::new(Mutex::new(None));
     let note = Arc::clone(&said);
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_becomes_what_it_said() {
+    fn a_panic_becomes_its_message() {
         assert_eq!(catch_panic(|| 1), Ok(1));
         assert_eq!(catch_panic(|| assert_eq!(2, 3, "numbers")).unwrap_err().lines().count(), 3);
         let elsewhere =

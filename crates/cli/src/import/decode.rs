@@ -144,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_hard_state_comes_back(term: u64, vote: u64, commit: u64) {
+        fn a_hard_state_round_trips(term: u64, vote: u64, commit: u64) {
             let hs = hard(term, vote, commit);
             let stored = hard_state(HardStateFormat::Eraftpb, &hs.write_to_bytes().unwrap()).unwrap();
             prop_assert_eq!(stored, Stored { hard: hs.clone(), last_index: None });
@@ -153,7 +153,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
             for format in [HardStateFormat::Eraftpb, HardStateFormat::RaftLocalState] {
                 drop(hard_state(format, &bytes));
             }

@@ -90,10 +90,10 @@ fn plan_group(source: &Source, args: &Args, id: u64) -> Result<(NewGroup, usize)
         truncated: value(&args.truncated_state_key),
         members: value(&args.conf_state_key),
     };
-    Ok((judge(id, args, &found)?, found.log.largest))
+    Ok((plan_from(id, args, &found)?, found.log.largest))
 }
 
-fn judge(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason> {
+fn plan_from(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason> {
     let Some(hard) = &found.hard else { return Err(Reason::NoHardState) };
     let stored = decode::hard_state(args.hard_state_format, hard)
         .map_err(|why| Reason::Value { what: "HardState", why })?;
@@ -141,7 +141,8 @@ fn judge(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason> {
     Ok(NewGroup { members, members_index, ..group })
 }
 
-/// The entry after which the imported log begins. Entries up to it that raft-engine still has are no longer needed.
+/// The entry after which the imported log begins. Entries up to it that raft-engine still has are
+/// no longer needed.
 fn begins(stored: Option<Boundary>, log: &Log) -> Result<Boundary, Reason> {
     let Some((first, _)) = log.span() else { return Ok(stored.unwrap_or_default()) };
     let Some(Boundary { index, term }) = stored else {

@@ -81,7 +81,7 @@ pub(super) fn done(plan: &Plan, into: &Path) {
     );
     if plan.groups.iter().any(|group| group.begins.index > 0) {
         say!(
-            "groups that do not begin at entry 1 have no snapshot here: until the program saves one, their log cannot be compacted \
+            "groups that do not begin at entry 1 have no snapshot here: until the application saves one, their log cannot be compacted \
              and no lagging member can be brought up from this node"
         );
     }

@@ -1,10 +1,12 @@
-//! The files of a raft-engine log, read through raft-engine's own file system trait and never changed.
+//! The files of a raft-engine log, read through raft-engine's own file system trait and never
+//! changed.
 //!
-//! raft-engine writes when it opens: it truncates what it considers a torn tail, deletes files kept for reuse, and
-//! creates the first file of a queue that has none. Here a truncation only moves the end up to which a file is read,
-//! and is noted; writes are discarded; a created file is empty and virtual; deleting and renaming are refused, which
-//! raft-engine tolerates during an open. One operation bypasses this trait: the file LOCK, which raft-engine creates
-//! if it is missing, and locks.
+//! raft-engine writes when it opens: it truncates what it considers a torn tail, deletes files kept
+//! for reuse, and creates the first file of a queue that has none. Here a truncation only moves the
+//! end up to which a file is read, and is noted; writes are discarded; a created file is empty and
+//! virtual; deleting and renaming are refused, which raft-engine tolerates during an open. One
+//! operation bypasses this trait: the file LOCK, which raft-engine creates if it is missing, and
+//! locks.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -127,11 +129,11 @@ impl Seek for ReadOnlyReader {
 
 /// Discards writes.
 #[derive(Default)]
-pub(crate) struct Nowhere {
+pub(crate) struct NullWriter {
     at: u64,
 }
 
-impl Write for Nowhere {
+impl Write for NullWriter {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         self.at += buf.len() as u64;
         Ok(buf.len())
@@ -142,14 +144,14 @@ impl Write for Nowhere {
     }
 }
 
-impl Seek for Nowhere {
+impl Seek for NullWriter {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.at = place(to, self.at, self.at)?;
         Ok(self.at)
     }
 }
 
-impl WriteExt for Nowhere {
+impl WriteExt for NullWriter {
     fn truncate(&mut self, _: usize) -> io::Result<()> {
         Ok(())
     }
@@ -171,7 +173,7 @@ fn place(to: SeekFrom, at: u64, end: u64) -> io::Result<u64> {
 impl FileSystem for ReadOnlyFiles {
     type Handle = ReadOnlyFile;
     type Reader = ReadOnlyReader;
-    type Writer = Nowhere;
+    type Writer = NullWriter;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<ReadOnlyFile> {
         let path = path.as_ref().to_owned();
@@ -197,8 +199,8 @@ impl FileSystem for ReadOnlyFiles {
         Ok(ReadOnlyReader { file, at: 0 })
     }
 
-    fn new_writer(&self, _: Arc<ReadOnlyFile>) -> io::Result<Nowhere> {
-        Ok(Nowhere::default())
+    fn new_writer(&self, _: Arc<ReadOnlyFile>) -> io::Result<NullWriter> {
+        Ok(NullWriter::default())
     }
 }
 
@@ -207,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_moves_the_end_and_leaves_the_file() {
+    fn a_truncation_is_recorded_without_changing_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("1.raftlog");
         std::fs::write(&path, b"record, torn").unwrap();
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_created_is_only_imagined() {
+    fn created_files_are_virtual() {
         let dir = tempfile::tempdir().unwrap();
         let files = ReadOnlyFiles::default();
         let file = files.create(dir.path().join("1.rewrite")).unwrap();

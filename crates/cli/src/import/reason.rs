@@ -12,11 +12,11 @@ pub(super) enum Reason {
         "entry {index}: {why}; only entries of the raft crate (eraftpb.Entry of protobuf 2) can be imported"
     )]
     NotEntry { index: u64, why: String },
-    #[error("the term falls from {before} to {term} at entry {index}: that is not a Raft log")]
+    #[error("the term decreases from {before} to {term} at entry {index}: that is not a Raft log")]
     TermFalls { index: u64, term: u64, before: u64 },
     #[error(
         "its log begins at entry {first}, but the term of the entry before it is unknown and raft needs it: \
-         --truncated-state-key says where the program keeps it"
+         --truncated-state-key says where the application keeps it"
     )]
     NoBoundary { first: u64 },
     #[error("the truncated state ends at entry {boundary}, but its log begins only at entry {first}")]

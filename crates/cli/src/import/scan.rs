@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_falling_term_is_refused_and_so_is_term_0() {
+    fn a_decreasing_term_and_term_0_are_rejected() {
         assert_eq!(log(&[(5, 2), (6, 1)]), Err(Reason::TermFalls { index: 6, term: 1, before: 2 }));
         assert_eq!(log(&[(1, 0)]), Err(Reason::TermFalls { index: 1, term: 0, before: 1 }));
     }

@@ -104,7 +104,7 @@ impl Source {
         if !lost.is_empty() && !accept_recovery {
             return Err(Failure::Damaged(format!(
                 "{}: raft-engine would leave out what it considers torn or obsolete, but entries that this node acknowledged \
-                 may be in it:{list}\nImport another replica, or accept what the program's next open would see: --accept-recovery",
+                 may be in it:{list}\nImport another replica, or accept what the application's next open would see: --accept-recovery",
                 dir.display(),
             )));
         }

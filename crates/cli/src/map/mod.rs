@@ -21,7 +21,7 @@ pub(crate) use self::command::{Args, run};
 pub(crate) use self::model::Picture;
 use self::model::{CELLS, Cell, Kind, Strip};
 use crate::failure::Failure;
-use crate::usage::{self, Fate, Groups, fate, size};
+use crate::usage::{self, Groups, Liveness, liveness, size};
 use crate::view::{self, Seen};
 
 impl Picture {
@@ -31,7 +31,7 @@ impl Picture {
             let (groups, wrong) = usage::groups(usage::kind(dir, log), log)?;
             Picture::of(log, groups.filter(|_| log.damage().is_none() && wrong.is_empty()).as_ref())
         };
-        let mut seen = view::read_roughly(dir, look, Picture::is_damaged)?;
+        let mut seen = view::read_best_effort(dir, look, Picture::is_damaged)?;
         if !seen.is_certain {
             seen.found.title += ", uncertain: it was changing";
         }
@@ -100,10 +100,10 @@ fn strip(log: &LogView, segment: &SegmentReader, groups: Option<&Groups>) -> Res
     for head in segment.salvage() {
         match head.and_then(|head| segment.read_stored(head.lsn).map(|_| head)) {
             Ok(head) => {
-                let kind = match fate(groups, &head) {
-                    Fate::Live => Kind::Live,
-                    Fate::Relocated => Kind::Relocated,
-                    Fate::Dead => Kind::Dead,
+                let kind = match liveness(groups, &head) {
+                    Liveness::Live => Kind::Live,
+                    Liveness::Relocated => Kind::Relocated,
+                    Liveness::Dead => Kind::Dead,
                 };
                 let lsn = head.lsn.get();
                 strip.paint(lsn, lsn + size(&head), kind, head.label.map(|l| l.stream));

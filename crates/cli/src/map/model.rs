@@ -21,8 +21,8 @@ impl Kind {
             Kind::Live => "live",
             Kind::Relocated => "live, relocated",
             Kind::Dead => "dead, or padding",
-            Kind::Torn => "torn: will be cut",
-            Kind::Damaged => "damaged",
+            Kind::Torn => "torn tail",
+            Kind::Damaged => "corrupt",
         }
     }
 }
@@ -131,8 +131,8 @@ impl Strip {
             }
             (0, 0) => String::new(),
             (0, torn) => format!("{torn} bytes torn"),
-            (1, _) => "damaged".to_owned(),
-            (places, _) => format!("damaged in {places} places"),
+            (1, _) => "corrupt".to_owned(),
+            (places, _) => format!("corrupt in {places} places"),
         }
     }
 }

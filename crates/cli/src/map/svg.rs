@@ -6,16 +6,17 @@
 //!  |group 7   |           |group 8       |           |    the group that has most in each cell
 //! ```
 //!
-//! Horizontal positions and widths are in percent and heights in pixels, so text stays legible on a
-//! narrow screen. Colours follow the viewer's light or dark scheme. Corruption is hatched and
-//! taller than the rest, so that it is visible without colour.
+//! Horizontal positions and widths are in percent and heights in pixels, so text stays
+//! legible on a narrow screen. Colours follow the viewer's light or dark scheme.
+//! Corruption is hatched and taller than the rest, so that it is visible without colour.
 
 // Writing to a string cannot fail.
 use std::fmt::Write as _;
 
 use super::model::{CELLS, Cell, Kind, Picture, Strip, UNKNOWN};
 
-/// Height of the lines above the first strip, of a strip with its text, and of a line of the legend.
+/// Height of the lines above the first strip, of a strip with its text, and of a line of the
+/// legend.
 const TOP: usize = 62;
 const ROW: usize = 58;
 const LINE: usize = 20;
@@ -180,9 +181,9 @@ mod tests {
 
     type Matrix = [[f64; 3]; 3];
 
-    /// How colours look to people with normal sight, and with protanopia, deuteranopia and tritanopia: matrices for linear
-    /// RGB by Machado, Oliveira and Fernandes, "A physiologically-based model for simulation of color vision deficiency",
-    /// 2009.
+    /// How colours look to people with normal sight, and with protanopia, deuteranopia and
+    /// tritanopia: matrices for linear RGB by Machado, Oliveira and Fernandes, "A
+    /// physiologically-based model for simulation of color vision deficiency", 2009.
     const EYES: [Matrix; 4] = [
         [[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]],
         [[0.152286, 1.052583, -0.204868], [0.114503, 0.786281, 0.099216], [-0.003882, -0.048116, 1.051998]],
@@ -209,7 +210,8 @@ mod tests {
         [116.0 * y - 16.0, 500.0 * (x - y), 200.0 * (y - z)]
     }
 
-    /// The distance in CIE Lab for those who see the least difference. 2 is just noticeable side by side.
+    /// The distance in CIE Lab for those who see the least difference. 2 is just noticeable side by
+    /// side.
     fn apart(a: &str, b: &str) -> f64 {
         let distance = |eyes: &Matrix| {
             lab(a, eyes).iter().zip(lab(b, eyes)).map(|(x, y)| (x - y).powi(2)).sum::<f64>().sqrt()

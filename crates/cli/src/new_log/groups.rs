@@ -50,7 +50,7 @@ impl NewGroup {
 pub(crate) const PIECE: usize = 1 << 20;
 
 /// A generous allowance for headers and padding.
-const ROOM: usize = 1 << 20;
+const OVERHEAD: usize = 1 << 20;
 
 /// The default maximum record size of a log.
 pub(crate) const LARGEST: usize = 16 << 20;
@@ -58,8 +58,8 @@ pub(crate) const LARGEST: usize = 16 << 20;
 /// The record size and segment size that a log needs for entries of up to `largest` bytes.
 pub(crate) fn sizes(largest: usize) -> (usize, usize) {
     // An entry may grow slightly when re-encoded, and a batch can exceed a chunk by one entry.
-    let record = largest.max(LARGEST) + ROOM;
-    (record, (record + PIECE + ROOM).next_multiple_of(4096).max(64 << 20))
+    let record = largest.max(LARGEST) + OVERHEAD;
+    (record, (record + PIECE + OVERHEAD).next_multiple_of(4096).max(64 << 20))
 }
 
 /// Options for this node's log that allow entries of up to `largest` bytes.
@@ -131,7 +131,7 @@ pub(crate) fn compare(
     log.close()?;
     drop(log);
     let report = seawall::verify(at)?;
-    if report.is_ok() { Ok(()) } else { Err(Failure::Undone(format!("what was written: {report}"))) }
+    if report.is_ok() { Ok(()) } else { Err(Failure::Undone(format!("the new log is corrupt: {report}"))) }
 }
 
 fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<Ticket, Failure> {

@@ -58,7 +58,7 @@ impl NewLog {
         let missing = !into.try_exists().map_err(|e| refuse(&e))?;
         let path = if missing { std::path::absolute(into) } else { fs::canonicalize(into) };
         let path = path.map_err(|e| refuse(&e))?;
-        let at = if missing { beside_of(&path, unfinished) } else { Some(path.join(unfinished)) };
+        let at = if missing { sibling_with_suffix(&path, unfinished) } else { Some(path.join(unfinished)) };
         let at = at.ok_or_else(|| refuse(&"it must be a named directory"))?;
         let above = at.parent().and_then(|above| fs::canonicalize(above).ok());
         let above = above.ok_or_else(|| refuse(&"its parent directory is missing"))?;
@@ -85,7 +85,7 @@ impl NewLog {
     /// Moves the log into place, durably.
     pub(crate) fn place(mut self) -> Result<(), Failure> {
         let refuse = |path: &Path, e: &io::Error| Failure::Undone(format!("{}: {e}", path.display()));
-        drop(permit_as(&self.source, &self.at));
+        drop(copy_permissions(&self.source, &self.at));
         let (into, above) = match &self.place {
             Destination::Missing(into) => {
                 fs::rename(&self.at, into).map_err(|e| refuse(into, &e))?;
@@ -103,7 +103,7 @@ impl NewLog {
         let synced = RealDisk::open(above).and_then(|dir| dir.sync());
         synced.map_err(|e| {
             Failure::Undone(format!(
-                "{} is complete, but whether its name survives a power failure is unknown: syncing {}: {e}",
+                "{} is complete, but its directory entry may not survive a power failure: syncing {}: {e}",
                 into.display(),
                 above.display()
             ))
@@ -219,11 +219,11 @@ fn remove_interrupted(at: &Path) -> Result<(), Failure> {
         drop(OfflineLog::lock(&open_directory(at)?)?);
     }
     remove_unfinished(at)
-        .map_err(|e| refuse(&format!("what an interrupted command left cannot be removed: {e}")))
+        .map_err(|e| refuse(&format!("the leftovers of an interrupted run cannot be removed: {e}")))
 }
 
 /// The path of a sibling directory with this suffix.
-fn beside_of(path: &Path, unfinished: &str) -> Option<PathBuf> {
+fn sibling_with_suffix(path: &Path, unfinished: &str) -> Option<PathBuf> {
     let mut name = OsString::from(path.file_name()?);
     name.push(unfinished);
     Some(fs::canonicalize(path.parent()?).ok()?.join(name))
@@ -268,7 +268,7 @@ fn give_to_owner_of(source: &Path, made: &Path) -> io::Result<()> {
 }
 
 /// Gives the new log the permissions that all files of the old log have in common.
-fn permit_as(source: &Path, made: &Path) -> io::Result<()> {
+fn copy_permissions(source: &Path, made: &Path) -> io::Result<()> {
     #[cfg(unix)]
     {
         use std::fs::Permissions;
@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whenever_a_removal_is_interrupted_the_next_command_knows_what_is_left() {
+    fn the_lock_file_is_removed_last() {
         let above = tempfile::tempdir().unwrap();
         let at = above.path().join("new.importing");
         fs::create_dir_all(at.join("snapshots")).unwrap();

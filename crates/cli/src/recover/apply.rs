@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::repair::directories::{complete_copies, undo_disk};
 use crate::repair::undo;
 
-pub(super) const NEVER_AGAIN: &str = "THE NODES THAT LEAVE MUST NEVER BE STARTED AGAIN ON THEIR OLD DIRECTORIES: a majority of them would go on as the old group. \
+pub(super) const NEVER_AGAIN: &str = "THE NODES THAT LEAVE MUST NEVER BE STARTED AGAIN ON THEIR OLD DIRECTORIES: a majority of them would continue as the old group. \
                            Destroy those directories, or make sure that nothing starts them";
 
 /// The result for one directory.
@@ -22,7 +22,12 @@ pub(super) struct Done {
 
 /// Extends an error with the directories that were already modified, including `here` if it may be
 /// partly recovered.
-fn halfway(e: Failure, args: &Args, done: &[Done], here: Option<(&PathBuf, PathBuf)>) -> Failure {
+fn with_partial_progress(
+    e: Failure,
+    args: &Args,
+    done: &[Done],
+    here: Option<(&PathBuf, PathBuf)>,
+) -> Failure {
     let again = match args.undo_dir {
         // The given undo directory is no longer empty.
         Some(_) => "the same directory and another `--undo-dir`",
@@ -31,7 +36,7 @@ fn halfway(e: Failure, args: &Args, done: &[Done], here: Option<(&PathBuf, PathB
     let done = done.iter().filter_map(|Done { dir, repaired }| Some((dir, repaired.undo_dir.clone()?)));
     let written = done.chain(here).map(|(dir, undo_dir)| {
         format!(
-            "\n{} IS WRITTEN ALREADY. Repeat the command with {again}, which goes on with the others, or \
+            "\n{} IS WRITTEN ALREADY. Repeat the command with {again}, which continues with the others, or \
              restore it:\n  {}",
             dir.display(),
             undo::command(dir, &undo_dir)
@@ -69,7 +74,7 @@ pub(super) fn apply(
             Err(e) => {
                 let here =
                     copies().filter(|copies| Some(copies) != before.as_ref()).map(|copies| (dir, copies));
-                return Err(halfway(e.into(), args, &done, here));
+                return Err(with_partial_progress(e.into(), args, &done, here));
             }
         }
     }

@@ -10,7 +10,8 @@ use std::path::PathBuf;
 /// can reach, including a member that was being removed. Only the most advanced replica of each
 /// group is modified; the others receive the recovery through normal replication.
 ///
-/// Without --voters it only compares the directories. The guide has a chapter about it: "lost quorum".
+/// Without --voters it only compares the directories. The guide has a chapter about it: "lost
+/// quorum".
 #[derive(clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).args(["group", "all_groups"]))]
 pub(crate) struct Args {
@@ -20,7 +21,8 @@ pub(crate) struct Args {
     /// The groups
     #[arg(long, value_delimiter = ',')]
     pub(super) group: Vec<u64>,
-    /// All groups that have lost a majority. The new voters of each are those of its members that --voters names
+    /// All groups that have lost a majority. The new voters of each are those of its members that
+    /// --voters names
     #[arg(long)]
     pub(super) all_groups: bool,
     /// The nodes that survived and are to vote. All other voters leave the group

@@ -23,7 +23,8 @@ pub(super) struct Decision<'a> {
 pub(super) enum Outcome {
     /// No voters were named.
     Compared,
-    /// The group is left as it is: with --all-groups, or because it has these voters from an earlier recovery.
+    /// The group is left as it is: with --all-groups, or because it has these voters from an
+    /// earlier recovery.
     Left(String),
     Recover {
         in_dir: usize,
@@ -64,7 +65,7 @@ fn outcome(args: &Args, replicas: &[(usize, &Replica)], best: usize) -> Result<O
     let members = new_members(args, replica);
     match replica.recovery(&members) {
         Ok(recovery) if args.all_groups && removes_own_node(&recovery) => Ok(Outcome::Left(format!(
-            "a change at the end of the log of node {} removes that node, and the others may have gone on without it. \
+            "a change at the end of the log of node {} removes that node, and the others may have continued without it. \
              Only if they did not, name the group with --group",
             recovery.node()
         ))),
@@ -123,7 +124,7 @@ fn warnings(
     let mut warnings = Vec::new();
     if removes_own_node(recovery) {
         warnings.push(format!(
-            "a change at the end of this log removes node {}: if it was committed, the others went on without this \
+            "a change at the end of this log removes node {}: if it was committed, the others continued without this \
              node, and what they did since is lost",
             recovery.node()
         ));

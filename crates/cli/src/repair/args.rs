@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 /// Repair a corrupt log by discarding data. Without --yes it only shows what would be lost.
 ///
-/// Restoring the directory from a replica or a backup loses less: repair only what cannot be restored.
+/// Restoring the directory from a replica or a backup loses less: repair only what cannot be
+/// restored.
 ///
 /// For a log of groups, try --drop-groups first: it keeps every group that needs no corrupt data.
 /// It works if a footer or the name of a Raft snapshot identifies the affected groups, and says so
@@ -29,7 +30,8 @@ pub(crate) struct Args {
     /// No existing record is lost; segments that were released but not yet removed reappear
     #[arg(long)]
     pub(super) rebuild_superblock: bool,
-    /// With --rebuild-superblock: the owner of the log (for a Raft log: its node id); the segments do not record it
+    /// With --rebuild-superblock: the owner of the log (for a Raft log: its node id); the segments
+    /// do not record it
     #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
     pub(super) owner: Option<u64>,
     /// With --rebuild-superblock: the number of the log's first segment, if the segments do not

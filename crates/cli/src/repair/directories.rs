@@ -47,7 +47,8 @@ pub(super) fn last_undo_dir(dir: &Path) -> Option<PathBuf> {
     numbers.max().map(|(_, name)| dir.join(name))
 }
 
-/// The copies that an undo in this directory would restore now: those in `undo_dir`, if it is given.
+/// The copies that an undo in this directory would restore now: those in `undo_dir`, if it is
+/// given.
 pub(crate) fn complete_copies(dir: &Path, undo_dir: Option<&Path>) -> Option<PathBuf> {
     let copies = undo_dir.map(Path::to_owned).or_else(|| last_undo_dir(dir));
     copies.filter(|copies| copies.join("manifest").is_file())

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::args::Args;
 use super::directories::{open, undo_dir};
 use super::print::{print_done, print_problems};
-use super::undo::or_restore;
+use super::undo::with_undo_hint;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::usage::{self, Kind};
@@ -135,7 +135,7 @@ fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
     let done = match args.yes {
         true => {
             let undo_dir = undo_dir(args)?;
-            Some(or_restore(args, || plan.apply(undo_dir.as_ref()))?)
+            Some(with_undo_hint(args, || plan.apply(undo_dir.as_ref()))?)
         }
         false => None,
     };
@@ -157,7 +157,7 @@ fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Outcome {
     let done = match args.yes {
         true => {
             let undo_dir = undo_dir(args)?;
-            Some(or_restore(args, || plan.apply(undo_dir.as_ref()))?)
+            Some(with_undo_hint(args, || plan.apply(undo_dir.as_ref()))?)
         }
         false => None,
     };
@@ -232,12 +232,12 @@ impl Plan {
             Some(done) if done.undo_dir.is_some() => {
                 print_done(args, done);
                 say!(
-                    "the damage stays in its segment until a purge frees it; `verify` reports it until then"
+                    "the corruption remains in its segment until a purge frees it; `verify` reports it until then"
                 );
             }
             _ if self.dropped.is_empty() && !self.problems.is_empty() => {
                 say!(
-                    "no group needs what is damaged: none is dropped, nothing was changed, and a purge will free the segment"
+                    "no group needs the corrupt data: none is dropped, nothing was changed, and a purge will free the segment"
                 );
             }
             _ if self.dropped.is_empty() => {}

@@ -16,8 +16,8 @@ pub(crate) use self::args::Args;
 use self::directories::{open_both, undo_dir};
 pub(crate) use self::drop_groups::{Cost, cost};
 use self::print::{document, print_end, print_plan};
-use self::remaining_groups::After;
-use self::undo::{or_restore, undo};
+use self::remaining_groups::RemainingGroups;
+use self::undo::{undo, with_undo_hint};
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::say;
@@ -25,7 +25,7 @@ use crate::usage;
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.give_up_standby {
-        return standby::give_up(args, as_json);
+        return standby::detach(args, as_json);
     }
     let disk = open_both(args)?;
     if args.undo {
@@ -36,14 +36,14 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         return Ok(health(done.as_ref(), &problems));
     }
     let mut plan = Plan::of(&disk, choice(args))?;
-    let groups = After::of(&args.dir, &plan);
+    let groups = RemainingGroups::of(&args.dir, &plan);
     if let Some(Layer { directory, ending }) = usage::files_of_raft(&args.dir) {
         plan = plan.with_directory(directory, ending);
     }
     let done = match args.yes {
         true => {
             let undo_dir = undo_dir(args)?;
-            Some(or_restore(args, || plan.apply(undo_dir.as_ref()))?)
+            Some(with_undo_hint(args, || plan.apply(undo_dir.as_ref()))?)
         }
         false => None,
     };

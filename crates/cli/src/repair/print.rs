@@ -6,17 +6,17 @@ use seawall::repair::{Loss, NewSuperblock, Plan, Repaired};
 use serde_json::{Value, json};
 
 use super::args::Args;
-use super::remaining_groups::After;
+use super::remaining_groups::RemainingGroups;
 use super::undo;
 use crate::output::say;
 use crate::style;
 
 pub(super) fn print_problems(problems: &[Corruption]) {
     for problem in problems {
-        say!("{}", style::wrong(&format!("damaged: {problem}")));
+        say!("{}", style::wrong(&format!("corrupt: {problem}")));
     }
     if problems.is_empty() {
-        say!("the log is whole: there is nothing to repair");
+        say!("the log is intact: there is nothing to repair");
     }
 }
 
@@ -26,7 +26,7 @@ pub(super) fn print_plan(plan: &Plan, args: &Args) {
         say!(
             "{}",
             style::wrong(
-                "an open accepts this log as it is, and only reads of the damage fail: a cut gives up more than that"
+                "this log opens as it is, and only reads of the corrupt part fail: --cut discards more than that"
             )
         );
     }
@@ -53,21 +53,21 @@ fn print_superblock(plan: &Plan, new: &NewSuperblock) {
     }
     if let Some(before) = new.before {
         say!(
-            "  segment {before} and older are given up: the log had released them, or they are lost; nothing left \
+            "  segment {before} and older are discarded: the log had released them, or they are lost; nothing left \
              tells which"
         );
     } else {
         say!("  it has no predecessor; segments that the log had released but not yet removed come back");
     }
     for problem in plan.problems_left() {
-        say!("{}", style::wrong(&format!("also damaged: {problem}")));
+        say!("{}", style::wrong(&format!("also corrupt: {problem}")));
     }
 }
 
 fn print_loss(plan: &Plan, loss: &Loss) {
     say!(
         "{}: LSN {} to {}, with {} records ({} bytes) that can still be read",
-        style::heading("given up"),
+        style::heading("discarded"),
         loss.lsns.start,
         loss.lsns.end,
         loss.records,
@@ -96,7 +96,7 @@ pub(super) fn print_end(args: &Args, plan: &Plan, done: Option<&Repaired>) {
     match done {
         Some(done) if done.undo_dir.is_some() => print_done(args, done),
         _ if plan.is_empty() && !plan.problems().is_empty() => {
-            say!("this choice repairs none of it; nothing was changed");
+            say!("this option repairs none of it; nothing was changed");
         }
         _ if plan.is_empty() => {}
         _ => say!("nothing was changed; add --yes to apply"),
@@ -114,7 +114,7 @@ pub(super) fn print_done(args: &Args, done: &Repaired) {
     say!("  {}", undo::command(&args.dir, undo_dir));
 }
 
-pub(super) fn document(plan: &Plan, groups: Option<&After>, done: Option<&Repaired>) -> Value {
+pub(super) fn document(plan: &Plan, groups: Option<&RemainingGroups>, done: Option<&Repaired>) -> Value {
     json!({
         "done": done.is_some_and(|d| d.undo_dir.is_some()),
         "problems": plan.problems(),

@@ -14,7 +14,7 @@ const REJOIN: &str = "THIS RAFT REPLICA LOSES ENTRIES AND VOTES THAT IT HAD ACKN
                       node: remove it from its groups, and add it again under a new id";
 
 /// The groups of a log after the repair.
-pub(super) struct After {
+pub(super) struct RemainingGroups {
     is_raft: bool,
     /// The incomplete groups, for which an open would fail.
     incomplete: Vec<String>,
@@ -24,9 +24,9 @@ pub(super) struct After {
     unread: Option<String>,
 }
 
-impl After {
+impl RemainingGroups {
     /// Evaluates the groups that remain after the plan. `None` if the log has no groups.
-    pub(super) fn of(dir: &Path, plan: &Plan) -> Option<After> {
+    pub(super) fn of(dir: &Path, plan: &Plan) -> Option<RemainingGroups> {
         let log = view::decoding(plan.remaining());
         let kind = usage::kind(dir, &log);
         let read = match kind {
@@ -36,8 +36,10 @@ impl After {
         };
         let is_raft = usage::are_replicas(kind, &log);
         Some(match read {
-            Ok((last, incomplete)) => After { is_raft, incomplete, last, unread: None },
-            Err(why) => After { is_raft, incomplete: Vec::new(), last: Vec::new(), unread: Some(why) },
+            Ok((last, incomplete)) => RemainingGroups { is_raft, incomplete, last, unread: None },
+            Err(why) => {
+                RemainingGroups { is_raft, incomplete: Vec::new(), last: Vec::new(), unread: Some(why) }
+            }
         })
     }
 
@@ -52,7 +54,7 @@ impl After {
         }
         let what = if self.is_raft { "the Raft log" } else { "the groups" };
         for group in &self.incomplete {
-            say!("{}", style::wrong(&format!("still not whole in {what}: {group}")));
+            say!("{}", style::wrong(&format!("still incomplete in {what}: {group}")));
         }
         if let Some(why) = &self.unread {
             say!("the remaining records form no groups: {why}");
@@ -69,7 +71,8 @@ impl After {
     }
 }
 
-/// The last index of each complete group, and the problems of the others; or why there are no groups.
+/// The last index of each complete group, and the problems of the others; or why there are no
+/// groups.
 type Read = Result<(Vec<(u64, u64)>, Vec<String>), String>;
 
 fn of_groups(log: &seawall::LogView) -> Read {

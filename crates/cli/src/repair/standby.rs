@@ -23,7 +23,7 @@ fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
     Ok(named.map(|(dir, _)| (dir, is_there)))
 }
 
-pub(super) fn give_up(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let found = standby(args)?;
     // An application whose log needs its own codec can do the same with `Options::give_up_standby`.
     let opened = match args.yes && found.is_some() {
@@ -61,7 +61,7 @@ pub(super) fn give_up(args: &Args, as_json: bool) -> Result<Health, Failure> {
         }
         Some((standby, false)) => {
             say!(
-                "the standby {} is missing: what was acknowledged while the log wrote there is lost",
+                "the standby {} is missing: the data acknowledged while the log wrote there is lost",
                 standby.display()
             );
             if !args.yes {

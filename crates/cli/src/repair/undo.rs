@@ -20,7 +20,7 @@ pub(crate) fn command(dir: &Path, undo_dir: &Path) -> String {
 }
 
 /// Runs a repair. If it fails after making new undo copies, adds the undo command to the error.
-pub(super) fn or_restore<T, E: Into<Failure>>(
+pub(super) fn with_undo_hint<T, E: Into<Failure>>(
     args: &Args,
     repair: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, Failure> {

@@ -34,7 +34,7 @@ pub(super) struct Step {
 }
 
 pub(super) fn answers(facts: &Facts) -> [Answer; 3] {
-    [is_it_whole(facts), is_it_full(facts), who_pins_it(facts)]
+    [is_it_intact(facts), is_it_full(facts), who_pins_it(facts)]
 }
 
 /// The number of corrupt ranges or, if there are none, of problems with groups.
@@ -47,25 +47,25 @@ fn places(facts: &Facts) -> usize {
     }
 }
 
-fn is_it_whole(facts: &Facts) -> Answer {
+fn is_it_intact(facts: &Facts) -> Answer {
     let (grade, short, more) = match facts.found.verdict {
         Verdict::Whole => {
             (Grade::Good, "Yes".to_owned(), "Every checksum verifies, and it opens as it is.".to_owned())
         }
         Verdict::Cuts => {
             let bytes: u64 = facts.found.log.torn.iter().map(|cut| cut.bytes).sum();
-            let more = format!("It opens, and the open cuts {bytes} bytes that nothing proves durable.");
-            (Grade::Look, "Yes, but for its end".to_owned(), more)
+            let more = format!("It opens, and the open truncates a torn tail of {bytes} bytes.");
+            (Grade::Look, "Yes, except for a torn tail".to_owned(), more)
         }
         Verdict::Damaged => {
             let short = match places(facts) {
-                1 => "No: damaged".to_owned(),
-                places => format!("No: damaged in {places} places"),
+                1 => "No: corrupt".to_owned(),
+                places => format!("No: corrupt in {places} places"),
             };
             (Grade::Bad, short, format!("{} {}", opens(facts), harm(facts)))
         }
     };
-    Answer { question: "Is it whole?", grade, short, more }
+    Answer { question: "Is it intact?", grade, short, more }
 }
 
 fn opens(facts: &Facts) -> &'static str {
@@ -74,15 +74,15 @@ fn opens(facts: &Facts) -> &'static str {
         Some(_) => true,
         None => facts.contents.as_ref().is_ok_and(|contents| !contents.refused),
     };
-    if opens { "The log opens, but what is damaged cannot be read." } else { "An open refuses the log." }
+    if opens { "The log opens, but the corrupt part cannot be read." } else { "The log cannot be opened." }
 }
 
 fn harm(facts: &Facts) -> String {
     match (&facts.cost, hit(facts).as_slice()) {
         (Some(cost), _) if cost.groups.is_empty() => "No group needs it any more.".to_owned(),
-        (Some(cost), _) => format!("It costs {}.", list("group", &cost.groups)),
+        (Some(cost), _) => format!("It affects live data of {}.", list("group", &cost.groups)),
         (None, []) => String::new(),
-        (None, hit) => format!("The damage affects {}.", list("group", hit)),
+        (None, hit) => format!("The corruption affects {}.", list("group", hit)),
     }
 }
 
@@ -126,7 +126,7 @@ fn is_it_full(facts: &Facts) -> Answer {
     };
     let log = match &facts.standby {
         Some((dir, Some(disk))) if disk.free < facts.files.largest => {
-            format!("{log} Its standby {} has no room for another segment.", dir.display())
+            format!("{log} Its standby {} has no space for another segment.", dir.display())
         }
         _ => log,
     };
@@ -153,7 +153,10 @@ fn who_pins_it(facts: &Facts) -> Answer {
 
 fn pins(contents: &Contents) -> (String, String) {
     let Some(groups) = &contents.groups else {
-        return ("Its program".to_owned(), "It has no groups: its program releases records.".to_owned());
+        return (
+            "The application".to_owned(),
+            "It has no groups: the application releases records.".to_owned(),
+        );
     };
     let mut by_size: Vec<_> = groups.iter().filter(|row| row.total.live > 0).collect();
     by_size.sort_by_key(|row| std::cmp::Reverse(row.total.live));
@@ -178,13 +181,13 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     let mut steps = match facts.found.verdict {
         Verdict::Whole => Vec::new(),
         Verdict::Cuts => vec![
-            Step::new("Start the program: no evidence says that what is cut was ever acknowledged."),
-            Step::run("To see the records before the cut:", format!("seawall dump {dir}")),
+            Step::new("Start the application: there is no evidence that the torn tail was acknowledged."),
+            Step::run("To see the records before the torn tail:", format!("seawall dump {dir}")),
         ],
         Verdict::Damaged => after_damage(facts, &dir),
     };
     if is_it_full(facts).grade != Grade::Good && facts.disk.is_some() {
-        let what = "Make room: add space, or let the program compact the groups that hold most, then purge.";
+        let what = "Free space: grow the disk, or let the application compact the largest groups and purge.";
         steps.push(Step::run(what, format!("seawall groups {dir}")));
     }
     steps
@@ -194,14 +197,14 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
     if facts.cost.as_ref().is_some_and(|cost| cost.groups.is_empty()) {
         return vec![
             Step::new(
-                "Nothing is lost. The program can go on: it removes the damage when it purges that segment.",
+                "Nothing is lost. The application can keep running: purging that segment removes the corruption.",
             ),
             Step::new("Check the device: the system log, and the other logs on it."),
         ];
     }
     let has_groups = facts.found.groups.is_some();
     let restore = if has_groups {
-        "Restore this node from its replicas or from a backup. A Raft replica that lost its log has forgotten what it \
+        "Restore this node from its replicas or from a backup. A Raft replica that lost its log has lost data that it \
          acknowledged: remove it from its groups, and add it again under a new id, with an empty directory."
     } else {
         "Restore the directory from a backup."
@@ -209,10 +212,11 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
     let copy = |dir: &Path| format!("cp -a {} {}", quoted(dir), quoted(&beside(dir)));
     let standby = facts.standby.iter().map(|(dir, _)| copy(dir));
     let copies: Vec<_> = std::iter::once(copy(&facts.dir)).chain(standby).collect();
-    let mut steps = vec![Step::run("Stop the program, and keep its files as they are:", copies.join(" && "))];
+    let mut steps =
+        vec![Step::run("Stop the application, and keep a copy of its files:", copies.join(" && "))];
     let problems = &facts.found.log.problems;
     if problems.iter().any(|c| c.reason == CorruptionReason::MissingSegment) {
-        steps.push(Step::new("Look for the missing file: with it in its place, the log may be whole again."));
+        steps.push(Step::new("Look for the missing file: restoring it may make the log intact again."));
     }
     steps.push(Step::new(restore));
     let (choice, keeps) = repair(facts);
@@ -225,14 +229,14 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
 fn repair(facts: &Facts) -> (&'static str, String) {
     let problems = &facts.found.log.problems;
     if let Some(cost) = &facts.cost {
-        let keeps = format!("It gives up {} and keeps {} others.", list("group", &cost.groups), cost.others);
+        let keeps = format!("It drops {} and keeps {} others.", list("group", &cost.groups), cost.others);
         ("--drop-groups", keeps)
     } else if problems.iter().any(|c| c.reason == CorruptionReason::Superblock) {
-        ("--rebuild-superblock", "It makes a new superblock from the segments.".to_owned())
+        ("--rebuild-superblock", "It rebuilds the superblock from the segments.".to_owned())
     } else if !problems.is_empty() && problems.iter().all(|c| c.reason == CorruptionReason::Footer) {
         ("--rebuild-footers", "It loses no record.".to_owned())
     } else {
-        ("--cut", "It gives up everything from the first damage on.".to_owned())
+        ("--cut", "It discards everything from the first corruption on.".to_owned())
     }
 }
 

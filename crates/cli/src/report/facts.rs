@@ -63,8 +63,8 @@ pub(super) struct Files {
 
 impl Facts {
     pub(super) fn of(dir: &Path, as_json: bool) -> Result<Facts, Failure> {
-        let found = verify::watched(dir, as_json)?;
-        let contents = match view::read_roughly(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
+        let found = verify::verify_with_progress(dir, as_json)?;
+        let contents = match view::read_best_effort(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
             Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),
             Err(Failure::Damaged(why)) => Err(why),
             Err(e) => return Err(e),
@@ -96,7 +96,8 @@ impl Facts {
         })
     }
 
-    /// Whether the contents may be wrong, because a writer released segments each time they were read.
+    /// Whether the contents may be wrong, because a writer released segments each time they were
+    /// read.
     pub(super) fn are_uncertain(&self) -> bool {
         self.contents.as_ref().is_ok_and(|contents| !contents.is_certain)
     }

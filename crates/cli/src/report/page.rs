@@ -24,9 +24,9 @@ const GROUPS: usize = 50;
 
 pub(super) fn html(facts: &Facts) -> String {
     let (class, sign, verdict) = match facts.found.verdict {
-        Verdict::Whole => ("good", "✓", "The log is whole"),
-        Verdict::Cuts => ("look", "✂", "The log opens, but its end will be cut"),
-        Verdict::Damaged => ("bad", "✕", "The log is damaged"),
+        Verdict::Whole => ("good", "✓", "The log is intact"),
+        Verdict::Cuts => ("look", "✂", "The log opens, but its torn tail will be truncated"),
+        Verdict::Damaged => ("bad", "✕", "The log is corrupt"),
     };
     let name = facts.dir.display().to_string();
     let page = html! {
@@ -216,7 +216,7 @@ fn about(facts: &Facts) -> Markup {
         section {
             h2 { "About" }
             dl {
-                dt { "looked at" } dd { (utc(facts.now)) ", by seawall " (env!("CARGO_PKG_VERSION")) }
+                dt { "generated" } dd { (utc(facts.now)) ", by seawall " (env!("CARGO_PKG_VERSION")) }
                 dt { "last written" } dd { (time(facts.files.written)) }
                 dt { "log" } dd { (report.uuid.map_or("unknown".to_owned(), |uuid| uuid.to_string())) }
                 dt { "owner" } dd { (report.owner.map_or("none".to_owned(), |owner| owner.to_string())) }

@@ -28,7 +28,7 @@ pub(super) fn segments(log: &LogView, old: &Arc<dyn Disk>, at: &Path) -> Result<
     sync_names(&*new)?;
     drop(lock);
     let report = seawall::verify(at)?;
-    if report.is_ok() { Ok(()) } else { Err(Failure::Undone(format!("what was written: {report}"))) }
+    if report.is_ok() { Ok(()) } else { Err(Failure::Undone(format!("the new log is corrupt: {report}"))) }
 }
 
 fn copy(old: &dyn Disk, new: &dyn Disk, name: &str) -> std::io::Result<()> {

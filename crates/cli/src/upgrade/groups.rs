@@ -12,7 +12,7 @@ use seawall::raft::RaftOptions;
 use seawall::{Label, LogView, Lsn, Record, Ticket};
 
 use super::records::{Change, SavedSnapshot, State, change, entry, has_payload};
-use super::snapshot::OldSnapshot;
+use super::snapshot::LegacySnapshot;
 use crate::failure::Failure;
 use crate::new_log::groups::{GroupSource, NewGroup, PIECE, in_group, options};
 use crate::style;
@@ -67,7 +67,7 @@ impl<'a> Groups<'a> {
                 };
                 let record = if has_payload(label.kind) { Some(segment.read(head.lsn)?) } else { None };
                 let Some(change) = change(label, record.as_ref().map_or(&[], Record::payload)) else {
-                    unknown.get_or_insert_with(|| not_a_groups(label, head.lsn));
+                    unknown.get_or_insert_with(|| invalid_group_record(label, head.lsn));
                     continue;
                 };
                 has_state |= matches!(change, Change::State(..));
@@ -189,11 +189,11 @@ impl<'a> Groups<'a> {
     fn entry(&self, lsn: Lsn) -> Result<Entry, Failure> {
         let record = self.record(lsn)?;
         let label = record.label().unwrap_or_default();
-        entry(label, record.payload()).ok_or_else(|| not_a_groups(label, lsn))
+        entry(label, record.payload()).ok_or_else(|| invalid_group_record(label, lsn))
     }
 }
 
-fn not_a_groups(label: Label, lsn: Lsn) -> Failure {
+fn invalid_group_record(label: Label, lsn: Lsn) -> Failure {
     let Label { kind, stream, sequence, .. } = label;
     Failure::Damaged(format!(
         "the log has Raft groups, but the record at LSN {lsn} is not one of theirs (kind {kind:#x}, stream {stream}, sequence {sequence})"
@@ -257,7 +257,7 @@ impl GroupSource for Groups<'_> {
         let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
         let saved: SavedSnapshot = state.and_then(|state| state.snapshot).unwrap_or_default();
         let snapshot =
-            OldSnapshot::open(self.disk, self.log.uuid(), group, saved).map_err(|e| in_group(group, e))?;
+            LegacySnapshot::open(self.disk, self.log.uuid(), group, saved).map_err(|e| in_group(group, e))?;
         Ok((snapshot.members().clone(), Box::new(snapshot)))
     }
 }

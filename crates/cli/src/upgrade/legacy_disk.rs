@@ -21,15 +21,15 @@ use crate::failure::Failure;
 
 /// The legacy directory, locked against writers.
 #[derive(Debug)]
-pub(super) struct OldDisk {
+pub(super) struct LegacyDisk {
     files: Arc<dyn Disk>,
     /// Whether a file in the legacy format was opened.
     old: AtomicBool,
     _lock: Option<OfflineLog>,
 }
 
-impl OldDisk {
-    pub(super) fn open(dir: &Path) -> Result<Arc<OldDisk>, Failure> {
+impl LegacyDisk {
+    pub(super) fn open(dir: &Path) -> Result<Arc<LegacyDisk>, Failure> {
         let files = open_directory(dir)?;
         let lock = match OfflineLog::lock(&files) {
             Ok(lock) => Some(lock),
@@ -37,7 +37,7 @@ impl OldDisk {
             Err(e) if e.io_kind() == Some(io::ErrorKind::ReadOnlyFilesystem) => None,
             Err(e) => return Err(e.into()),
         };
-        Ok(Arc::new(OldDisk { files, old: AtomicBool::new(false), _lock: lock }))
+        Ok(Arc::new(LegacyDisk { files, old: AtomicBool::new(false), _lock: lock }))
     }
 
     pub(super) fn is_old(&self) -> bool {
@@ -47,7 +47,7 @@ impl OldDisk {
 
 /// A legacy segment file, with its first page translated.
 #[derive(Debug)]
-struct OldSegment {
+struct LegacySegment {
     file: Arc<dyn File>,
     page: [u8; PAGE],
 }
@@ -56,7 +56,7 @@ fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Disk for OldDisk {
+impl Disk for LegacyDisk {
     fn path(&self) -> &Path {
         self.files.path()
     }
@@ -73,7 +73,7 @@ impl Disk for OldDisk {
         match legacy::generation(&page) {
             Some(generation) => {
                 self.old.store(true, Ordering::Relaxed);
-                Ok(Arc::new(OldSegment { file, page: generation.encode() }))
+                Ok(Arc::new(LegacySegment { file, page: generation.encode() }))
             }
             None => Ok(file),
         }
@@ -107,7 +107,7 @@ impl Disk for OldDisk {
     }
 }
 
-impl File for OldSegment {
+impl File for LegacySegment {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let at = usize::try_from(offset).unwrap_or(usize::MAX);
         match self.page.get(at..).filter(|rest| !rest.is_empty()) {

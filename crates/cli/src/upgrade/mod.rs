@@ -1,7 +1,7 @@
 //! `seawall upgrade`: converts a log from the legacy format that precedes format version 1.
 //!
 //! ```text
-//!   OldDisk                       plain records   segments are copied with a new first page
+//!   LegacyDisk                       plain records   segments are copied with a new first page
 //!   presents the legacy files  ->
 //!   in the current format         Raft groups     replayed, rewritten and compared
 //! ```
@@ -29,7 +29,7 @@ use crate::new_log::groups::{compare, write};
 use crate::style;
 use crate::view::decoding;
 use groups::{Groups, Plan};
-use legacy_disk::OldDisk;
+use legacy_disk::LegacyDisk;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -44,22 +44,22 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    let old = OldDisk::open(&args.old)?;
+    let old = LegacyDisk::open(&args.old)?;
     let disk: Arc<dyn Disk> = old.clone();
     LogView::open_damaged_on(&disk)?;
     if !old.is_old() {
-        let why = "this log needs no upgrade: this release opens it as it is";
+        let why = "this log needs no upgrade: its format version is supported as it is";
         return Err(Failure::Undone(format!("{}: {why}", args.old.display())));
     }
     let into = args.new.as_deref().filter(|_| !args.dry_run);
     let new = into.map(|into| NewLog::beside(into, &args.old, ".upgrading")).transpose()?;
-    check_whole(&disk)?;
+    check_intact(&disk)?;
     let log = decoding(LogView::open_on(&disk)?);
     let groups = Groups::of(&log, &disk)?;
     let plan = groups.as_ref().map(Groups::plan).transpose()?;
     if let Some(new) = new {
         match (&groups, &plan) {
-            (Some(groups), Some(plan)) => write_anew(new.at(), log.owner(), groups, plan)?,
+            (Some(groups), Some(plan)) => rewrite_groups(new.at(), log.owner(), groups, plan)?,
             _ => copy::segments(&log, &disk, new.at())?,
         }
         new.place()?;
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-fn write_anew(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan) -> Result<(), Failure> {
+fn rewrite_groups(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan) -> Result<(), Failure> {
     let options = plan.options(node);
     groups.write_others(at, &options)?;
     write(at, &options, groups, &plan.groups)?;
@@ -77,7 +77,7 @@ fn write_anew(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan) ->
 }
 
 /// Rejects a corrupt log, because after the conversion its corruption would look like absent data.
-fn check_whole(old: &Arc<dyn Disk>) -> Result<(), Failure> {
+fn check_intact(old: &Arc<dyn Disk>) -> Result<(), Failure> {
     let bar = style::late_bytes("verifying the old log");
     let report = seawall::verify_on_with(old, |at| {
         bar.set_length(at.total);
@@ -93,7 +93,7 @@ fn check_whole(old: &Arc<dyn Disk>) -> Result<(), Failure> {
     };
     let list: String = report.problems.iter().map(place).collect();
     Err(Failure::Damaged(format!(
-        "{}: there is damage, so the log is not converted:{list}\nRestore this node from a replica, or repair the log with the version \
+        "{}: the log is corrupt, so it is not converted:{list}\nRestore this node from a replica, or repair the log with the version \
          that wrote it",
         old.path().display()
     )))

@@ -38,7 +38,7 @@ pub(super) fn print(
         Some(new) => {
             say!("all of it is in {}: durable, read back and verified", new.display());
             say!(
-                "the old log was not changed; once a program runs on the new one, the old one must not be used again"
+                "the old log was not changed; once the application runs on the new one, the old one must not be used again"
             );
         }
     }

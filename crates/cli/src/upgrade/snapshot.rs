@@ -25,7 +25,7 @@ const HEADER: usize = 80;
 const TRAILER: usize = 20;
 
 /// A reader that verifies each chunk before it returns its data.
-pub(super) struct OldSnapshot {
+pub(super) struct LegacySnapshot {
     file: Arc<dyn File>,
     path: String,
     members: ConfState,
@@ -40,13 +40,13 @@ pub(super) struct OldSnapshot {
     chunk: io::Cursor<Vec<u8>>,
 }
 
-impl OldSnapshot {
+impl LegacySnapshot {
     pub(super) fn open(
         log: &Arc<dyn Disk>,
         uuid: LogUuid,
         group: u64,
         saved: SavedSnapshot,
-    ) -> Result<OldSnapshot, Failure> {
+    ) -> Result<LegacySnapshot, Failure> {
         let SavedSnapshot { at, serial } = saved;
         let name = format!("{group:016x}-{:016x}-{:016x}-{serial:016x}.snap", at.index, at.term);
         let path = log.path().join("snapshots").join(&name).display().to_string();
@@ -55,7 +55,7 @@ impl OldSnapshot {
         let identity = [group, at.index, at.term, serial].map(u64::to_le_bytes).concat();
         let identity = [&uuid.as_bytes()[..], &identity].concat();
         let header = Header::read(&*file, &identity).map_err(failed)?;
-        Ok(OldSnapshot {
+        Ok(LegacySnapshot {
             members: header.members,
             seed: [&uuid.as_bytes()[..], &serial.to_le_bytes()].concat(),
             chunk_len: header.chunk_len,
@@ -101,7 +101,7 @@ impl OldSnapshot {
     }
 }
 
-impl Read for OldSnapshot {
+impl Read for LegacySnapshot {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let is_read = |chunk: &io::Cursor<Vec<u8>>| chunk.position() == chunk.get_ref().len() as u64;
         if is_read(&self.chunk) && !buf.is_empty() {
@@ -143,7 +143,7 @@ impl Header {
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the snapshot is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the snapshot is corrupt")
 }
 
 fn read<const N: usize>(file: &dyn File, at: u64) -> io::Result<[u8; N]> {

@@ -1,5 +1,6 @@
-//! `seawall import-raft-engine` converts a raft-engine log to a Seawall log with the same groups, entries and states,
-//! entirely or not at all; what raft could not be started with, or what is incomplete, is refused with a reason.
+//! `seawall import-raft-engine` converts a raft-engine log atomically into a Seawall log with the
+//! same groups, entries and states. Incomplete groups, and those that raft could not start with,
+//! are rejected with a reason.
 
 use std::path::PathBuf;
 
@@ -12,11 +13,11 @@ use seawall::io::{Disk as _, RealDisk};
 use seawall::raft::{Node, NodeConfig};
 
 #[test]
-fn groups_come_over_with_entries_states_and_members() {
+fn groups_are_imported_with_entries_states_and_members() {
     // With the default, batches of this size are compressed.
     for compress_from in [0, 8 << 10] {
         let mut source = Source::compressing(compress_from);
-        // One that moves to the other queue, and one that waits for its first snapshot.
+        // One group that is moved to the rewrite queue, and one that waits for its first snapshot.
         source.group(1 << 40, &entries(1..=5, 3), &hard(3, 0, 5));
         source.put(9, "hs", &hard(2, 1, 0));
         // More than is read at a time, and overwritten twice.
@@ -59,7 +60,7 @@ fn groups_come_over_with_entries_states_and_members() {
 }
 
 #[test]
-fn an_entry_over_the_default_limit_comes_over_and_the_program_is_told_what_it_needs() {
+fn an_oversized_entry_is_imported_and_the_needed_options_are_printed() {
     let mut source = Source::compressing(0);
     let large = Entry { data: vec![9; 17 << 20].into(), ..entry(2, 1) };
     source.group(7, &[entry(1, 1), large.clone(), entry(3, 1)], &hard(1, 1, 3));
@@ -71,13 +72,13 @@ fn an_entry_over_the_default_limit_comes_over_and_the_program_is_told_what_it_ne
         assert_eq!(output.status.code(), Some(0), "{}", text(output));
         assert!(text(output).contains("has 17825792 bytes, more than a log takes"), "{}", text(output));
     }
-    // What is in it can be read without the options.
+    // The existing entries can be read without those options.
     let log = seawall::raft::RaftOptions::new().open(source.made()).unwrap();
     assert!(read(&log, 7) == [entry(1, 1), large, entry(3, 1)]);
 }
 
 #[test]
-fn a_compacted_group_begins_behind_what_the_program_knows_of() {
+fn a_compacted_group_begins_after_its_truncated_state() {
     let mut source = Source::new();
     source.group(7, &entries(1..=50, 2), &hard(4, 3, 60));
     source.append(7, &entries(51..=70, 4));
@@ -94,10 +95,10 @@ fn a_compacted_group_begins_behind_what_the_program_knows_of() {
     assert_eq!(read(&log, 7), [entries(41..=50, 2), entries(51..=70, 4)].concat());
     let group = log.group(7).unwrap();
     assert_eq!((group.first_index().unwrap(), group.term(40).unwrap(), group.applied()), (41, 2, (40, 2)));
-    // There is no snapshot to be had that would be one of nothing.
+    // The imported group has no snapshot, rather than an empty one.
     assert_eq!(group.snapshot(0, 2), Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable)));
 
-    // A node continues from what its state machine holds.
+    // A node resumes from the position of its state machine.
     drop(Node::new(NodeConfig::new(1).applied(55, 4), group.clone()).unwrap());
     let mut batch = log.batch();
     batch.set_applied(7, 55, 4).unwrap();
@@ -125,7 +126,7 @@ fn members_that_change_within_the_log_need_their_index() {
 }
 
 #[test]
-fn what_is_not_what_it_is_said_to_be_is_refused() {
+fn values_in_the_wrong_format_are_refused() {
     let mut source = Source::new();
     source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));
     source.close();
@@ -185,16 +186,16 @@ fn entries_of_another_type_are_refused() {
     source.put(8, "hs", &hard(1, 1, 1));
     source.close();
     source.refused(&KEYS, 2, &["group 8: entry 1: ", "only entries of the raft crate"]);
-    // The rest, if requested.
+    // The other groups are imported on request.
     let log = source.imported(&[&KEYS[..], &["--skip-unimportable"]].concat());
     assert_eq!((log.groups(), read(&log, 7)), (vec![7], entries(1..=9, 1)));
 }
 
 #[test]
-fn a_target_that_holds_something_is_left_alone() {
+fn a_non_empty_destination_is_left_alone() {
     let mut source = Source::new();
     source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));
-    // While the program is running.
+    // While the application is running.
     let busy = source.import(&KEYS);
     assert_eq!(busy.status.code(), Some(2), "{}", text(&busy));
     assert!(text(&busy).contains("lock"), "{}", text(&busy));
@@ -206,7 +207,7 @@ fn a_target_that_holds_something_is_left_alone() {
     assert_eq!(again.status.code(), Some(2), "{}", text(&again));
     assert!(text(&again).contains("it is not empty"), "{}", text(&again));
     assert!(contents(&source.made().join("snapshots")) == before);
-    // The remains of an interrupted import, and something else that has its name.
+    // The leftovers of an interrupted import, and an unrelated directory with the same name.
     std::fs::remove_dir_all(source.made()).unwrap();
     let remains = source.dir.path().join("new.importing");
     std::fs::create_dir(&remains).unwrap();
@@ -230,7 +231,7 @@ fn a_target_that_holds_something_is_left_alone() {
 }
 
 #[test]
-fn a_source_that_is_none_is_refused() {
+fn a_directory_without_a_raft_engine_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();
     let output = seawall(&["import-raft-engine", at, "--dry-run"]);
@@ -251,7 +252,7 @@ fn a_torn_tail_is_refused_until_it_is_accepted() {
     source.append(7, &[entry(10, 1)]);
     source.close();
     let whole = std::fs::read(file(&source, 1)).unwrap();
-    // What a killed program leaves after its last record loses nothing.
+    // Zeros after the last record, as a killed process leaves them, are not data loss.
     std::fs::write(file(&source, 1), [&whole[..], &[0; 5000]].concat()).unwrap();
     let log = source.imported(&KEYS);
     assert_eq!(read(&log, 7), entries(1..=10, 1));
@@ -278,7 +279,7 @@ fn a_torn_tail_is_refused_until_it_is_accepted() {
 }
 
 #[test]
-fn files_in_a_second_directory_are_read() {
+fn files_in_the_spill_directory_are_read() {
     let mut source = Source::compressing(0);
     for first in (1..2000).step_by(100) {
         source.append(7, &entries(first..=first + 99, 1));
@@ -295,7 +296,7 @@ fn files_in_a_second_directory_are_read() {
 }
 
 #[test]
-fn damage_is_named_and_nothing_is_imported() {
+fn corruption_is_reported_and_nothing_is_imported() {
     let mut source = Source::compressing(0);
     for first in (1..4000).step_by(100) {
         source.append(7, &entries(first..=first + 99, 1));
@@ -305,15 +306,16 @@ fn damage_is_named_and_nothing_is_imported() {
     source.close();
     assert!(file(&source, 4).exists());
     let whole = std::fs::read(file(&source, 2)).unwrap();
-    // An entry, which is detected when it is read; and the start of a file, which is detected at once.
-    // Of an entry that begins here, the number.
+    // Corrupt an entry, which is detected when it is read, and a file header, which is detected at
+    // open. First find the index of an entry that begins here.
     let number = |at: usize| {
         let text: Vec<u8> = whole[at..].iter().copied().take_while(u8::is_ascii_digit).collect();
         String::from_utf8(text).unwrap().parse::<u64>().ok().filter(|_| whole[at - 1] == b';')
     };
     let (middle, index) = (whole.len() / 2..).find_map(|at| Some((at, number(at)?))).unwrap();
     let last = (1..whole.len()).rev().find(|at| number(*at).is_some()).unwrap();
-    // Entries are checksummed per batch. raft-engine cuts a file whose last batch is damaged, whichever file that is.
+    // Entries are checksummed per batch. raft-engine truncates any file whose last batch is
+    // corrupt.
     let entry = format!("group 7, entry {}: ", (index - 1) / 100 * 100 + 1);
     let cases = [(middle, &entry[..]), (last, "0000000000000002.raftlog: "), (3, "header mismatch")];
     for (at, word) in cases {
@@ -326,12 +328,12 @@ fn damage_is_named_and_nothing_is_imported() {
     }
     std::fs::remove_file(file(&source, 2)).unwrap();
     source.refused(&KEYS, 1, &["0000000000000001.raftlog and older ones", "next number is missing"]);
-    // The remaining part has no beginning.
+    // The remaining entries lack their beginning.
     source.refused(&[&KEYS[..], &["--accept-recovery"]].concat(), 2, &["group 7: its log begins at entry"]);
 }
 
 #[test]
-fn a_dry_run_lists_what_there_is_and_writes_nothing() {
+fn a_dry_run_lists_the_groups_and_writes_nothing() {
     let mut source = Source::new();
     source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));
     source.append(8, &entries(3..=4, 1));
@@ -366,9 +368,10 @@ fn a_dry_run_lists_what_there_is_and_writes_nothing() {
     assert!(!source.made().exists());
 }
 
-/// A new file system can be neither renamed over nor into: the log is made in it, and the directory stays what it was.
+/// An empty destination may be a mount point, so the log is created inside it and the directory
+/// itself is not replaced.
 #[test]
-fn a_place_that_is_there_and_empty_is_filled() {
+fn an_existing_empty_destination_is_filled_in_place() {
     let mut source = Source::new();
     source.group(7, &entries(1..=500, 3), &hard(3, 0, 500));
     source.close();
@@ -383,7 +386,7 @@ fn a_place_that_is_there_and_empty_is_filled() {
 }
 
 #[test]
-fn a_place_where_a_program_is_about_to_open_a_log_is_left_alone() {
+fn a_locked_destination_is_left_alone() {
     let mut source = Source::new();
     source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));
     source.close();
@@ -398,10 +401,10 @@ fn a_place_where_a_program_is_about_to_open_a_log_is_left_alone() {
     assert_eq!(read(&source.imported(&KEYS), 7), entries(1..=9, 1));
 }
 
-/// Root makes the new log for the user of the old one. (Another user makes it for itself.)
+/// When run as root, the new log gets the owner of the old one. Otherwise it belongs to the caller.
 #[test]
 #[cfg(unix)]
-fn the_new_log_belongs_to_whom_the_old_one_belongs_to() {
+fn the_new_log_has_the_owner_of_the_old_one() {
     use std::os::unix::fs::{MetadataExt as _, chown};
     let mut source = Source::new();
     source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));

@@ -1,4 +1,4 @@
-//! Shared by the tests of the import: a raft-engine log, and the tool.
+//! Helpers for the import tests: building a raft-engine log, and running the CLI.
 // Each test file uses a part of it, and none exports it.
 #![allow(dead_code, unreachable_pub)]
 
@@ -26,7 +26,7 @@ impl MessageExt for Entries {
 pub const KEYS: [&str; 6] =
     ["--hard-state-key", "hs", "--truncated-state-key", "meta", "--conf-state-key", "0x636f"];
 
-/// A raft-engine log, and a place for the results.
+/// A raft-engine log, and a directory for the imported log.
 pub struct Source {
     pub dir: tempfile::TempDir,
     /// Batches of more bytes than this are compressed; 0 for none.
@@ -34,8 +34,8 @@ pub struct Source {
     pub engine: Option<Engine>,
 }
 
-/// Held while a process is started, and while a log is closed: a child that has not executed the tool yet holds the
-/// lock.
+/// Held while a process is spawned and while a log is closed, because a forked child holds the
+/// log's file lock until it calls exec.
 pub static STARTING: Mutex<()> = Mutex::new(());
 
 impl Source {
@@ -66,7 +66,7 @@ impl Source {
             purge_threshold: ReadableSize::kb(128),
             ..Config::default()
         };
-        // A child of another test holds the lock until it has executed its program.
+        // A child of another test holds the lock until it calls exec.
         let begun = Instant::now();
         self.engine = Some(loop {
             match Engine::open(config.clone()) {
@@ -129,7 +129,7 @@ impl Source {
         RaftOptions::new().open(self.made()).unwrap()
     }
 
-    /// Expects a refusal with this status and these words, and no remains.
+    /// Expects a failure with this status and these fragments, and no leftover files.
     #[track_caller]
     pub fn refused(&self, more: &[&str], status: i32, words: &[&str]) {
         let before = contents(&self.old());

@@ -1,4 +1,5 @@
-//! `seawall import-raft-engine`. A program of its own: a process that another test starts would inherit raft-engine's lock.
+//! Tests of `seawall import-raft-engine`. They are a separate binary, because a process spawned by
+//! another test would inherit raft-engine's lock.
 #![cfg(feature = "import-raft-engine")]
 
 mod import_support;

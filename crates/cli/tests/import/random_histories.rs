@@ -1,4 +1,5 @@
-//! Whatever a program did with raft-engine within Raft's rules, the imported log has the same content.
+//! Property test: for any valid Raft history written to raft-engine, the imported log has the same
+//! content.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +10,20 @@ use raft::eraftpb::{ConfState, Entry};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// This many entries are cut off, as far as they are not committed, and this many appended, in a term this much
-    /// higher.
+    /// Truncates up to `cut` uncommitted entries, then appends `count` entries in a term that is
+    /// `rise` higher.
     Append {
         group: u64,
         cut: u64,
         entries: u64,
         rise: u64,
     },
-    /// This many more are committed, and written into the HardState.
+    /// Commits this many more entries, and writes the HardState.
     Commit {
         group: u64,
         entries: u64,
     },
-    /// This many committed ones are compacted.
+    /// Compacts this many committed entries.
     Compact {
         group: u64,
         entries: u64,
@@ -107,7 +108,7 @@ fn take(source: &mut Source, groups: &mut BTreeMap<u64, Model>, step: Step) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn what_is_imported_is_what_it_has(steps in proptest::collection::vec(step(), 1..40), compressed: bool) {
+    fn the_imported_log_equals_the_source(steps in proptest::collection::vec(step(), 1..40), compressed: bool) {
         let mut source = Source::compressing(if compressed { 1 << 10 } else { 0 });
         let mut groups = BTreeMap::new();
         take(&mut source, &mut groups, Step::Append { group: 1, cut: 0, entries: 1, rise: 1 });

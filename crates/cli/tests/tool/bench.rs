@@ -30,7 +30,7 @@ fn tree(dir: &Path) -> Tree {
 }
 
 /// A directory with a log in it, and with files named like the bench's own.
-fn furnished() -> (tempfile::TempDir, Tree) {
+fn populated_dir() -> (tempfile::TempDir, Tree) {
     let dir = tempfile::tempdir().unwrap();
     let wal = seawall::Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
     wal.append(b"a record").unwrap();
@@ -44,7 +44,7 @@ fn furnished() -> (tempfile::TempDir, Tree) {
     (dir, before)
 }
 
-/// Runs the bench in a shell that did this before; its process then becomes the bench's, with the same number.
+/// Runs `before` in a shell and then execs the bench, which keeps the shell's process id.
 fn bench(dir: &Path, before: &str) -> Output {
     let script = format!("{before}\nexec \"$0\" bench \"$1\" --seconds 0.4");
     Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_seawall")]).arg(dir).output().unwrap()
@@ -55,8 +55,8 @@ fn said(output: &Output) -> String {
 }
 
 #[test]
-fn nothing_is_left_when_it_went_well() {
-    let (dir, before) = furnished();
+fn nothing_is_left_after_success() {
+    let (dir, before) = populated_dir();
     let mut tool = Command::new(env!("CARGO_BIN_EXE_seawall"));
     let output = tool.arg("bench").arg(dir.path()).args(["--seconds", "0.4"]).output().unwrap();
     assert_eq!((output.status.code(), said(&output)), (Some(0), String::new()));
@@ -67,23 +67,24 @@ fn nothing_is_left_when_it_went_well() {
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
 fn nothing_is_left_when_a_file_cannot_be_written() {
-    let (dir, before) = furnished();
-    // The limit of a file's size, in blocks of 512 bytes; a write beyond it is an error when its signal is ignored.
+    let (dir, before) = populated_dir();
+    // The limit of a file's size, in blocks of 512 bytes; a write beyond it is an error when its
+    // signal is ignored.
     let output = bench(dir.path(), "trap '' XFSZ; ulimit -f 2048");
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     assert!(said(&output).contains("too large"), "{}", said(&output));
     assert_eq!(tree(dir.path()), before);
 }
 
-/// Some of its logs are open, with their threads at work, when the next one cannot be opened.
+/// Opening one of the logs fails while earlier ones are open and their threads are running.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
 fn nothing_is_left_when_a_log_cannot_be_opened() {
     let mut stages = BTreeSet::new();
-    // Three files are always open, one is the device; and a directory cannot be emptied without opening it and one in
-    // it.
+    // Three descriptors are always open and one is the device file; removing a directory needs two
+    // more.
     for files in (5..40).step_by(3) {
-        let (dir, before) = furnished();
+        let (dir, before) = populated_dir();
         let output = bench(dir.path(), &format!("ulimit -n {files}"));
         assert_eq!(tree(dir.path()), before, "{files} files: {output:?}");
         if output.status.success() {
@@ -96,15 +97,15 @@ fn nothing_is_left_when_a_log_cannot_be_opened() {
     assert!(stages.len() >= 3, "{stages:?}");
 }
 
-/// A directory with the bench's name that it did not make is not removed.
+/// An existing directory with the name of the bench's scratch directory is not removed.
 #[test]
-#[cfg_attr(windows, ignore = "needs a shell that becomes the tool")]
-fn a_directory_in_its_way_is_left_as_it_is() {
+#[cfg_attr(windows, ignore = "needs a shell with exec")]
+fn an_existing_scratch_directory_is_left_alone() {
     for made in [
         "mkdir \"$1/seawall-bench-$$\"; echo mine >\"$1/seawall-bench-$$/device\"",
         "echo mine >\"$1/seawall-bench-$$\"",
     ] {
-        let (dir, before) = furnished();
+        let (dir, before) = populated_dir();
         let output = bench(dir.path(), made);
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         assert!(said(&output).contains("cannot create"), "{}", said(&output));

@@ -1,11 +1,11 @@
-//! Every command that looks at a damaged log says so and ends with 1, whatever is damaged: also a command that could show what it
-//! was asked for without reading that.
+//! Every inspection command reports a corrupt log and exits with 1, even if it could have shown its
+//! output without reading the corrupt part.
 
 use crate::report::DAMAGE;
 use crate::tool_support::{raft_log, seawall, text};
 
 #[test]
-fn a_damaged_log_is_damaged_for_every_command() {
+fn every_command_reports_a_corrupt_log() {
     for damage in DAMAGE {
         let (dir, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let at = dir.path().to_str().unwrap().to_owned();
@@ -27,7 +27,7 @@ fn a_damaged_log_is_damaged_for_every_command() {
                 assert_eq!(output.status.code(), Some(1), "{}: {command:?}: {}", damage.what, text(&output));
             }
         }
-        // These two judge the records that they are asked for.
+        // These two check only the records that they are asked for.
         let status = if damage.hits_records { 1 } else { 0 };
         for command in [&["dump", &at][..], &["tail", &at, "--from", "0", "--count", "85"]] {
             let output = seawall(command);

@@ -1,4 +1,5 @@
-//! The `seawall` tool reports what is there and changes nothing; its exit status distinguishes whole from damaged.
+//! The inspection commands report a log's contents without changing it, and their exit status
+//! distinguishes an intact log from a corrupt one.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,9 +19,9 @@ fn log(dir: &Path) -> Wal {
     wal
 }
 
-/// Payloads that the tool's build cannot decode are shown as stored, with a note.
+/// Payloads that this build cannot decode are shown as stored, with a note.
 #[test]
-fn encoded_payloads_are_shown_as_what_they_are() {
+fn undecodable_payloads_are_shown_as_stored() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();
     let wal = Options::new().codec(seawall_test_support::codec::xor(1)).open(dir.path()).unwrap();
@@ -29,7 +30,7 @@ fn encoded_payloads_are_shown_as_what_they_are() {
     let shown = text(&seawall(&["dump", at]));
     assert!(shown.contains("11 bytes encoded by codec 300: xor!"), "{shown}");
     let record: serde_json::Value = serde_json::from_slice(&seawall(&["dump", at, "--json"]).stdout).unwrap();
-    // "xor!", the key, and each byte of the payload with its lowest bit turned.
+    // "xor!", the key, and each byte of the payload with its lowest bit flipped.
     assert_eq!((&record["encoded_by"], &record["payload"]), (&300.into(), &"786f72210169686565646f".into()));
     assert_eq!(seawall(&["verify", at]).status.code(), Some(0));
     assert_eq!(seawall(&["inspect", at]).status.code(), Some(0));
@@ -38,7 +39,7 @@ fn encoded_payloads_are_shown_as_what_they_are() {
 
 #[cfg(feature = "lz4")]
 #[test]
-fn the_tool_knows_lz4() {
+fn lz4_payloads_are_decoded() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();
     let wal = Options::new().codec(std::sync::Arc::new(seawall::Lz4)).open(dir.path()).unwrap();
@@ -50,7 +51,7 @@ fn the_tool_knows_lz4() {
 }
 
 #[test]
-fn a_whole_log_beside_its_writer() {
+fn an_intact_log_is_inspected_while_its_writer_runs() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let wal = log(dir.path());
@@ -71,7 +72,7 @@ fn a_whole_log_beside_its_writer() {
 }
 
 #[test]
-fn a_damaged_log_is_named_and_left_alone() {
+fn corruption_is_reported_and_the_log_is_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     log(dir.path()).close().unwrap();
@@ -93,7 +94,7 @@ fn a_damaged_log_is_named_and_left_alone() {
 }
 
 #[test]
-fn what_is_no_log_is_said_to_be_none() {
+fn a_directory_without_a_log_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     for args in
@@ -112,7 +113,7 @@ fn json(args: &[&str]) -> serde_json::Value {
 }
 
 #[test]
-fn groups_say_where_they_stand_and_what_they_pin() {
+fn groups_shows_state_and_pinned_segments() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let log = raft_log(dir.path());
@@ -125,7 +126,7 @@ fn groups_say_where_they_stand_and_what_they_pin() {
         assert_eq!(seven[key], value, "{key}");
     }
     assert_eq!(seven["snapshot"]["index"], 25);
-    // The tool counts records from outside; the open log counts its positions.
+    // The CLI counts records on disk; the open log counts from its index.
     for group in &space.groups {
         let of = found["groups"].as_array().unwrap().iter().find(|g| g["group"] == group.group).unwrap();
         assert_eq!(of["live_bytes"], group.live_bytes);
@@ -153,7 +154,7 @@ fn groups_say_where_they_stand_and_what_they_pin() {
 }
 
 #[test]
-fn groups_of_a_log_that_has_none_or_is_damaged() {
+fn groups_on_a_plain_or_corrupt_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     assert_eq!(seawall(&["groups", &at]).status.code(), Some(2));
@@ -173,9 +174,9 @@ fn groups_of_a_log_that_has_none_or_is_damaged() {
     assert!(text(&output).contains("holds no groups"), "{}", text(&output));
 }
 
-/// Groups of a program without Raft are shown with what can be known of them.
+/// Groups that do not use Raft are shown with their generic state.
 #[test]
-fn groups_of_another_protocol_are_shown_as_what_they_are() {
+fn groups_of_another_protocol_show_their_generic_state() {
     use seawall::groups::{Field, GroupLog, Position};
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();
@@ -206,8 +207,8 @@ fn groups_of_another_protocol_are_shown_as_what_they_are() {
     assert_eq!(seawall(&["verify", at]).status.code(), Some(0));
 }
 
-/// Damages the header of the oldest segment's fifth block and of the newest one's third, so that both blocks are
-/// lost. Returns the file names.
+/// Corrupts the headers of the oldest segment's fifth block and the newest segment's third, so that
+/// both blocks are lost. Returns the file names.
 fn damage_two_blocks(dir: &Path) -> [String; 2] {
     let log = seawall::LogView::open(dir).unwrap();
     assert!(log.segments().len() > 1);
@@ -224,7 +225,7 @@ fn damage_two_blocks(dir: &Path) -> [String; 2] {
 }
 
 #[test]
-fn a_dump_goes_on_behind_the_damage() {
+fn a_dump_continues_after_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path()).close().unwrap();
@@ -259,13 +260,13 @@ fn a_dump_goes_on_behind_the_damage() {
     let expected: Vec<_> = whole.iter().filter(|r| !lost(r)).cloned().collect();
     assert!(expected.len() < whole.len() && expected.len() > whole.len() - 10);
     assert_eq!(records, expected);
-    assert!(text(&seawall(&["dump", &at])).contains("damage: "));
+    assert!(text(&seawall(&["dump", &at])).contains("corrupt: "));
 }
 
-/// The log cannot be looked at again, to find out more about what was released.
+/// Segments are released during the dump, and the log cannot be reopened to learn more about them.
 #[cfg(unix)]
 #[test]
-fn a_dump_leaves_out_what_was_released_meanwhile_and_goes_on() {
+fn a_dump_skips_segments_released_meanwhile() {
     use std::io::{BufRead as _, Read as _};
     let dir = tempfile::tempdir().unwrap();
     let [from, to] = ["log", "moved"].map(|name| dir.path().join(name));
@@ -279,7 +280,7 @@ fn a_dump_leaves_out_what_was_released_meanwhile_and_goes_on() {
     let mut shown = std::io::BufReader::new(dump.stdout.take().unwrap());
     let mut lines = String::new();
     shown.read_line(&mut lines).unwrap();
-    // It waits for somebody to read on, while its segments are released and used again.
+    // The dump blocks on its output pipe while its segments are released and recycled.
     while wal.stats().segments_recycled < 5 {
         lsns.push(wal.append([8; 9000]).unwrap());
         wal.release(lsns[lsns.len() - 2]).unwrap();
@@ -293,7 +294,7 @@ fn a_dump_leaves_out_what_was_released_meanwhile_and_goes_on() {
 }
 
 #[test]
-fn a_tail_shows_what_a_running_writer_adds() {
+fn tail_follows_a_running_writer() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
@@ -307,7 +308,7 @@ fn a_tail_shows_what_a_running_writer_adds() {
         .unwrap();
     let write = |n: u32| {
         let payload = format!("{n:03}").repeat(if n.is_multiple_of(2) { 800 } else { 10 });
-        // Some join a block that the tail has seen.
+        // Some records are added to a block that the tail has already seen.
         if n % 20 < 10 {
             return wal.append(payload).unwrap();
         }
@@ -343,7 +344,7 @@ fn a_tail_shows_what_a_running_writer_adds() {
 }
 
 #[test]
-fn maps_and_reports_show_what_is_there() {
+fn maps_and_reports_show_intact_and_corrupt_logs() {
     let dir = tempfile::tempdir().unwrap();
     let out = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
@@ -363,7 +364,7 @@ fn maps_and_reports_show_what_is_there() {
     assert!(picture.contains(live) && picture.contains(dead) && !picture.contains(damaged), "{picture}");
     assert!(picture.contains(">group 7<") && picture.contains(">segment 2<"));
     let page = std::fs::read_to_string(&html).unwrap();
-    assert!(page.contains("The log is whole") && page.contains("<p>Nothing.</p>") && page.contains(live));
+    assert!(page.contains("The log is intact") && page.contains("<p>Nothing.</p>") && page.contains(live));
     assert_eq!(json(&["map", &at, "--svg", &svg, "--json"])["damaged"], false);
 
     log.close().unwrap();
@@ -382,14 +383,15 @@ fn maps_and_reports_show_what_is_there() {
     assert_eq!(contents(dir.path()), before);
 }
 
-/// Without a file to write to, a map is drawn for the terminal, and a report goes to a file whose name is told.
+/// Without file arguments, the map is drawn on the terminal, and the report goes to a default file
+/// whose name is printed.
 #[test]
 fn maps_and_reports_need_no_file_names() {
     let (dir, here) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path()).close().unwrap();
     let map = text(&seawall(&["map", &at]));
-    assert!(map.contains('█') && map.contains("% live") && !map.contains("damaged: "), "{map}");
+    assert!(map.contains('█') && map.contains("% live") && !map.contains("corrupt: "), "{map}");
     assert!(map.lines().all(|line| line.chars().count() <= 80), "{map}");
     let found = json(&["map", &at, "--json"]);
     let inspected = json(&["inspect", &at, "--json"]);
@@ -410,13 +412,13 @@ fn maps_and_reports_need_no_file_names() {
     let output = seawall(&["map", &at]);
     let map = text(&output);
     assert_eq!(output.status.code(), Some(1), "{map}");
-    assert!(map.lines().any(|l| l.contains('X') && l.ends_with("damaged")), "{map}");
+    assert!(map.lines().any(|l| l.contains('X') && l.ends_with("corrupt")), "{map}");
     assert!(names.iter().all(|name| map.contains(name)), "{map}");
 }
 
-/// A pipe gets no colours unless it is asked to take them, and `NO_COLOR` wins over a terminal.
+/// A pipe gets colours only on request, and `NO_COLOR` overrides a terminal.
 #[test]
-fn colours_are_for_those_who_want_them() {
+fn colours_follow_the_terminal_and_the_environment() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path()).close().unwrap();
@@ -452,13 +454,14 @@ fn shells_complete_the_commands_and_the_manual_has_a_page_for_each() {
     assert!(repair.contains("rebuild\\-footers"), "{repair}");
 }
 
-/// A log with one batch that nothing proves durable, and that is damaged: an open cuts it.
+/// A log whose last batch is corrupt and not known to have been durable, so that an open truncates
+/// it.
 #[test]
-fn a_log_that_opens_and_is_cut_has_a_status_of_its_own() {
+fn a_torn_tail_has_its_own_exit_status() {
     let (dir, copy, out) =
         (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = copy.path().to_str().unwrap().to_owned();
-    // No thread makes a segment while the files are copied.
+    // No background thread may preallocate a segment while the files are copied.
     let options = || {
         Options::new().segment_size(64 << 10).threads(false).idle_marker(std::time::Duration::from_secs(3600))
     };
@@ -494,10 +497,10 @@ fn a_log_that_opens_and_is_cut_has_a_status_of_its_own() {
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
 }
 
-/// One bit in a snapshot's file, and damage in two segments: `verify` lists all three and counts the rest; `groups` and
-/// `inspect` print what can be read.
+/// One flipped bit in a snapshot file, and corruption in two segments: `verify` lists all three and
+/// counts the rest; `groups` and `inspect` print the readable part.
 #[test]
-fn all_damage_is_listed_and_the_rest_is_shown() {
+fn all_corruption_is_listed_and_the_rest_is_shown() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path()).close().unwrap();
@@ -542,7 +545,7 @@ fn all_damage_is_listed_and_the_rest_is_shown() {
         assert_eq!(output.status.code(), Some(1), "{args:?}: {}", text(&output));
         let shown = text(&output);
         assert!(
-            names.iter().all(|name| shown.contains(name.as_str())) && shown.contains("damaged: "),
+            names.iter().all(|name| shown.contains(name.as_str())) && shown.contains("corrupt: "),
             "{shown}"
         );
     }
@@ -553,7 +556,7 @@ fn all_damage_is_listed_and_the_rest_is_shown() {
     assert_eq!((groups, found["damage"].as_array().unwrap().len()), (vec![7, 8], 3));
     assert_eq!(contents(dir.path()), before);
 
-    // Also where the chain is broken, and where only the segments identify the log.
+    // The same with a broken segment chain, and with only the segments to identify the log.
     for gone in [names[0].as_str(), "superblock"] {
         std::fs::remove_file(dir.path().join(gone)).unwrap();
         for args in [vec!["verify", &at], vec!["groups", &at], vec!["inspect", &at], vec!["dump", &at]] {
@@ -564,7 +567,8 @@ fn all_damage_is_listed_and_the_rest_is_shown() {
     }
 }
 
-/// Only its owner knows what is dead in a log, unless it is Raft's; nothing is called dead that may be needed.
+/// In a log without groups only the application knows which records are dead, so none is shown as
+/// dead.
 #[test]
 fn a_log_of_plain_records_is_drawn_and_counted_as_live() {
     let dir = tempfile::tempdir().unwrap();
@@ -590,9 +594,9 @@ fn a_log_of_plain_records_is_drawn_and_counted_as_live() {
     assert!(drawn["segments"].as_array().unwrap().iter().all(|s| s["live_bytes"].is_null()), "{drawn}");
 }
 
-/// It measures beside a log, and leaves nothing behind.
+/// The bench runs next to an existing log, and leaves no files.
 #[test]
-fn bench_says_what_it_measured_and_touches_no_log() {
+fn bench_prints_its_results_and_touches_no_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     log(dir.path()).close().unwrap();
@@ -621,9 +625,9 @@ fn bench_says_what_it_measured_and_touches_no_log() {
     }
 }
 
-/// A writer reuses released files while they are read: that is not damage.
+/// A writer recycles released files while they are read, which must not be reported as corruption.
 #[test]
-fn a_picture_beside_a_writer_that_recycles_is_whole() {
+fn recycling_by_a_writer_is_not_drawn_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let (svg, html) = (format!("{at}/log.svg"), format!("{at}/log.html"));
@@ -654,9 +658,9 @@ fn a_picture_beside_a_writer_that_recycles_is_whole() {
     });
 }
 
-/// A command is shown as the program wrote it, without what Raft keeps beside it.
+/// An entry's data is shown as the application wrote it, without its Raft context.
 #[test]
-fn records_of_raft_groups_say_what_they_mean() {
+fn records_of_raft_groups_are_described() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     log.create_group(7, ConfState::from((vec![1, 2], vec![]))).unwrap();

@@ -1,7 +1,7 @@
-//! What `--json` prints has the schema in `crates/cli/schema`, so that a change is seen in review and never breaks a script by
-//! accident.
+//! The output of `--json` matches the schemas in `crates/cli/schema`, so that a change shows up in
+//! review and never breaks a script by accident.
 //!
-//! The schema of a command is that of its documents for logs of all kinds. To renew them:
+//! A command's schema is inferred from its output for logs of all kinds. To regenerate the schemas:
 //! `SEAWALL_SCHEMA=write cargo test -p seawall-cli --test tool json::`.
 
 use std::path::Path;
@@ -19,7 +19,7 @@ use seawall_test_support::golden;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Directories with logs, each left in another state.
+/// Logs in different states.
 struct Logs {
     whole: TempDir,
     damaged: TempDir,
@@ -55,7 +55,7 @@ impl Logs {
         raft_log(missing.path()).close().unwrap();
         std::fs::remove_file(&segments(missing.path())[1]).unwrap();
 
-        // Nothing proves the second block durable.
+        // There is no evidence that the second block was durable.
         let running = TempDir::new().unwrap();
         let options = Options::new().idle_marker(Duration::from_secs(3600));
         let wal = options.open(running.path()).unwrap();
@@ -74,7 +74,7 @@ impl Logs {
         let mut batch = log.batch();
         let place = Position { index: 1, term: 0 };
         batch.set(3, Field::ALL[4], place, b"cursor").unwrap();
-        // One as openraft's log store leaves it.
+        // A group as openraft's log store writes it.
         let codec = State::new().with(Field::ALL[9], Position::default(), b"openraft/messagepack");
         batch.create_group(4, None, codec).unwrap();
         log.commit(batch).unwrap();
@@ -92,7 +92,7 @@ impl Logs {
     }
 }
 
-/// The documents that the tool prints, one or more.
+/// The JSON documents that the CLI prints.
 fn documents(args: &[&str]) -> Vec<Value> {
     let output = seawall(&[args, &["--json"]].concat());
     let read = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
@@ -101,7 +101,8 @@ fn documents(args: &[&str]) -> Vec<Value> {
     documents
 }
 
-/// What damage can have, whatever was damaged: no evidence, or evidence from any source; and the number of a missing segment.
+/// The optional fields of a corruption report: no evidence or evidence from any source, and the
+/// number of a missing segment.
 fn of_damage() -> Vec<(&'static str, Value)> {
     let sources = [
         WitnessSource::Block(Lsn::new(8)),
@@ -114,8 +115,8 @@ fn of_damage() -> Vec<(&'static str, Value)> {
     sources.into_iter().map(witness).chain(none).collect()
 }
 
-/// Compares the schema with the committed one. `also` has what can be in other documents than these, by place; what is in the
-/// `unseen` places is left open.
+/// Compares the inferred schema with the committed one. `also` adds values, by path, that these
+/// documents do not contain; the paths in `unseen` stay unconstrained.
 fn check(
     command: &str,
     documents: impl IntoIterator<Item = Value>,
@@ -139,7 +140,7 @@ fn check(
 }
 
 #[test]
-fn looking_at_a_log() {
+fn inspecting_a_log() {
     let logs = Logs::new();
     let out = TempDir::new().unwrap();
     let (svg, html) = (format!("{}/map.svg", at(&out)), format!("{}/log.html", at(&out)));
@@ -172,7 +173,7 @@ fn looking_at_a_log() {
     check("inspect --group", one_group, of_raft_groups(), &[]);
 }
 
-/// What a Raft group can have that those here do not.
+/// The optional fields of a Raft group that these logs do not have.
 fn of_raft_groups() -> Vec<(&'static str, Value)> {
     let place = json!({ "index": 7, "term": 2 });
     let recovery = json!({
@@ -219,7 +220,7 @@ fn repairing_a_log() {
     found.extend(repair(&logs.groups, &["--drop-groups"]));
     let problem = found.iter().find_map(|document| document["problems"].get(0)).unwrap().clone();
     let also = [
-        // A group that is not Raft's has another end.
+        // A group that is not a Raft group reports `end` instead of `last`.
         (".dropped[]", json!({ "group": 3, "entries": [], "first": 1, "end": 4 })),
         (".dropped[].snapshot", json!({ "index": 25, "term": 2, "reason": "the file is missing" })),
         (".footers", json!(["a.seg"])),
@@ -236,12 +237,12 @@ fn repairing_a_log() {
 }
 
 #[test]
-fn giving_up_a_lost_standby() {
+fn detaching_a_lost_standby() {
     let dirs = TempDir::new().unwrap();
     let [log, standby, copy] = ["log", "standby", "copy"].map(|name| dirs.path().join(name));
     let wal = seawall::Options::new().standby(&standby).open(&log).unwrap();
     wal.append(b"a record").unwrap();
-    // As a crash leaves it: its standby may hold something.
+    // The state after a crash, in which the standby may hold data.
     copy_log(&log, &copy);
     drop(wal);
     let repair = |dir: &Path, args: &[&str]| {
@@ -311,7 +312,7 @@ fn an_archive() {
     let restore = ["archive", "restore", at(&archive), &two];
     let found = [documents(&[&restore[..], &["--dry-run"]].concat()), documents(&restore)];
     check("archive restore", found.into_iter().flatten(), [], &[]);
-    // A log need not belong to anybody.
+    // A log need not have an owner.
     let status = documents(&["archive", "status", at(&archive)]);
     check("archive status", status, [(".owner", json!(3))], &[]);
     let mut found = documents(&["archive", "verify", at(&archive)]);

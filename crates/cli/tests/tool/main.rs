@@ -1,4 +1,4 @@
-//! The tool, run as its users run it. Each file says what it shows.
+//! End-to-end tests that run the `seawall` binary.
 
 #[cfg(feature = "raft-protobuf")]
 mod schema_support;

@@ -1,4 +1,4 @@
-//! The tool knows the logs of openraft groups: what it shows, verifies and gives up.
+//! Inspection, verification and repair of logs with openraft groups.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -14,7 +14,8 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// A log that `seawall-openraft` wrote: groups 1 and 2 with values in MessagePack, and group 3 with JSON.
+/// A log that `seawall-openraft` wrote: groups 1 and 2 with values in MessagePack, and group 3 with
+/// JSON.
 fn log() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../openraft/tests/golden/v1-openraft-closed");
@@ -22,7 +23,7 @@ fn log() -> TempDir {
     dir
 }
 
-/// The last value: an entry that was relocated has two records.
+/// The last JSON value printed, because a relocated entry has two records.
 fn json(args: &[&str]) -> serde_json::Value {
     let output = seawall(args);
     assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output));
@@ -30,7 +31,7 @@ fn json(args: &[&str]) -> serde_json::Value {
 }
 
 #[test]
-fn groups_and_entries_are_shown_as_what_they_are() {
+fn openraft_groups_and_entries_are_decoded() {
     let dir = log();
     let at = dir.path().to_str().unwrap();
     let lines = text(&seawall(&["groups", at]));
@@ -59,9 +60,9 @@ fn groups_and_entries_are_shown_as_what_they_are() {
     assert!(text(&recover).contains("another protocol"), "{}", text(&recover));
 }
 
-/// One entry is damaged: its group is named and can be given up, and the others stay.
+/// With one corrupt entry, only its group is reported and dropped.
 #[test]
-fn only_the_group_that_is_hit_is_given_up() {
+fn only_the_affected_group_is_dropped() {
     let dir = log();
     let at = dir.path().to_str().unwrap();
     let (name, mut bytes, place) = files_in(dir.path())
@@ -81,7 +82,7 @@ fn only_the_group_that_is_hit_is_given_up() {
     let dropped = text(&seawall(&["repair", at, "--drop-groups", "--yes"]));
     assert!(dropped.contains("group 1 is dropped") && dropped.contains("2 groups stay"), "{dropped}");
     assert!(dropped.contains("must not vote or rejoin"), "{dropped}");
-    // The damage stays until a purge frees its segment, so the status is 1.
+    // The corruption remains until a purge frees its segment, so the status is 1.
     let left: serde_json::Value = serde_json::from_slice(&seawall(&["groups", at, "--json"]).stdout).unwrap();
     let ids: Vec<u64> =
         left["groups"].as_array().unwrap().iter().map(|g| g["group"].as_u64().unwrap()).collect();

@@ -1,4 +1,4 @@
-//! What the tool prints arrives, or the exit status says that it did not: for every command, wherever its output goes.
+//! For every command, a failure to write the output is reflected in the exit status.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use crate::tool_support::{raft_log, seawall, text};
 use seawall_test_support::golden;
 
-/// Every command with something to print. LOG is a log, OLD one of before the first release, ARCHIVE an archive, and PLACE a directory to write to.
+/// Every command that prints something. LOG is a log, OLD a log in the legacy format, ARCHIVE an
+/// archive, and PLACE a directory to write to.
 const COMMANDS: &[&str] = &[
     "verify LOG",
     "inspect LOG",
@@ -36,16 +37,16 @@ const COMMANDS: &[&str] = &[
     "--version",
 ];
 
-/// Those that also print documents: all that look at something.
+/// Whether the command supports `--json`.
 fn has_json(command: &str) -> bool {
     ["LOG", "OLD", "ARCHIVE", "PLACE"].iter().any(|place| command.contains(place))
 }
 
-/// Its own test program has `tests/import`.
+/// `import-raft-engine` is covered by the separate binary `tests/import`.
 const ELSEWHERE: &[&str] = &["import-raft-engine", "help"];
 
 #[test]
-fn every_command_is_here() {
+fn every_command_is_covered() {
     let help = text(&seawall(&["--help"]));
     let list = help.split_once("Commands:\n").unwrap().1.split_once("\n\n").unwrap().0;
     // A name is followed by at least two spaces, and longer texts continue in other lines.
@@ -61,7 +62,7 @@ fn every_command_is_here() {
     }
 }
 
-/// Runs each command, with and without `--json`, and with its output going there.
+/// Runs each command, with and without `--json`, with its output redirected to `out`.
 fn each(out: impl Fn() -> Stdio, check: impl Fn(&str, &Output)) {
     let (log, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (old, archive) = (golden::copy_of("v0-raft-closed"), crate::restore::archive());
@@ -87,18 +88,18 @@ fn each(out: impl Fn() -> Stdio, check: impl Fn(&str, &Output)) {
     }
 }
 
-/// A pipe that nobody reads.
+/// A pipe whose read end is closed.
 fn nobody() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     writer.into()
 }
 
-/// As a shell reports a program that SIGPIPE ended.
+/// The status is the one that a shell reports for SIGPIPE.
 const READER_GONE: Option<i32> = Some(141);
 
 #[test]
-fn a_reader_that_has_gone_ends_every_command_quietly() {
+fn a_closed_pipe_ends_every_command_quietly() {
     each(nobody, |command, output| {
         assert_eq!((output.status.code(), text(output)), (READER_GONE, String::new()), "{command}");
     });
@@ -118,9 +119,9 @@ fn a_full_disk_is_an_error_of_every_command() {
     });
 }
 
-/// The status says what happened even where no message can.
+/// The exit status is correct even if the error message cannot be written.
 #[test]
-fn an_error_that_nobody_reads_keeps_its_status() {
+fn an_unwritable_error_keeps_its_status() {
     for (args, status) in [(&["verify", "/nowhere/at/all"][..], 2), (&["fly"], 2)] {
         let output =
             Command::new(env!("CARGO_BIN_EXE_seawall")).args(args).stderr(nobody()).output().unwrap();
@@ -128,7 +129,7 @@ fn an_error_that_nobody_reads_keeps_its_status() {
     }
 }
 
-/// Ends the process if it runs for too long.
+/// Waits for the process, and kills it if it runs for too long.
 fn ends(mut tool: Child) -> Output {
     let start = Instant::now();
     while tool.try_wait().unwrap().is_none() {
@@ -140,9 +141,9 @@ fn ends(mut tool: Child) -> Output {
     tool.wait_with_output().unwrap()
 }
 
-/// `tail` notices it also while the log rests.
+/// `tail` detects a closed pipe even while the log is idle.
 #[test]
-#[cfg_attr(windows, ignore = "Windows says it only to those who write")]
+#[cfg_attr(windows, ignore = "Windows reports a closed pipe only on a write")]
 fn a_tail_without_a_reader_ends_although_nothing_is_written() {
     let dir = tempfile::tempdir().unwrap();
     raft_log(dir.path()).close().unwrap();
@@ -151,7 +152,7 @@ fn a_tail_without_a_reader_ends_although_nothing_is_written() {
     assert_eq!(ends(tail).status.code(), READER_GONE);
 }
 
-/// A file that does not fit is an error, and no half of it is left.
+/// A file that cannot be written completely is an error, and no partial file remains.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
 fn files_are_written_whole_or_not_at_all() {
@@ -159,7 +160,7 @@ fn files_are_written_whole_or_not_at_all() {
     raft_log(log.path()).close().unwrap();
     for option in [["report", "--html"], ["map", "--svg"]] {
         let file = place.path().join("picture");
-        // No file may have more than a block; the signal for that is ignored.
+        // Limit files to one block, and ignore SIGXFSZ.
         let script = "trap '' XFSZ; ulimit -f 1; exec \"$@\"";
         let mut tool = Command::new("sh");
         tool.args(["-c", script, "sh", env!("CARGO_BIN_EXE_seawall"), option[0]]).arg(log.path());

@@ -1,4 +1,5 @@
-//! A command that the tool prints does what it says when it is pasted into a shell, whatever the directory is called.
+//! Commands that the CLI prints can be pasted into a shell, whatever characters the directory's
+//! name contains.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -19,7 +20,7 @@ const NAMES: [&[u8]; 8] = [
     b"$(touch oops); touch oops & *",
 ];
 
-/// A directory above a damaged log with this name.
+/// A temporary directory that contains a corrupt log with the given name.
 struct Above {
     dir: tempfile::TempDir,
     name: OsString,
@@ -37,7 +38,7 @@ impl Above {
         self.dir.path().join(&self.name)
     }
 
-    /// Runs the tool here, with these arguments and the name of the log.
+    /// Runs the CLI in this directory, with these arguments and the name of the log.
     fn seawall(&self, args: &[&str]) -> Output {
         let mut tool = Command::new(env!("CARGO_BIN_EXE_seawall"));
         tool.current_dir(self.dir.path()).args(args).arg("--").arg(&self.name).output().unwrap()
@@ -57,7 +58,8 @@ impl Above {
     }
 }
 
-/// The last command in a text that repairs, reports or converts: on a line of its own, or in backticks.
+/// The last command in a text that repairs, reports or converts: on a line of its own, or in
+/// backticks.
 fn last_command(text: &str) -> &str {
     let at = text
         .rfind("seawall re")
@@ -68,14 +70,14 @@ fn last_command(text: &str) -> &str {
 }
 
 #[test]
-fn what_a_repair_says_restores_the_files() {
+fn the_printed_undo_command_restores_the_files() {
     for name in NAMES {
         let above = Above::new(name, |log| damage_an_entry(log, 1));
         let before = contents(&above.log());
         let done = above.seawall(&["repair", "--drop-groups", "--yes", "--undo-dir=-copies"]);
         assert_eq!(done.status.code(), Some(0), "{}", text(&done));
         let said = text(&done);
-        let said = said.split_once("the damage stays").unwrap().0;
+        let said = said.split_once("the corruption remains").unwrap().0;
         let undone = above.paste(last_command(said));
         assert_eq!(undone.status.code(), Some(0), "{said}\n{}", text(&undone));
         let mut after = contents(&above.log());
@@ -84,9 +86,9 @@ fn what_a_repair_says_restores_the_files() {
     }
 }
 
-/// The message of the library's own error.
+/// The command comes from the library's own error message.
 #[test]
-fn what_an_error_says_shows_what_can_be_kept() {
+fn the_repair_command_in_an_error_works() {
     for name in NAMES {
         let above =
             Above::new(name, |log| edit(segments(log).last().unwrap(), |bytes| bytes[8192 + 60] ^= 4));
@@ -100,7 +102,7 @@ fn what_an_error_says_shows_what_can_be_kept() {
 }
 
 #[test]
-fn what_an_error_says_converts_an_old_log() {
+fn the_upgrade_command_in_an_error_works() {
     for name in NAMES {
         let above = Above::new(name, |log| {
             std::fs::remove_dir_all(log).unwrap();
@@ -114,7 +116,7 @@ fn what_an_error_says_converts_an_old_log() {
 }
 
 #[test]
-fn what_the_page_says_can_be_done() {
+fn the_commands_in_the_report_work() {
     for name in NAMES {
         let above = Above::new(name, |log| damage_an_entry(log, 1));
         above.seawall(&["report"]);

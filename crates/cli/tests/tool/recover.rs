@@ -1,5 +1,5 @@
-//! `seawall recover` compares the survivors of a group, shows what it would do, does it on the most advanced one only, and can be
-//! undone; the trace stays visible.
+//! `seawall recover` compares the survivors of a group, shows its plan, modifies only the most
+//! advanced replica, and can be undone. The recovery stays visible afterwards.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -23,7 +23,8 @@ fn json(args: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// The directory of a node with groups of these members; each has entries up to `last` of this term.
+/// The directory of a node with groups of these members; each has entries up to `last` of this
+/// term.
 fn node(id: u64, groups: &[(u64, &[u64])], last: u64, term: u64) -> TempDir {
     let dir = TempDir::new().unwrap();
     let log = RaftOptions::new().node_id(id).open(dir.path()).unwrap();
@@ -62,11 +63,11 @@ fn state(dir: &Path, group: u64) -> Recovered {
 const FIVE: &[u64] = &[1, 2, 3, 4, 5];
 
 #[test]
-fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_put_back() {
+fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_undone() {
     let (one, three) = (node(1, &[(7, FIVE)], 9, 2), node(3, &[(7, FIVE)], 8, 3));
     let (a, b) = (at(&one), at(&three));
     let before = (state(one.path(), 7), state(three.path(), 7));
-    // Only a comparison.
+    // Without --voters: only a comparison.
     let output = seawall(&["recover", &a, &b, "--group", "7"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     for word in
@@ -74,7 +75,7 @@ fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_put_back() {
     {
         assert!(text(&output).contains(word), "{word}: {}", text(&output));
     }
-    // A plan.
+    // Without --yes: only a plan.
     let plan = ["recover", &a, &b, "--group", "7", "--voters", "1,3"];
     for more in [&[][..], &["--dry-run"]] {
         let output = seawall(&[&plan[..], more].concat());
@@ -91,7 +92,7 @@ fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_put_back() {
         assert!(!text(&output).contains("warning"), "{}", text(&output));
     }
     assert_eq!((state(one.path(), 7), state(three.path(), 7)), before);
-    // The act, on the most advanced one only.
+    // With --yes: only the most advanced replica is modified.
     let document = json(&[&plan[..], &["--yes"]].concat());
     assert_eq!(document["done"], true);
     assert_eq!(document["written"].as_array().unwrap().len(), 1);
@@ -102,7 +103,7 @@ fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_put_back() {
     let recovered = state(three.path(), 7);
     assert_eq!(recovered.conf_state.voters, [1, 3]);
     assert_eq!((recovered.last_index, recovered.commit), (11, 11));
-    // It is visible.
+    // The recovery is visible in `groups` and `dump`.
     let groups = seawall(&["groups", &b]);
     assert!(text(&groups).contains("were forced to [1, 3] at entry 11"), "{}", text(&groups));
     assert_eq!(json(&["groups", &b])["groups"][0]["recovery"]["voters"], serde_json::json!([1, 3]));
@@ -111,7 +112,7 @@ fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_put_back() {
     let said: String = b"recovery from a lost quorum".iter().map(|b| format!("{b:02x}")).collect();
     assert!(text(&dump).contains(&said));
     assert_eq!(seawall(&["verify", &b]).status.code(), Some(0));
-    // And back.
+    // Undo it.
     let undo = document["written"][0]["undo_dir"].as_str().unwrap();
     let output = seawall(&["repair", &b, "--undo", "--yes", "--undo-dir", undo]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
@@ -129,7 +130,7 @@ fn each_group_is_recovered_if_it_lost_a_majority_and_left_if_not() {
     assert_eq!(left, [true, false, true]);
     assert_eq!(state(one.path(), 1).conf_state.voters, [1, 2, 3]);
     assert_eq!(state(one.path(), 2).conf_state.voters, [1]);
-    // Once more there is nothing to do.
+    // A second run has nothing to do.
     let again = seawall(&[&args[..], &["--yes"]].concat());
     assert_eq!(again.status.code(), Some(0), "{}", text(&again));
     assert!(text(&again).contains("there is nothing to recover"), "{}", text(&again));
@@ -149,9 +150,10 @@ fn begin_removal(dir: &Path, group: u64, member: u8) {
     log.close().unwrap();
 }
 
-/// Whether the others went on without node 1 is known only to whoever names the group.
+/// Only the operator can know whether the others continued without node 1, so its group must be
+/// named explicitly.
 #[test]
-fn a_group_that_was_removing_a_member_is_recovered_but_not_in_passing_if_it_is_this_one() {
+fn all_groups_skips_a_group_that_was_removing_this_node() {
     let one = node(1, &[(1, &[1, 2]), (2, &[1, 2, 3])], 6, 2);
     begin_removal(one.path(), 1, 2);
     begin_removal(one.path(), 2, 1);
@@ -169,9 +171,10 @@ fn a_group_that_was_removing_a_member_is_recovered_but_not_in_passing_if_it_is_t
     }
 }
 
-/// It counts until its removal is committed, though the end of the log does not have it any more.
+/// A voter counts until its removal is committed, although the configuration at the end of the log
+/// no longer has it.
 #[test]
-fn a_member_that_was_being_removed_is_looked_for_and_counts() {
+fn a_voter_with_an_uncommitted_removal_still_counts() {
     let groups: &[(u64, &[u64])] = &[(1, &[1, 2]), (2, &[1, 2, 3])];
     let (one, two) = (node(1, groups, 6, 2), node(2, groups, 6, 2));
     groups.iter().for_each(|(group, _)| begin_removal(one.path(), *group, 2));
@@ -192,7 +195,8 @@ fn a_member_that_was_being_removed_is_looked_for_and_counts() {
             assert!(warnings(&compared, group).is_empty(), "{compared:#}");
         }
     }
-    // Both nodes of the first group are there; the second one loses its majority when it gets to the removal.
+    // Both nodes of the first group are present; the second group loses its majority once it
+    // applies the removal.
     let document = json(&["recover", &a, "--voters", "1,2", "--all-groups"]);
     assert!(document["groups"][0]["left"].as_str().unwrap().contains("are a majority of its voters [1, 2]"));
     assert_eq!(document["groups"][1]["recovery"]["voters"], serde_json::json!([1]));
@@ -200,11 +204,11 @@ fn a_member_that_was_being_removed_is_looked_for_and_counts() {
 }
 
 #[test]
-fn it_warns_of_what_may_be_lost() {
+fn possible_data_loss_is_warned_about() {
     let (one, two) = (node(1, &[(7, FIVE)], 6, 1), node(2, &[(7, FIVE)], 9, 1));
     let (a, b) = (at(&one), at(&two));
     let said = |args: &[&str]| text(&seawall(&[&["recover"], args].concat()));
-    // Nobody looked at node 2.
+    // Node 2's directory was not given.
     let output = said(&[&a, "--group", "7", "--voters", "1,2"]);
     assert!(output.contains("the directories of nodes [2] were not compared"), "{output}");
     // Its directory is more advanced, and it is left out.
@@ -216,7 +220,7 @@ fn it_warns_of_what_may_be_lost() {
 }
 
 #[test]
-fn what_must_not_be_recovered_is_refused_and_nothing_is_changed() {
+fn invalid_recoveries_are_refused_and_change_nothing() {
     let one = node(1, &[(7, FIVE)], 6, 2);
     let a = at(&one);
     let before = state(one.path(), 7);
@@ -240,9 +244,9 @@ fn what_must_not_be_recovered_is_refused_and_nothing_is_changed() {
     assert!(!one.path().join("repair-1").exists());
 }
 
-/// Whoever takes the error for a refusal would start the old nodes again.
+/// An operator who mistook the error for a refusal would restart the old nodes.
 #[test]
-fn what_is_written_already_is_told_when_another_directory_cannot_be_and_is_left_the_next_time() {
+fn a_partial_recovery_is_reported_and_a_second_run_completes_it() {
     // Each is more advanced in one group.
     let (one, three) = (node(1, &[(7, FIVE)], 9, 2), node(3, &[(8, FIVE)], 9, 2));
     let running = RaftLog::open(three.path()).unwrap();

@@ -1,5 +1,5 @@
-//! `seawall repair` first shows what it would do, then does exactly that, warns what a Raft replica must not do
-//! afterwards, and can restore everything.
+//! `seawall repair` shows its plan, applies exactly that plan, warns that a Raft replica must not
+//! rejoin, and can be undone.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,8 +33,8 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     all
 }
 
-/// Corrupts the record at this address, in the file that holds it.
-fn spoil(dir: &Path, lsn: seawall::Lsn) {
+/// Corrupts the record at this LSN.
+fn corrupt_record(dir: &Path, lsn: seawall::Lsn) {
     let view = LogView::open(dir).unwrap();
     let segment = view.segments().iter().find(|s| s.first_lsn() <= lsn && lsn < s.end_lsn()).unwrap();
     let path = dir.join(segment.file_name());
@@ -43,25 +43,25 @@ fn spoil(dir: &Path, lsn: seawall::Lsn) {
     std::fs::write(path, bytes).unwrap();
 }
 
-/// Without markers of idle moments: where segments end does not depend on how busy the machine is.
+/// Disables idle markers, so that segment boundaries do not depend on the machine's load.
 fn options() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(std::time::Duration::from_secs(3600))
 }
 
 #[test]
-fn a_plain_log_is_cut_written_on_and_put_back() {
+fn a_plain_log_is_truncated_appended_to_and_restored() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let wal = options().open(dir.path()).unwrap();
     let lsns: Vec<_> = (0..10u8).map(|n| wal.append([n; 2000]).unwrap()).collect();
-    // Beside a writer.
+    // While a writer has the log open.
     let busy = seawall(&["repair", &at, "--cut", "--yes"]);
     assert_eq!(busy.status.code(), Some(2), "{}", text(&busy));
     assert!(text(&busy).contains("is locked"), "{}", text(&busy));
     wal.close().unwrap();
-    // Here and below: wine replaces no file that is still open.
+    // Here and below: Wine cannot replace a file that is still open.
     drop(wal);
-    spoil(dir.path(), lsns[6]);
+    corrupt_record(dir.path(), lsns[6]);
     let before = contents(dir.path());
     options().open(dir.path()).unwrap_err();
     for args in [vec![], vec!["--dry-run"]] {
@@ -78,7 +78,7 @@ fn a_plain_log_is_cut_written_on_and_put_back() {
         assert!(!text(&output).contains("RAFT"));
         assert!(contents(dir.path()) == before);
     }
-    // A choice is required, and only one.
+    // Exactly one repair mode is required.
     for args in [
         vec!["repair", &at],
         vec!["repair", &at, "--cut", "--undo"],
@@ -112,7 +112,7 @@ fn a_plain_log_is_cut_written_on_and_put_back() {
 }
 
 #[test]
-fn a_whole_log_and_what_is_none() {
+fn an_intact_log_and_a_directory_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     assert_eq!(seawall(&["repair", &at, "--cut", "--yes"]).status.code(), Some(2));
@@ -155,17 +155,17 @@ fn raft_log(dir: &Path, wal: Options, snapshots: &[u64]) -> RaftLog {
 }
 
 #[test]
-fn a_raft_log_says_what_its_groups_lose_and_that_the_node_must_not_rejoin() {
-    cut_and_put_back(options());
+fn truncating_a_raft_log_reports_the_loss_and_forbids_rejoining() {
+    truncate_and_undo(options());
 }
 
 #[cfg(feature = "lz4")]
 #[test]
-fn so_does_a_compressed_one() {
-    cut_and_put_back(options().codec(std::sync::Arc::new(seawall::Lz4)));
+fn truncating_a_compressed_raft_log_reports_the_same() {
+    truncate_and_undo(options().codec(std::sync::Arc::new(seawall::Lz4)));
 }
 
-fn cut_and_put_back(wal: Options) {
+fn truncate_and_undo(wal: Options) {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path(), wal.clone(), &[25]).close().unwrap();
@@ -176,7 +176,7 @@ fn cut_and_put_back(wal: Options) {
         .flat_map(|s| s.heads().map(|h| h.unwrap()).collect::<Vec<_>>())
         .find(|h| h.label.is_some_and(|l| (l.stream, l.sequence) == (7, 20)))
         .unwrap();
-    spoil(dir.path(), twentieth.lsn);
+    corrupt_record(dir.path(), twentieth.lsn);
     let before = contents(dir.path());
     let output = seawall(&["repair", &at, "--cut"]);
     for word in [
@@ -196,16 +196,16 @@ fn cut_and_put_back(wal: Options) {
     assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(0));
     let mut after = contents(dir.path());
     after.insert("reserve".to_owned(), before["reserve"].clone());
-    // The snapshot that only the cut part referred to is back, too.
+    // The snapshot that only the truncated part referenced is restored too.
     assert!(after == before, "{:?} {:?}", after.keys(), before.keys());
 }
 
 #[test]
-fn a_group_that_is_not_whole_after_a_cut_is_named() {
+fn a_group_left_incomplete_by_a_truncation_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let log = raft_log(dir.path(), options(), &[10, 29]);
-    // The beginning of the log is freed: what group 8 still needs is rewritten after the damage.
+    // Free the start of the log, so that group 8's live data is relocated after the corruption.
     let mut batch = log.batch();
     batch.compact(8, 25).unwrap();
     log.commit(batch).unwrap();
@@ -224,7 +224,7 @@ fn a_group_that_is_not_whole_after_a_cut_is_named() {
         .filter(|h| h.lsn > first.plus(9000))
         .find(|h| h.label.is_some_and(|l| l.stream == 7))
         .unwrap();
-    spoil(dir.path(), head.lsn);
+    corrupt_record(dir.path(), head.lsn);
     let output = seawall(&["repair", &at, "--cut", "--json"]);
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let incomplete = document["groups"]["incomplete"].as_array().unwrap();
@@ -239,13 +239,14 @@ fn a_group_that_is_not_whole_after_a_cut_is_named() {
         }
         Err(Error::Incomplete { .. } | Error::Log(seawall::Error::Corruption(_))) => {
             assert!(incomplete.iter().any(|i| i.as_str().unwrap().starts_with("group 8 ")), "{document}");
-            assert!(text(&done).contains("still not whole in the Raft log"), "{}", text(&done));
+            assert!(text(&done).contains("still incomplete in the Raft log"), "{}", text(&done));
         }
         Err(e) => panic!("{e}"),
     }
 }
 
-/// Three groups of two hundred entries, in several segments; 8 has a snapshot at 150 and keeps what follows it.
+/// Three groups of two hundred entries, in several segments; 8 has a snapshot at 150 and keeps what
+/// follows it.
 fn three_groups(dir: &Path, wal: Options) -> RaftLog {
     let log = RaftOptions::new().node_id(3).wal(wal).open(dir).unwrap();
     for group in 7..=9 {
@@ -256,7 +257,7 @@ fn three_groups(dir: &Path, wal: Options) -> RaftLog {
         for group in 7..=9 {
             let mut entry = Entry::default();
             (entry.index, entry.term) = (index, 1 + index / 100);
-            // Neither so regular that a codec leaves little of it, nor so irregular that it does nothing.
+            // Moderately compressible data.
             entry.data =
                 (0..700u64).map(|n| if n % 2 == 0 { b'x' } else { (n * n * index / 7) as u8 }).collect();
             batch.append(group, &[entry]).unwrap();
@@ -274,7 +275,7 @@ fn three_groups(dir: &Path, wal: Options) -> RaftLog {
     log
 }
 
-/// Where this entry lies.
+/// The LSN of this entry.
 fn entry_at(dir: &Path, group: u64, index: u64) -> seawall::Lsn {
     let view = LogView::open(dir).unwrap();
     let mut heads = view.segments().iter().flat_map(|s| s.heads().map(|h| h.unwrap()).collect::<Vec<_>>());
@@ -294,32 +295,32 @@ fn all_of(log: &RaftLog, group: u64) -> (Vec<Entry>, seawall::raft::Recovered, O
 }
 
 #[test]
-fn single_groups_are_dropped_and_put_back() {
-    drop_and_put_back(options());
+fn single_groups_are_dropped_and_restored() {
+    drop_and_undo(options());
 }
 
 #[cfg(feature = "lz4")]
 #[test]
-fn so_are_compressed_ones() {
-    drop_and_put_back(options().codec(std::sync::Arc::new(seawall::Lz4)));
+fn compressed_groups_are_dropped_and_restored() {
+    drop_and_undo(options().codec(std::sync::Arc::new(seawall::Lz4)));
 }
 
-fn drop_and_put_back(wal: Options) {
+fn drop_and_undo(wal: Options) {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let log = three_groups(dir.path(), wal.clone());
     let kept = [8, 9].map(|group| all_of(&log, group));
     log.close().unwrap();
     drop(log);
-    spoil(dir.path(), entry_at(dir.path(), 7, 20));
-    // What 8 has compacted is needed by no group.
-    spoil(dir.path(), entry_at(dir.path(), 8, 21));
+    corrupt_record(dir.path(), entry_at(dir.path(), 7, 20));
+    // No group needs the entries that group 8 has compacted.
+    corrupt_record(dir.path(), entry_at(dir.path(), 8, 21));
     let before = contents(dir.path());
     for args in [vec![], vec!["--dry-run"]] {
         let output = seawall(&[&["repair", at.as_str(), "--drop-groups"][..], &args].concat());
         assert_eq!(output.status.code(), Some(1), "{}", text(&output));
         for word in [
-            "damaged: ",
+            "corrupt: ",
             "group 7 is dropped: it needs entries 20 to 20 (term 1), which cannot be read",
             "everything else it has is dropped as well: entries 1 to 200, commit 200, term 3",
             "2 groups stay, with everything they have",
@@ -344,16 +345,16 @@ fn drop_and_put_back(wal: Options) {
         "stay": [{ "group": 8, "last": 200 }, { "group": 9, "last": 200 }]
     });
     assert_eq!(document["groups"], raft);
-    // The same fields as a cut's.
+    // The JSON has the same fields as for --cut.
     let cut = seawall(&["repair", &at, "--cut", "--json"]);
     let cut: serde_json::Value = serde_json::from_slice(&cut.stdout).unwrap();
     let fields = |d: &serde_json::Value| d.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert_eq!(fields(&document), fields(&cut));
-    // The damage is still there, until purging frees it.
+    // The corruption remains until a purge frees its segment.
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(1));
     let again = seawall(&["repair", &at, "--drop-groups", "--yes"]);
     assert_eq!(again.status.code(), Some(1));
-    assert!(text(&again).contains("no group needs what is damaged"), "{}", text(&again));
+    assert!(text(&again).contains("no group needs the corrupt data"), "{}", text(&again));
     let log = RaftOptions::new().node_id(3).wal(wal).open(dir.path()).unwrap();
     assert_eq!(log.groups(), [8, 9]);
     assert!([8, 9].map(|group| all_of(&log, group)) == kept);
@@ -388,11 +389,11 @@ fn a_group_without_its_snapshot_can_be_dropped() {
 }
 
 #[test]
-fn what_cannot_be_told_to_be_one_groups_is_refused() {
+fn corruption_that_cannot_be_attributed_to_groups_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     three_groups(dir.path(), options()).close().unwrap();
-    spoil(dir.path(), entry_at(dir.path(), 9, 200));
+    corrupt_record(dir.path(), entry_at(dir.path(), 9, 200));
     let before = contents(dir.path());
     let output = seawall(&["repair", &at, "--drop-groups", "--yes"]);
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
@@ -404,10 +405,10 @@ fn what_cannot_be_told_to_be_one_groups_is_refused() {
     assert!(text(&help).contains("--drop-groups"), "{}", text(&help));
 }
 
-/// All commands refuse a Raft log without its superblock in the same words; one choice rebuilds it, and it can be
-/// undone.
+/// All commands reject a Raft log without its superblock with the same message.
+/// --rebuild-superblock repairs it, and can be undone.
 #[test]
-fn a_superblock_is_made_anew_and_taken_away_again() {
+fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
@@ -453,7 +454,7 @@ fn a_superblock_is_made_anew_and_taken_away_again() {
     let output = seawall(&["repair", &at, "--undo", "--yes"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     assert!(without_lock(contents(dir.path())) == without_lock(before));
-    // The flags belong to that choice.
+    // These flags require --rebuild-superblock.
     assert_eq!(seawall(&["repair", &at, "--cut", "--owner", "3"]).status.code(), Some(2));
 }
 
@@ -474,7 +475,7 @@ fn a_dry_run_makes_no_directory() {
     assert!(std::fs::read_dir(dir.path()).unwrap().all(|e| !e.unwrap().path().is_dir()));
 }
 
-/// Groups of a program without Raft.
+/// Groups that do not use Raft.
 fn plain_groups(dir: &Path) -> seawall::groups::GroupLog {
     let log = seawall::groups::GroupOptions::new().wal(options()).open(dir).unwrap();
     for group in 1..=3 {
@@ -488,7 +489,7 @@ fn plain_groups(dir: &Path) -> seawall::groups::GroupLog {
     log
 }
 
-/// `verify` names the groups for which an open refuses the log, and `repair` drops them or shows what a cut leaves of
+/// `verify` names the incomplete groups, and `repair` drops them or shows what --cut leaves of
 /// each.
 #[test]
 fn groups_of_another_protocol_are_verified_dropped_and_cut() {
@@ -500,7 +501,7 @@ fn groups_of_another_protocol_are_verified_dropped_and_cut() {
     let expected = serde_json::json!({ "count": 3, "snapshots": null, "problems": [] });
     assert_eq!((&whole["verdict"], &whole["groups"]), (&"whole".into(), &expected));
 
-    spoil(dir.path(), entry_at(dir.path(), 2, 5));
+    corrupt_record(dir.path(), entry_at(dir.path(), 2, 5));
     let before = contents(dir.path());
     let shown = seawall(&["repair", &at, "--drop-groups"]);
     assert_eq!(shown.status.code(), Some(1), "{}", text(&shown));
@@ -530,13 +531,13 @@ fn groups_of_another_protocol_are_verified_dropped_and_cut() {
     assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(0));
 }
 
-/// What an open of the groups refuses and the log itself does not: a group that lacks entries.
+/// A group that lacks entries, in a log whose checksums are all valid.
 #[test]
 fn a_group_of_another_protocol_that_lacks_something_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     plain_groups(dir.path()).close().unwrap();
-    // Released below the groups, so the log itself is whole.
+    // Release through the underlying log, which therefore stays intact.
     let wal = options().open(dir.path()).unwrap();
     let second = wal.segments()[1].first_lsn;
     wal.release(second).unwrap();

@@ -1,4 +1,4 @@
-//! What `seawall report` tells somebody who was called in the night is true, for each kind of damage.
+//! `seawall report` gives a correct diagnosis and working commands for each kind of corruption.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,13 +6,13 @@ use std::process::Command;
 use crate::tool_support::{contents, damage_an_entry, edit, raft_log, seawall, segments, text};
 use seawall::raft::RaftLog;
 
-/// A kind of damage.
+/// A kind of corruption.
 pub struct Damage {
     pub what: &'static str,
     pub make: fn(&Path),
     /// The option of `repair` that helps.
     repair: &'static str,
-    /// Whether a record is damaged or gone.
+    /// Whether a record is corrupt or missing.
     pub hits_records: bool,
 }
 
@@ -25,7 +25,7 @@ const fn beside_the_records(damage: Damage) -> Damage {
 }
 
 pub const DAMAGE: &[Damage] = &[
-    damage("an entry in an ended segment", |dir| damage_an_entry(dir, 1), "--drop-groups"),
+    damage("an entry in a sealed segment", |dir| damage_an_entry(dir, 1), "--drop-groups"),
     damage(
         "a payload in the newest segment",
         |dir| edit(segments(dir).last().unwrap(), |b| b[8192 + 60] ^= 4),
@@ -66,14 +66,14 @@ fn report(dir: &Path) -> (String, Option<i32>) {
     (std::fs::read_to_string(html).unwrap_or_else(|_| panic!("{}", text(&output))), output.status.code())
 }
 
-/// The commands that the page tells to run.
+/// The commands that the page recommends.
 fn commands(page: &str) -> Vec<Vec<String>> {
     let texts = page.split("<pre>").skip(1).map(|rest| rest.split("</pre>").next().unwrap());
     texts.map(|text| text.split(' ').map(str::to_owned).collect()).collect()
 }
 
 #[test]
-fn each_kind_of_damage_is_told_with_what_helps() {
+fn each_kind_of_corruption_is_reported_with_its_repair() {
     for Damage { what, make, repair, .. } in DAMAGE {
         let dir = tempfile::tempdir().unwrap();
         raft_log(dir.path()).close().unwrap();
@@ -81,7 +81,7 @@ fn each_kind_of_damage_is_told_with_what_helps() {
         let before = contents(dir.path());
         let (page, status) = report(dir.path());
         assert_eq!(status, Some(1), "{what}");
-        assert!(page.contains("The log is damaged") && page.contains("No: damaged"), "{what}: {page}");
+        assert!(page.contains("The log is corrupt") && page.contains("No: corrupt"), "{what}: {page}");
         assert!(page.contains("<h2>Groups</h2>") && page.contains("<h2>Segments</h2>"), "{what}: {page}");
 
         let repairs: Vec<_> =
@@ -94,14 +94,14 @@ fn each_kind_of_damage_is_told_with_what_helps() {
 
         let opens = RaftLog::open(dir.path()).is_ok();
         assert_eq!(page.contains("The log opens, but"), opens, "{what}");
-        assert_eq!(page.contains("An open refuses the log"), !opens, "{what}");
+        assert_eq!(page.contains("The log cannot be opened"), !opens, "{what}");
     }
 }
 
-/// Whoever follows it must have a copy then: not of a link, and not within the directory.
+/// The recommended `cp` must copy the directory rather than a link to it, and to a path outside it.
 #[cfg(unix)]
 #[test]
-fn the_copy_that_it_asks_for_is_one() {
+fn the_recommended_copy_is_a_real_copy() {
     let dir = tempfile::tempdir().unwrap();
     let (real, link) = (dir.path().join("real"), dir.path().join("link"));
     raft_log(&real);
@@ -117,7 +117,7 @@ fn the_copy_that_it_asks_for_is_one() {
 
 /// The first segment holds entries that were compacted.
 #[test]
-fn damage_that_nobody_needs_is_no_reason_to_restore_a_node() {
+fn corruption_in_dead_data_needs_no_restore() {
     let dir = tempfile::tempdir().unwrap();
     raft_log(dir.path()).close().unwrap();
     edit(&segments(dir.path())[0], |bytes| bytes[8192 + 4 * 4096 + 60] ^= 4);
@@ -129,13 +129,13 @@ fn damage_that_nobody_needs_is_no_reason_to_restore_a_node() {
 }
 
 #[test]
-fn a_whole_log_needs_nothing_and_shows_who_holds_it() {
+fn an_intact_log_needs_no_action_and_shows_its_pins() {
     let dir = tempfile::tempdir().unwrap();
     raft_log(dir.path()).close().unwrap();
     let (page, status) = report(dir.path());
     assert_eq!(status, Some(0));
     for told in [
-        "The log is whole",
+        "The log is intact",
         "<p>Nothing.</p>",
         "Group 8 holds most",
         "Segment 1, the oldest in use, is held by",
@@ -145,10 +145,10 @@ fn a_whole_log_needs_nothing_and_shows_who_holds_it() {
     assert!(commands(&page).is_empty() && page.contains("last written") && page.contains("UTC"), "{page}");
 }
 
-/// Names of directories and files are not the page's.
+/// Names of directories and files are escaped.
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such names")]
-fn names_are_not_taken_for_html() {
+fn names_are_escaped_in_html() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().join("<b>log");
     raft_log(&at).close().unwrap();

@@ -57,7 +57,7 @@ fn a_log_is_restored_as_it_was_at_a_time() {
         let refused = seawall(args);
         assert!(refused.status.code() == Some(2) && text(&refused).contains(why), "{}", text(&refused));
     }
-    // A changed byte is status 1, and nothing is left of the attempt.
+    // A corrupt archive gives status 1, and leaves no partial log.
     let parts = archive.path().join("segments");
     let segment = std::fs::read_dir(parts).unwrap().next().unwrap().unwrap().path();
     let part = std::fs::read_dir(segment).unwrap().next().unwrap().unwrap().path();

@@ -1,10 +1,11 @@
-//! The JSON schema of documents that were seen: what each field was, and whether it was always there.
+//! Infers a JSON schema from sample documents: the types of each field, and whether it was always
+//! present.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-/// What was seen at one place of the documents.
+/// The values seen at one path of the documents.
 #[derive(Default)]
 pub struct Schema {
     types: BTreeSet<&'static str>,
@@ -40,7 +41,7 @@ impl Schema {
         }
     }
 
-    /// Adds a value wherever it can be too, although no document here has it: at each place that ends so.
+    /// Adds a possible value that no sample contains, at every path with this suffix.
     pub fn also(&mut self, ending: &str, value: &Value) {
         assert!(self.add_at("", ending, value) > 0, "no place ends with {ending}");
     }
@@ -62,7 +63,7 @@ impl Schema {
     /// As a JSON schema.
     pub fn document(&self) -> Value {
         let types: Vec<&str> = self.types.iter().copied().collect();
-        // Something else must be there in other documents.
+        // Only null was seen, so the real type is unknown.
         if types == ["null"] {
             return json!({});
         }
@@ -79,7 +80,7 @@ impl Schema {
         schema
     }
 
-    /// The places of which too little was seen to say what they are.
+    /// The paths whose type the samples do not determine.
     pub fn unknown(&self, place: &str) -> Vec<String> {
         let is_unknown =
             self.types.iter().all(|t| *t == "null") || (self.types.contains("array") && self.items.is_none());

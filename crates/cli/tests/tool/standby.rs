@@ -1,4 +1,4 @@
-//! A log that lies in two directories is one log to every command.
+//! Every command treats a log with a standby directory as one log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -57,9 +57,9 @@ fn every_command_sees_both() {
     assert!(shown(&["repair", "--cut", &at]).contains("there is nothing to repair"));
 }
 
-/// It may hold what was written last.
+/// An unreadable standby may hold the newest writes.
 #[test]
-fn a_standby_that_cannot_be_read_is_not_given_up() {
+fn an_unreadable_standby_is_not_detached() {
     let dir = quick_dir();
     drop(log_in_two_directories(dir.path()));
     let [first, superblock] = ["first", "second/superblock"].map(|name| dir.path().join(name));

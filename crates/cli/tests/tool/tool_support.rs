@@ -1,4 +1,4 @@
-//! Runs the tool, and makes a Raft log for it to look at.
+//! Helpers that run the CLI and build Raft logs for it.
 
 // Each test file uses its part.
 #![allow(dead_code)]
@@ -19,7 +19,7 @@ pub fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// The files of a directory, without those in directories of its own.
+/// The files of a directory, without subdirectories.
 pub fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
@@ -33,7 +33,7 @@ pub fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 
 /// A Raft log with entries that a compaction made dead.
 pub fn raft_log(dir: &Path) -> RaftLog {
-    // No marker blocks but the one at a close: then it is known which block holds what.
+    // No marker blocks except at close, so that the layout of blocks is deterministic.
     let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
     let log = RaftOptions::new().node_id(3).wal(options).open(dir).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
@@ -79,7 +79,8 @@ pub fn segments(dir: &Path) -> Vec<PathBuf> {
     log.segments().iter().map(|segment| dir.join(segment.file_name())).collect()
 }
 
-/// Damages an entry of group 8, which has needed all of its entries since the first, in the segment with this number from 0.
+/// Corrupts an entry of group 8, all of whose entries are live, in the segment at this zero-based
+/// position.
 pub fn damage_an_entry(dir: &Path, segment: usize) {
     let log = seawall::LogView::open(dir).unwrap();
     let segment = &log.segments()[segment];

@@ -1,4 +1,5 @@
-//! `seawall repair --undo` restores what the last repair has changed, and nothing else offers it.
+//! `seawall repair --undo` restores exactly what the last repair changed, and is suggested only
+//! when it applies.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ fn open(dir: &Path) -> Wal {
     Options::new().segment_size(64 << 10).open(dir).unwrap()
 }
 
-/// Adds records and damages the last but one. Returns the damaged file, and what it holds then.
+/// Appends records and corrupts the last but one. Returns the corrupt file and its contents.
 fn write_and_damage(dir: &Path) -> (PathBuf, Vec<u8>) {
     let wal = open(dir);
     (0..10_u8).for_each(|n| assert!(wal.append([n; 2000]).is_ok()));
@@ -29,7 +30,7 @@ fn repair(dir: &Path, more: &[&str]) -> (Option<i32>, String) {
     (done.status.code(), text(&done))
 }
 
-/// It would take back all that was written since.
+/// Undoing the earlier repair would discard everything written since.
 #[test]
 fn an_earlier_repair_is_not_offered_for_undoing_when_nothing_was_copied() {
     let dir = tempfile::tempdir().unwrap();

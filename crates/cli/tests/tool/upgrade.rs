@@ -1,5 +1,6 @@
-//! `seawall upgrade` converts a log with the bytes of before the first release: all of it or nothing, and the old one stays as it was.
-//! The logs in `tests/golden` were written, and described, by the code of that time.
+//! `seawall upgrade` converts a log in the legacy format atomically, and leaves the old log
+//! unchanged. The logs in `tests/golden`, and their descriptions, were written by the code for that
+//! format.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -58,7 +59,7 @@ fn groups(log: &RaftLog) -> String {
     found
 }
 
-/// What the new log contains; it goes on, too.
+/// Describes the contents of the new log, and checks that it accepts further writes.
 fn see(name: &str, dir: &Path) -> String {
     if name.contains("-raft-") {
         let log = RaftOptions::new().wal(options()).open(dir).unwrap();
@@ -88,7 +89,8 @@ fn upgrade(old: &Path, new: &Path) {
     assert_eq!(done.status.code(), Some(0), "{}", text(&done));
 }
 
-/// Expects a refusal with this status and these words, after which the directory above `new` has only what it had.
+/// Expects a failure with this status and this fragment, which leaves the parent of `new`
+/// unchanged.
 #[track_caller]
 fn refused(old: &Path, new: &Path, status: i32, why: &str) {
     let above = || files_in(new.parent().unwrap());
@@ -105,7 +107,7 @@ fn golden_files_never_change() {
 }
 
 #[test]
-fn an_old_log_is_converted_whole() {
+fn a_legacy_log_is_converted_completely() {
     for name in old_logs() {
         let (old, above) = (golden::copy_of(&name), TempDir::new().unwrap());
         let before = files_in(old.path());
@@ -125,7 +127,7 @@ fn an_old_log_is_converted_whole() {
 }
 
 #[test]
-fn whoever_opens_an_old_log_is_told_of_the_command() {
+fn opening_a_legacy_log_names_the_upgrade_command() {
     for name in old_logs() {
         let old = golden::copy_of(&name);
         let before = files_in(old.path());
@@ -155,7 +157,7 @@ fn whoever_opens_an_old_log_is_told_of_the_command() {
 }
 
 #[test]
-fn what_cannot_be_converted_leaves_nothing() {
+fn a_failed_conversion_leaves_nothing() {
     let above = TempDir::new().unwrap();
     let new = above.path().join("new");
     for name in old_logs() {
@@ -163,12 +165,12 @@ fn what_cannot_be_converted_leaves_nothing() {
         for segment in files_in(old.path()).into_keys().filter(|file| file.ends_with(".seg")) {
             edit(&old.path().join(&segment), |bytes| bytes[8192 + 100] ^= 1);
         }
-        refused(old.path(), &new, 1, "there is damage, so the log is not converted:");
+        refused(old.path(), &new, 1, "the log is corrupt, so it is not converted:");
     }
     let snapshot = golden::copy_of("v0-raft-closed");
     let file = files_in(snapshot.path()).into_keys().find(|file| file.ends_with(".snap")).unwrap();
     edit(&snapshot.path().join(file), |bytes| *bytes.last_mut().unwrap() ^= 1);
-    refused(snapshot.path(), &new, 1, "the snapshot is damaged");
+    refused(snapshot.path(), &new, 1, "the snapshot is corrupt");
 
     let running = golden::copy_of("v0-log-closed");
     let disk = seawall::io::open_directory(running.path()).unwrap();
@@ -184,9 +186,9 @@ fn what_cannot_be_converted_leaves_nothing() {
     refused(running.path(), &new, 2, "not empty");
 }
 
-/// Whatever moment a command was killed at, the next one does the whole work.
+/// Wherever a run was killed, the next run completes the conversion.
 #[test]
-fn what_an_interrupted_command_left_is_in_nobodys_way() {
+fn leftovers_of_an_interrupted_run_are_cleaned_up() {
     for name in old_logs() {
         let (old, above) = (golden::copy_of(&name), TempDir::new().unwrap());
         let (new, beside) = (above.path().join("new"), above.path().join("new.upgrading"));
@@ -206,7 +208,8 @@ fn what_an_interrupted_command_left_is_in_nobodys_way() {
             golden::check(&name, &see(&name, &new));
         }
 
-        // Killed while it wrote in an empty one, and while it moved the files of the complete log up.
+        // Killed while it wrote in an empty one, and while it moved the files of the complete log
+        // up.
         let inside = new.join(".upgrading");
         for moved in 0..whole.len() {
             std::fs::remove_dir_all(&new).unwrap();
@@ -222,7 +225,7 @@ fn what_an_interrupted_command_left_is_in_nobodys_way() {
             golden::check(&name, &see(&name, &new));
         }
 
-        // What no command left stays.
+        // Files that are not leftovers of a run are kept.
         std::fs::remove_dir_all(&new).unwrap();
         std::fs::create_dir(&beside).unwrap();
         std::fs::write(beside.join("notes"), b"").unwrap();
@@ -230,10 +233,10 @@ fn what_an_interrupted_command_left_is_in_nobodys_way() {
     }
 }
 
-/// Root makes the new log for the user of the old one. (Another user makes it for itself.)
+/// When run as root, the new log gets the owner of the old one. Otherwise it belongs to the caller.
 #[test]
 #[cfg(unix)]
-fn the_new_log_belongs_to_whom_the_old_one_belongs_to() {
+fn the_new_log_has_the_owner_of_the_old_one() {
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt, chown};
     let rights = |path: &Path| {
         let data = path.metadata().unwrap();
@@ -259,7 +262,8 @@ fn the_new_log_belongs_to_whom_the_old_one_belongs_to() {
     }
 }
 
-/// Gives a log the bytes of before the first release. They had no names of files that were made ready.
+/// Rewrites a log in the legacy format, whose generation pages do not name the previously prepared
+/// segment.
 fn with_old_bytes(dir: &Path) {
     let seal = |part: &mut [u8]| {
         let sum = crc32(&part[4..]).to_le_bytes();
@@ -280,7 +284,7 @@ fn with_old_bytes(dir: &Path) {
     }
 }
 
-/// Writes a record as the Raft layer of that time did.
+/// Writes a record as the legacy Raft layer did.
 fn push(batch: &mut Batch, kind: u8, group: u64, sequence: u64, payload: &[u8]) {
     batch.push_labelled(Label { kind, stream: group, sequence, extra: u64::from(sequence > 0) }, &[payload]);
 }
@@ -294,7 +298,7 @@ fn new_group() -> Vec<u8> {
 }
 
 #[test]
-fn records_beside_the_groups_come_along_and_what_is_no_groups_is_refused() {
+fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
     let above = TempDir::new().unwrap();
     let (old, new) = (above.path().join("old"), above.path().join("new"));
     let written = |fill: &dyn Fn(&mut Batch)| {
@@ -334,7 +338,7 @@ fn records_beside_the_groups_come_along_and_what_is_no_groups_is_refused() {
     });
     refused(&old, &new, 1, "group 7 is incomplete: an entry is missing");
 
-    // All groups are gone, but it is a log of groups.
+    // All groups were removed, but it is still a log of groups.
     written(&|batch| {
         push(batch, 1, 7, 2, b"second");
         push(batch, 0x23, 7, 0, b"");
