@@ -42,7 +42,7 @@
 //! handed out and are
 //! durable
 //!
-//! a peer's inflight        Inflights::{new, add},                raft checks first, and creates
+//! a peer's in-flight       Inflights::{new, add},                raft checks first, and creates
 //! window is not full, and  Progress::update_state,               the fetch contexts itself;
 //! it is not waiting for a  RawNode::on_entries_fetched           NodeConfig::validate limits the
 //! snapshot                                                       window
