@@ -119,13 +119,11 @@ pub use wal::{SegmentInfo, Wal};
 #[doc(hidden)]
 pub use wal::backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
-pub use wal::commit::{Placement, SubmitOptions, Submitter, Subscriber, Subscribers, Wait};
-#[doc(hidden)]
-pub use wal::inner::FoundLog;
+pub use wal::commit::{Placement, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
 pub use wal::recovery::{forget_standby, open_log, standby_of};
 #[doc(hidden)]
-pub use wal::segment::{LastBlock, Salvage, StoredRecord, Summarizer, Summary};
+pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
 
 #[cfg(all(feature = "raft", not(any(feature = "raft-protobuf", feature = "raft-prost-only"))))]
 compile_error!(

@@ -315,7 +315,7 @@ fn documented_spans_and_events() {
         "INFO log opened",
         "INFO log closed",
         "WARN slow fdatasync",
-        "WARN unproven tail cut",
+        "WARN torn tail truncated",
         "ERROR the log is poisoned",
         "DEBUG segment started",
         "DEBUG segments released",

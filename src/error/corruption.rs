@@ -77,7 +77,7 @@ impl Corruption {
     /// Corruption in a side file. A record refers to such a file, but it has no LSNs, and repairing
     /// the log does not touch it.
     #[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost-only")), allow(dead_code))] // for a layer above
-    pub(crate) fn beside_the_log(file: impl AsRef<Path>, offset: u64, reason: CorruptionReason) -> Self {
+    pub(crate) fn in_side_file(file: impl AsRef<Path>, offset: u64, reason: CorruptionReason) -> Self {
         Corruption { beside: true, ..Corruption::new(file, offset, Range::default(), reason) }
     }
 }

@@ -144,7 +144,7 @@ impl OtherDirectory {
         LE::write_u32(&mut page[108..112], in_header(self.path.len));
         LE::write_u64(&mut page[112..120], self.sequence);
         page[120..LEN_WITH_STANDBY].copy_from_slice(&self.path.bytes);
-        let crc = checksum("other directory", &page[100..LEN_WITH_STANDBY]);
+        let crc = checksum("standby", &page[100..LEN_WITH_STANDBY]);
         LE::write_u32(&mut page[96..100], crc);
     }
 
@@ -152,7 +152,7 @@ impl OtherDirectory {
         if is_zero(&page[96..LEN_WITH_STANDBY]) {
             return Ok(None);
         }
-        if LE::read_u32(&page[96..100]) != checksum("other directory", &page[100..LEN_WITH_STANDBY]) {
+        if LE::read_u32(&page[96..100]) != checksum("standby", &page[100..LEN_WITH_STANDBY]) {
             return Err(Invalid::Checksum);
         }
         let (which, unused) = (LE::read_u32(&page[100..104]), LE::read_u32(&page[104..108]));

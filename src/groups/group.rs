@@ -15,7 +15,8 @@ use super::index::contents::{Contents, SharedGroup};
 use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, Position, State};
-use crate::{Flush, Lsn, Subscriber, Ticket, Wait};
+use crate::wal::commit::Subscriber;
+use crate::{Flush, Lsn, Ticket, Wait};
 
 /// An entry of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]

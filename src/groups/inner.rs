@@ -15,8 +15,9 @@ use super::index::table::{GroupSummarizer, Groups};
 use super::options::PurgeLimits;
 use super::replay::replay;
 use crate::util::counter::Counter;
+use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Error as LogError, FoundLog, Lsn, Options, SegmentReader, Summarizer, Wal};
+use crate::{Error as LogError, Lsn, Options, SegmentReader, Summarizer, Wal};
 
 /// The log and its groups.
 #[derive(Debug)]

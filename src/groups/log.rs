@@ -19,7 +19,8 @@ use super::state::{Position, State};
 use super::submit_async::Submitting;
 use crate::error::Error as LogError;
 use crate::io::Disk;
-use crate::{BackupReport, Flush, FoundLog, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
+use crate::wal::inner::FoundLog;
+use crate::{BackupReport, Flush, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
 
 /// Many logs in one: a single sync makes the entries of any number of groups durable.
 ///

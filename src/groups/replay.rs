@@ -29,8 +29,9 @@ use super::index::contents::{Contents, SharedGroup};
 use super::index::table::Groups;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
 use crate::error::Error as LogError;
+use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{FoundLog, Lsn, SegmentReader, Summary};
+use crate::{Lsn, SegmentReader, Summary};
 
 /// A segment without a footer is scanned in parallel pieces of at least this size.
 const MIN_PIECE: u64 = 2 << 20;

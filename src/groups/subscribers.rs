@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::{Subscriber, Subscribers};
+use crate::wal::commit::{Subscriber, Subscribers};
 
 /// The tasks that wait until a group has an entry.
 ///

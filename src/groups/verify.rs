@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn missing_file_is_confirmed_only_if_all_records_were_read() {
-        let file = Corruption::beside_the_log("snapshots/a", 0, CorruptionReason::MissingFile);
+        let file = Corruption::in_side_file("snapshots/a", 0, CorruptionReason::MissingFile);
         let damage =
             Corruption::new("a.seg", 0, crate::Lsn::ZERO..crate::Lsn::ZERO, CorruptionReason::BlockHeader);
         let rests_on = |problems: &[&Corruption]| {

@@ -242,7 +242,7 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
 
     /// Whether calls on this file have a timeout, so that the log can abandon a stalled call.
     #[doc(hidden)]
-    fn is_limited(&self) -> bool {
+    fn has_timeout(&self) -> bool {
         false
     }
 

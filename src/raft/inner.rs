@@ -18,7 +18,8 @@ use super::snapshot::refs::{FrozenReferences, References};
 use super::state::SnapshotRef;
 use crate::groups::protocol::{Accept, AfterPurge, Groups};
 use crate::groups::{self, Group, GroupLog};
-use crate::{FoundLog, Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
+use crate::wal::inner::FoundLog;
+use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
 
 /// Held by every public handle. A clone refers to the same log.
 #[derive(Clone, Debug)]

@@ -75,8 +75,7 @@ impl Wal {
     ///
     /// # Errors
     /// As [`Wal::read`].
-    #[doc(hidden)]
-    pub fn date_in(&self, lsn: Lsn) -> Result<Option<SystemTime>> {
+    pub(crate) fn date_in(&self, lsn: Lsn) -> Result<Option<SystemTime>> {
         let durable = self.log.durable_lsn();
         let segment = self.log.table().find(lsn).ok_or_else(|| self.log.released(lsn))?;
         // A purge waits until its relocated records are durable, so this cannot be one of them.
@@ -89,8 +88,7 @@ impl Wal {
     /// The current timestamp, for relocating a record whose original time is unknown. `None` if the
     /// log's format version has no timestamps.
     #[must_use]
-    #[doc(hidden)]
-    pub fn present(&self) -> Option<u32> {
+    pub(crate) fn present(&self) -> Option<u32> {
         (self.log.segments.version() >= WITH_TIMES).then(|| self.log.clock().now())
     }
 }

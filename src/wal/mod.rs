@@ -214,8 +214,7 @@ impl Wal {
     }
 
     /// For a layer with its own batch type: see `Submitting::poll_with`.
-    #[doc(hidden)]
-    pub fn submitting<B>(&self, batch: B) -> Submitting<B> {
+    pub(crate) fn submitting<B>(&self, batch: B) -> Submitting<B> {
         Submitting::new(&self.log.pipeline, batch)
     }
 
@@ -426,8 +425,7 @@ impl Wal {
     /// The first LSNs of the preallocated or active segments that have no durable block yet, in
     /// ascending order.
     #[must_use]
-    #[doc(hidden)]
-    pub fn segments_to_come(&self) -> Vec<Lsn> {
+    pub(crate) fn segments_to_come(&self) -> Vec<Lsn> {
         if self.log.opener.is_here() { self.log.segments.segments_to_come() } else { Vec::new() }
     }
 
@@ -463,8 +461,7 @@ impl Wal {
 
     /// The file that holds the byte at `lsn`; the directory if no segment of the log holds it.
     #[must_use]
-    #[doc(hidden)]
-    pub fn file_at(&self, lsn: Lsn) -> PathBuf {
+    pub(crate) fn file_at(&self, lsn: Lsn) -> PathBuf {
         let found = self.log.table().find(lsn).filter(|segment| segment.holds(lsn));
         found.map_or_else(|| self.log.dirs.disk().path().to_owned(), |segment| segment.path.clone())
     }
@@ -473,8 +470,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`Error::Poisoned`]; [`Error::OtherProcess`].
-    #[doc(hidden)]
-    pub fn wait_durable_beyond(&self, lsn: Lsn) -> Result<bool> {
+    pub(crate) fn wait_durable_beyond(&self, lsn: Lsn) -> Result<bool> {
         self.log.pipeline.wait_durable_beyond(lsn)
     }
 
@@ -483,8 +479,7 @@ impl Wal {
     ///
     /// # Errors
     /// As [`Wal::wait_durable_beyond`].
-    #[doc(hidden)]
-    pub fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Result<Poll<bool>> {
+    pub(crate) fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Result<Poll<bool>> {
         match self.log.pipeline.poll_durable_beyond(lsn, task) {
             Poll::Ready(answer) => answer.map(Poll::Ready),
             Poll::Pending => Ok(Poll::Pending),
@@ -586,8 +581,7 @@ impl Wal {
     /// ask whether [`Health::oldest_write`] is `Some`. `false` in a process that did not open the
     /// log.
     #[must_use]
-    #[doc(hidden)]
-    pub fn has_unfinished_write(&self) -> bool {
+    pub(crate) fn has_unfinished_write(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.has_unfinished_write()
     }
 
@@ -595,8 +589,7 @@ impl Wal {
     /// [`Options::slow_sync`](crate::Options::slow_sync). Cheaper than reading
     /// [`Health::condition`]. `false` in a process that did not open the log.
     #[must_use]
-    #[doc(hidden)]
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.is_busy()
     }
 

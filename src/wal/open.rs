@@ -63,8 +63,7 @@ impl Options {
     ///
     /// # Errors
     /// As [`Options::open`], and those of `accept`.
-    #[doc(hidden)]
-    pub fn open_if<E: From<Error> + fmt::Display>(
+    pub(crate) fn open_if<E: From<Error> + fmt::Display>(
         &self,
         disk: Arc<dyn Disk>,
         summarizer: Arc<dyn Summarizer>,

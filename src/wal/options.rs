@@ -279,8 +279,7 @@ impl Options {
 
     /// The value passed to [`Options::owner`].
     #[must_use]
-    #[doc(hidden)]
-    pub fn expected_owner(&self) -> Option<u64> {
+    pub(crate) fn expected_owner(&self) -> Option<u64> {
         self.owner
     }
 
@@ -288,8 +287,7 @@ impl Options {
     ///
     /// # Errors
     /// [`Error::OwnerMismatch`].
-    #[doc(hidden)]
-    pub fn check_owner(&self, dir: &Path, found: Option<u64>) -> Result<()> {
+    pub(crate) fn check_owner(&self, dir: &Path, found: Option<u64>) -> Result<()> {
         match (self.owner, found) {
             (Some(expected), Some(found)) if expected != found => {
                 Err(Error::OwnerMismatch { dir: dir.to_owned(), expected, found })

@@ -128,7 +128,9 @@ fn no_false_corruption_with_suspended_writer() {
             wrong.extend(false_reports(dir.path(), 4));
             signal(&child, "-STOP");
             // A suspended writer's half-written block is correctly reported as a torn tail.
-            wrong.extend(false_reports(dir.path(), 4).into_iter().filter(|w| !w.contains("would be cut")));
+            wrong.extend(
+                false_reports(dir.path(), 4).into_iter().filter(|w| !w.contains("would be truncated")),
+            );
         }
         child.kill().unwrap();
         child.wait().unwrap();

@@ -127,7 +127,7 @@ impl Summarizer for GroupSummarizer {
         }
     }
 
-    fn changes_places(&self, segment: SegmentId) {
+    fn segment_moved(&self, segment: SegmentId) {
         self.groups.recent.forget(segment);
     }
 

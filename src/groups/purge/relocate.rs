@@ -72,9 +72,10 @@ use crate::groups::state::{EntryKind, Position, Root};
 use crate::groups::summary::changes::{Change, Changes};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
+use crate::wal::segment::LastBlock;
 use crate::{
-    Batch, LastBlock, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord,
-    SubmitOptions, Ticket, Wal,
+    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, SubmitOptions,
+    Ticket, Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for

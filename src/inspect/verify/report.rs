@@ -112,12 +112,12 @@ impl fmt::Display for VerifyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let records: u64 = self.segments.iter().map(|s| s.records).sum();
         let blocks: u64 = self.segments.iter().map(|s| s.blocks).sum();
-        write!(f, "{} segments, {blocks} blocks, {records} records verify", self.segments.len())?;
+        write!(f, "{} segments, {blocks} blocks, {records} records verified", self.segments.len())?;
         for problem in &self.problems {
             write!(f, "\ncorrupt: {problem}")?;
         }
         for torn in &self.torn {
-            write!(f, "\nwould be cut: {torn}")?;
+            write!(f, "\nwould be truncated: {torn}")?;
         }
         for name in &self.foreign {
             write!(f, "\nnot part of the log: {name}")?;
@@ -129,9 +129,9 @@ impl fmt::Display for VerifyReport {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Verdict::Whole => "the log is whole",
-            Verdict::Cuts => "the log opens, and an open will cut off the unproven tail; nothing was changed",
-            Verdict::Damaged => "the log is damaged; nothing was changed",
+            Verdict::Whole => "the log is intact",
+            Verdict::Cuts => "the log opens, after truncating its torn tail; nothing was changed",
+            Verdict::Damaged => "the log is corrupt; nothing was changed",
         })
     }
 }

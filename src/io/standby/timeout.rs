@@ -501,7 +501,7 @@ impl File for TimedFile {
         self.call(len, move |file| file.write_at(&bytes, offset))
     }
 
-    fn is_limited(&self) -> bool {
+    fn has_timeout(&self) -> bool {
         self.calls.are_enabled()
     }
 

@@ -93,7 +93,7 @@ impl Node {
                     warn,
                     group = self.group,
                     node = self.config.id,
-                    "the log is stuck: leadership is given up"
+                    "the log has stalled: the leader steps down"
                 );
                 self.step_down()
             }

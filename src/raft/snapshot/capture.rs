@@ -50,7 +50,7 @@ impl SnapshotDir {
 impl Captured {
     fn source(&self, name: &str) -> Result<SnapshotSource, Error> {
         let directory = &self.directory;
-        let missing = || Corruption::beside_the_log(directory.path(name), 0, CorruptionReason::MissingFile);
+        let missing = || Corruption::in_side_file(directory.path(name), 0, CorruptionReason::MissingFile);
         let identity = Identity::named(directory.uuid, name).ok_or_else(missing)?;
         SnapshotSource::open(directory, identity)
     }

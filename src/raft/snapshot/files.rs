@@ -16,7 +16,8 @@ use crate::format::{TEMPORARY, UNDO};
 use crate::groups::Position;
 use crate::io::{Access, Disk, File, Opener, copy_first, leads_to, sync_names};
 use crate::raft::state::SnapshotRef;
-use crate::{Error, FoundLog, Lsn};
+use crate::wal::inner::FoundLog;
+use crate::{Error, Lsn};
 
 /// The directory's name.
 pub(crate) const DIRECTORY: &str = "snapshots";

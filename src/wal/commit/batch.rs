@@ -146,8 +146,12 @@ impl Batch {
     ///
     /// The batch must be for the log that the record comes from, or for one that has the record's
     /// codec.
-    #[doc(hidden)]
-    pub fn push_stored(&mut self, label: Label, record: &StoredRecord, date: Option<u32>) -> RecordOffset {
+    pub(crate) fn push_stored(
+        &mut self,
+        label: Label,
+        record: &StoredRecord,
+        date: Option<u32>,
+    ) -> RecordOffset {
         let offset = RecordOffset(self.body.len() as u64);
         self.records += 1;
         match record.date.or(date) {
@@ -158,8 +162,7 @@ impl Batch {
     }
 
     /// Adds a copy of an older record that was written at `date`, in seconds since the Unix epoch.
-    #[doc(hidden)]
-    pub fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
+    pub(crate) fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
         let offset = RecordOffset(self.body.len() as u64);
         self.records += 1;
         let mut encoded = std::mem::take(&mut self.encoded);

@@ -253,7 +253,7 @@ impl Pipeline {
         let next = state.staging().next_to_flush().map_or(0, |next| next.waiters().threads());
         let are_several = leader + done.threads() + next > 1;
         let has_callbacks = done.has_callbacks() || self.options.observed.is_set();
-        let would_help = !has_callbacks && (are_several || block.segment.file.is_limited());
+        let would_help = !has_callbacks && (are_several || block.segment.file.has_timeout());
         state.leader_mut().update_concurrency(would_help);
     }
 
@@ -433,7 +433,7 @@ impl Pipeline {
         // A moved block must be written under the write lock: `Progress::delivered` may already
         // cover it, from its write to the old segment.
         let is_possible =
-            block.flusher != Flusher::Caller && !block.is_moved && block.segment.file.is_limited();
+            block.flusher != Flusher::Caller && !block.is_moved && block.segment.file.has_timeout();
         is_possible.then(|| self.watchdog.watch_this_thread()).flatten()
     }
 

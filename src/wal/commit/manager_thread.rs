@@ -34,7 +34,7 @@ impl Pipeline {
             && state.rotation().current().is_none()
             && !state.status().is_poisoned()
         {
-            self.progress.set_hurry(true);
+            self.progress.set_urgent(true);
             self.changed.wait(&mut state);
         }
     }

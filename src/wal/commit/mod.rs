@@ -79,7 +79,7 @@ mod waiter;
 
 pub use batch::{Batch, Placement, RecordOffset};
 pub(crate) use pipeline::{Pipeline, PipelineParts};
-pub use state::{Subscriber, Subscribers};
+pub(crate) use state::{Subscriber, Subscribers};
 pub use submit::{Flush, SubmitOptions, Submitting, TrySubmitError, Wait};
 pub use submitter::Submitter;
 pub use ticket::Ticket;

@@ -356,7 +356,7 @@ impl Pipeline {
         }
         self.monitor.note_oldest_write(state.oldest_write());
         if self.options.threads {
-            self.progress.set_hurry(true);
+            self.progress.set_urgent(true);
         }
         Ok(false)
     }

@@ -204,8 +204,7 @@ impl<B> Submitting<B> {
     ///
     /// # Errors
     /// Those of `submit`.
-    #[doc(hidden)]
-    pub fn poll_with<E: From<Error>>(
+    pub(crate) fn poll_with<E: From<Error>>(
         &mut self,
         cx: &mut Context<'_>,
         submit: impl FnOnce(&mut B, Wait<'_, '_>) -> Result<Option<Ticket>, E>,

@@ -45,7 +45,7 @@ impl Log {
         let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened)?;
         if let Some(pair) = log.dirs.pair() {
             let progress = Arc::clone(log.segments.progress());
-            pair.enable_timeouts(move || progress.is_in_a_hurry());
+            pair.enable_timeouts(move || progress.is_urgent());
         }
         log.segments.request(initial.next_segment, SpacePool::Ordinary);
         for (id, end, digest) in initial.footers {
@@ -135,6 +135,6 @@ fn trace_recovery(disk: &dyn Disk, report: &Recovery) {
     let dir = disk.path().display();
     event!(info, dir = dir.to_string(), found = report.to_string(), "log opened");
     for cut in &report.cut {
-        event!(warn, dir = dir.to_string(), cut = cut.to_string(), "unproven tail cut");
+        event!(warn, dir = dir.to_string(), cut = cut.to_string(), "torn tail truncated");
     }
 }

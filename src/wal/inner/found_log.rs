@@ -12,14 +12,12 @@ use crate::wal::segment::{Record, SegmentReader};
 /// A log that has been read and is about to be opened. Rejecting it at this point leaves it
 /// unchanged.
 #[derive(Debug)]
-#[doc(hidden)]
-pub struct FoundLog {
+pub(crate) struct FoundLog {
     disk: Arc<dyn Disk>,
     uuid: LogUuid,
     segments: Vec<SegmentReader>,
 }
 
-#[doc(hidden)]
 impl FoundLog {
     pub(super) fn of(disk: &Arc<dyn Disk>, opened: &Opened, options: &Checked) -> Self {
         let segments = opened.segments.iter().map(|segment| {
@@ -32,19 +30,19 @@ impl FoundLog {
 
     /// The directory.
     #[must_use]
-    pub fn disk(&self) -> &Arc<dyn Disk> {
+    pub(crate) fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
     /// The log's identity.
     #[must_use]
-    pub fn uuid(&self) -> LogUuid {
+    pub(crate) fn uuid(&self) -> LogUuid {
         self.uuid
     }
 
     /// The segments, oldest first.
     #[must_use]
-    pub fn segments(&self) -> &[SegmentReader] {
+    pub(crate) fn segments(&self) -> &[SegmentReader] {
         &self.segments
     }
 
@@ -52,7 +50,7 @@ impl FoundLog {
     ///
     /// # Errors
     /// As [`Wal::read`](crate::Wal::read).
-    pub fn read(&self, lsn: Lsn) -> Result<Record> {
+    pub(crate) fn read(&self, lsn: Lsn) -> Result<Record> {
         let after = self.segments.partition_point(|segment| segment.first_lsn() <= lsn);
         let holds = after.checked_sub(1).and_then(|at| self.segments.get(at));
         holds.map_or(Err(Error::NotFound { lsn, next: Lsn::ZERO }), |segment| segment.read(lsn))

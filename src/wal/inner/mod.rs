@@ -24,7 +24,7 @@ use crate::wal::observe::stats::Counters;
 use crate::wal::recovery::LOCK;
 use crate::wal::segment::{Record, Segment};
 use crate::wal::stall_detector::Monitor;
-pub use found_log::FoundLog;
+pub(crate) use found_log::FoundLog;
 
 /// An open log.
 pub(crate) struct Log {

@@ -41,7 +41,7 @@ impl Log {
         }
         let progress = Arc::clone(self.segments.progress());
         let mut candidate = pair.candidate_standby(standby);
-        candidate.enable_timeouts(move || progress.is_in_a_hurry());
+        candidate.enable_timeouts(move || progress.is_urgent());
         candidate.set_lock(take_lock(&Dirs::single(candidate.disk()))?);
         if !self.is_available(candidate.disk())? {
             let (dir, standby) = (self.dirs.disk().path().to_owned(), candidate.disk().path().to_owned());
@@ -56,7 +56,7 @@ impl Log {
         }
         pair.attach_standby(candidate);
         let progress = Arc::clone(self.segments.progress());
-        pair.enable_timeouts(move || progress.is_in_a_hurry());
+        pair.enable_timeouts(move || progress.is_urgent());
         drop(held);
         Ok(())
     }

@@ -225,7 +225,7 @@ impl SegmentManager {
     fn wait_for_first_block(&self) {
         const MAX_WAIT: Duration = Duration::from_millis(10);
         let deadline = Instant::now() + MAX_WAIT;
-        while self.table.oldest().is_none() && !self.progress.is_in_a_hurry() && !has_passed(deadline) {
+        while self.table.oldest().is_none() && !self.progress.is_urgent() && !has_passed(deadline) {
             thread::sleep(MAX_WAIT / 20);
         }
     }

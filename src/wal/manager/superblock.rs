@@ -68,7 +68,7 @@ pub(super) fn update_in_either_dir(
 ) -> Result<()> {
     let active = dirs.pair().map(Pair::active);
     if let Some(active) = active {
-        superblock.go_to(active);
+        superblock.switch_to(active);
     }
     let mut timed_out = None;
     loop {
@@ -81,7 +81,7 @@ pub(super) fn update_in_either_dir(
                 };
                 timed_out = (e.io_kind() == Some(ErrorKind::TimedOut)).then_some(e);
                 // Recovery reads both superblocks and uses the newer one.
-                superblock.go_to(active.other());
+                superblock.switch_to(active.other());
             }
             done => return done,
         }

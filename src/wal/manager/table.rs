@@ -78,7 +78,7 @@ impl SegmentTable {
     /// predecessor. Everything below that end was durable before the block was written.
     pub(super) fn newest_with_a_block(&self) -> Option<(SegmentId, Option<Lsn>)> {
         let segments = self.segments.read();
-        let (at, newest) = segments.iter().enumerate().rfind(|(_, segment)| !segment.ended_empty())?;
+        let (at, newest) = segments.iter().enumerate().rfind(|(_, segment)| !segment.is_sealed_empty())?;
         let before = segments.iter().take(at).next_back();
         Some((newest.id(), before.and_then(|segment| segment.end())))
     }

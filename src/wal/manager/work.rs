@@ -35,7 +35,7 @@ impl SegmentSource for SegmentManager {
 
     fn pause_preallocation(&self) -> MutexGuard<'_, ()> {
         // Cut short the zero-fill of a segment that is being prepared.
-        self.progress.set_hurry(true);
+        self.progress.set_urgent(true);
         self.preallocator.exclusive()
     }
 
@@ -93,7 +93,7 @@ impl SegmentSource for SegmentManager {
                 drop(exclusive);
                 // Only one footer per segment, because its disk may still be unhealthy.
                 self.jobs.retry_one_deferred();
-                self.progress.set_hurry(false);
+                self.progress.set_urgent(false);
                 self.report_prepared(&prepared);
                 self.probe_inactive_dir();
             }
@@ -115,7 +115,7 @@ impl SegmentSource for SegmentManager {
     }
 
     fn stop(&self) {
-        self.jobs.stop(|| self.progress.set_hurry(true));
+        self.jobs.stop(|| self.progress.set_urgent(true));
     }
 }
 
@@ -143,8 +143,8 @@ impl SegmentManager {
             && self.dirs.pair().is_some_and(|pair| !pair.is_stalled(superblock.side().other()))
         {
             // Allow that disk the longer background timeout. The close succeeds even if it fails.
-            self.progress.set_hurry(false);
-            self.errors.record(&superblock.tell_other());
+            self.progress.set_urgent(false);
+            self.errors.record(&superblock.update_inactive_copy());
         }
         drop(superblock);
         self.monitor.report_resumed();

@@ -147,7 +147,7 @@ impl Opened {
         }
         let durable = self.tip.end;
         // Record only a segment with a durable block, because this field is evidence of one.
-        let newest = self.segments.last().filter(|s| !s.ended_empty()).map(|s| s.id());
+        let newest = self.segments.last().filter(|s| !s.is_sealed_empty()).map(|s| s.id());
         let change = |sb: &mut Superblock| {
             sb.durable = sb.durable.max(durable);
             sb.newest = newest.or(sb.newest);
@@ -179,7 +179,7 @@ impl Opened {
         self.ends
             .iter()
             .zip(successors)
-            .filter(|((segment, ..), successor)| segment.footer().is_none() && !successor.ended_empty())
+            .filter(|((segment, ..), successor)| segment.footer().is_none() && !successor.is_sealed_empty())
             .map(|((segment, end, digest), _)| (segment.id(), *end, *digest))
             .collect()
     }

@@ -21,8 +21,7 @@ const NEAR: u64 = 64 << 10;
 
 /// A cache of the last block's timestamp, for records that are read in order.
 #[derive(Debug, Default)]
-#[doc(hidden)]
-pub struct LastBlock {
+pub(crate) struct LastBlock {
     lsns: Range<Lsn>,
     time: u32,
     /// A lower bound for the timestamps that are reported.
@@ -41,15 +40,13 @@ impl SegmentReader {
     /// When the last block of this segment was written, in seconds since 1970; 0 if that is not
     /// known.
     #[must_use]
-    #[doc(hidden)]
-    pub fn last_time(&self) -> u32 {
+    pub(crate) fn last_time(&self) -> u32 {
         self.segment.times(self.end_lsn()).map_or(0, |(_, last)| last)
     }
 
     /// When a record of this segment was first written, in seconds since 1970; 0 if that is not
     /// known.
-    #[doc(hidden)]
-    pub fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
+    pub(crate) fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
         if record.date.is_none() && !last.lsns.contains(&record.lsn) {
             // The record is intact, so a corrupt block header only makes its time unknown.
             (last.lsns, last.time) = match self.segment.locate_block(record.lsn) {

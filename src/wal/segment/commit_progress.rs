@@ -16,7 +16,7 @@ pub(crate) struct Progress {
     durable: AtomicU64,
     written: AtomicU64,
     delivered: AtomicU64,
-    hurry: AtomicBool,
+    urgent: AtomicBool,
     largest_batch: AtomicU64,
     in_use: AtomicU64,
     /// The moving average of the block size, times [`NEWEST`].
@@ -31,7 +31,7 @@ impl Progress {
             durable: AtomicU64::new(durable.get()),
             written: AtomicU64::new(durable.get()),
             delivered: AtomicU64::new(durable.get()),
-            hurry: AtomicBool::new(false),
+            urgent: AtomicBool::new(false),
             largest_batch: AtomicU64::new(0),
             in_use: AtomicU64::new(0),
             newest_blocks: AtomicU64::new(0),
@@ -117,17 +117,17 @@ impl Progress {
     }
 
     /// Sets whether a commit waits for the next segment, or no more commits will come.
-    pub(crate) fn set_hurry(&self, hurry: bool) {
-        self.hurry.store(hurry, Ordering::Relaxed);
+    pub(crate) fn set_urgent(&self, urgent: bool) {
+        self.urgent.store(urgent, Ordering::Relaxed);
     }
 
     /// Whether a commit waits for the next segment, or no more commits will come.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.hurry.load(Ordering::Relaxed)
+        self.urgent.load(Ordering::Relaxed)
     }
 
     /// Whether to prepare the next segment at full speed.
-    pub(crate) fn is_in_a_hurry(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         !self.threads || self.is_awaited()
     }
 }

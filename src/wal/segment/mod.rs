@@ -60,7 +60,7 @@ use crate::util::trace::event;
 use crate::wal::codec::{Decoder, Refused};
 use locate::SpanCache;
 
-pub use block_times::LastBlock;
+pub(crate) use block_times::LastBlock;
 pub(crate) use blocks::{
     BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
     examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
@@ -254,7 +254,7 @@ impl Segment {
 
     /// Whether the segment was sealed without any block. Neither the preceding segment's footer nor
     /// the superblock may then imply that it has one.
-    pub(crate) fn ended_empty(&self) -> bool {
+    pub(crate) fn is_sealed_empty(&self) -> bool {
         self.end() == Some(self.first_lsn())
     }
 

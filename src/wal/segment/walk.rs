@@ -33,7 +33,7 @@ pub trait Summarizer: Send + Sync + 'static {
 
     /// The set of batches in `segment` is about to differ from those that were assigned to it: some
     /// move out, or others move in.
-    fn changes_places(&self, segment: SegmentId) {
+    fn segment_moved(&self, segment: SegmentId) {
         let _ = segment;
     }
 
@@ -133,8 +133,7 @@ impl SegmentReader {
 
     /// Like [`SegmentReader::heads`], in the blocks of one of the
     /// [`pieces`](SegmentReader::pieces).
-    #[doc(hidden)]
-    pub fn heads_within(&self, blocks: &Range<Lsn>) -> impl Iterator<Item = Result<RecordHead>> {
+    pub(crate) fn heads_within(&self, blocks: &Range<Lsn>) -> impl Iterator<Item = Result<RecordHead>> {
         let (start, end) = (blocks.start.max(self.first_lsn()), blocks.end.min(self.limit));
         Heads { blocks: Blocks::new(&self.segment, start, end), in_block: None }
     }
@@ -144,8 +143,7 @@ impl SegmentReader {
     ///
     /// # Errors
     /// [`Error::Corruption`](crate::Error::Corruption) when a block header fails its checksum.
-    #[doc(hidden)]
-    pub fn pieces(&self, most: usize, least: u64) -> Result<Vec<Range<Lsn>>> {
+    pub(crate) fn pieces(&self, most: usize, least: u64) -> Result<Vec<Range<Lsn>>> {
         let (first, end) = (self.first_lsn(), self.end);
         let span = end.since(first);
         let per = span.div_ceil(most.max(1) as u64).max(least);

@@ -80,7 +80,7 @@ pub(super) fn fill(
         if blank.is_reserved && progress.is_awaited() {
             break;
         }
-        let ahead = !progress.is_in_a_hurry() && is_ahead(generation, full - at, progress);
+        let ahead = !progress.is_urgent() && is_ahead(generation, full - at, progress);
         let begun = Instant::now();
         let most = if ahead { SMALL_PIECE } else { LARGE_PIECE };
         let (piece, _) = zeros.split_at(at_most(most.min(zeros.len()), full - at));
@@ -91,7 +91,7 @@ pub(super) fn fill(
         if at >= full {
             break;
         }
-        if !progress.is_in_a_hurry() {
+        if !progress.is_urgent() {
             caller.call("fdatasync", path, || file.sync_data())?;
         }
         if blank.is_reserved && !is_worth_it(begun.elapsed(), piece.len() as u64, progress.block_len()) {
@@ -117,7 +117,7 @@ fn touch(
     let end = range.end.min(range.start.saturating_add(MAX_PREFAULTED));
     let mut pages = vec![0; WRITE];
     for at in yielding((range.start..end).step_by(WRITE)) {
-        if progress.is_in_a_hurry() {
+        if progress.is_urgent() {
             break;
         }
         caller.call("read", path, || file.read_at(&mut pages, at))?;
@@ -175,14 +175,14 @@ mod tests {
 
     /// Fills a file while `used` bytes of the active segment are in use. Returns the lengths of the
     /// separately synced chunks, and the numbers of syncs and pauses.
-    fn filled(in_use: u64, used: u64, hurry: bool) -> (Vec<u64>, usize, usize) {
+    fn filled(in_use: u64, used: u64, urgent: bool) -> (Vec<u64>, usize, usize) {
         let first_lsn = Lsn::new(10 * CAPACITY);
         let generation = generation(first_lsn);
         let disk = SimDisk::new();
         let file = disk.create("next").unwrap();
         let progress = Progress::new(Lsn::new(first_lsn.get() - (in_use - used)), true);
         progress.set_in_use(in_use);
-        progress.set_hurry(hurry);
+        progress.set_urgent(urgent);
         let mut rests = 0;
         let rest = |time| {
             assert!(Duration::ZERO < time && time <= MAX_PAUSE);
@@ -248,7 +248,7 @@ mod tests {
             let disk = SimDisk::new();
             let file = disk.create("next").unwrap();
             let progress = Progress::new(Lsn::ZERO, true);
-            progress.set_hurry(is_awaited);
+            progress.set_urgent(is_awaited);
             let (generation, path) = (generation(Lsn::new(10 * CAPACITY)), Path::new("next"));
             fill(
                 &*file,

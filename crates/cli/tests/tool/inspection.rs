@@ -478,7 +478,7 @@ fn a_torn_tail_has_its_own_exit_status() {
     let output = seawall(&["verify", &at]);
     assert_eq!(output.status.code(), Some(3), "{}", text(&output));
     assert!(
-        text(&output).contains("would be cut") && text(&output).contains("the log opens"),
+        text(&output).contains("would be truncated") && text(&output).contains("the log opens"),
         "{}",
         text(&output)
     );

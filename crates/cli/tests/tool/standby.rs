@@ -41,7 +41,7 @@ fn every_command_sees_both() {
         assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output));
         text(&output)
     };
-    assert!(shown(&["verify", &at]).contains("40 records verify"));
+    assert!(shown(&["verify", &at]).contains("40 records verified"));
     let inspected = shown(&["inspect", &at]);
     assert!(inspected.contains(&format!("standby   {standby}, with segments ")), "{inspected}");
     let dumped = shown(&["dump", &at]);

@@ -44,7 +44,7 @@ use rotation::Rotation;
 pub(super) use staging::Staging;
 use status::Status;
 use subscribers::Wakeups;
-pub use subscribers::{Subscriber, Subscribers};
+pub(crate) use subscribers::{Subscriber, Subscribers};
 pub(super) use wait_queue::Position;
 use wait_queue::{Budget, WaitQueue};
 

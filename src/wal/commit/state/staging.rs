@@ -117,7 +117,7 @@ impl Staging {
 
     /// Whether the next block goes to a disk whose calls time out, because the log can fail over.
     pub(crate) fn next_has_timeout(&self) -> bool {
-        self.next_to_flush().is_some_and(|next| next.segment().file.is_limited())
+        self.next_to_flush().is_some_and(|next| next.segment().file.has_timeout())
     }
 
     /// A copy of the record at `lsn` and its segment, if it is submitted and not yet durable.

@@ -7,13 +7,12 @@ use crate::wal::commit::waiter::{TaskSlot, UserCalls};
 
 /// A waiting task's subscription. Dropping it lets the list discard the entry.
 #[derive(Debug)]
-#[doc(hidden)]
-pub struct Subscriber(Arc<TaskSlot>);
+pub(crate) struct Subscriber(Arc<TaskSlot>);
 
 impl Subscriber {
     /// A subscription for the task that is polling.
     #[must_use]
-    pub fn new(cx: &Context<'_>) -> Self {
+    pub(crate) fn new(cx: &Context<'_>) -> Self {
         let slot = TaskSlot::default();
         slot.set(cx.waker());
         Subscriber(Arc::new(slot))
@@ -22,8 +21,7 @@ impl Subscriber {
 
 /// Tasks that each wait for a monotonic counter, such as an LSN or an index, to pass a threshold.
 #[derive(Debug, Default)]
-#[doc(hidden)]
-pub struct Subscribers {
+pub(crate) struct Subscribers {
     /// The lowest threshold in `tasks`.
     lowest: u64,
     tasks: Vec<(u64, Arc<TaskSlot>)>,
@@ -31,7 +29,7 @@ pub struct Subscribers {
 
 impl Subscribers {
     /// Adds a task that waits until the counter exceeds `threshold`.
-    pub fn add(&mut self, threshold: u64, task: &Subscriber) {
+    pub(crate) fn add(&mut self, threshold: u64, task: &Subscriber) {
         if self.tasks.len() == self.tasks.capacity() {
             // Discard dropped subscriptions. Doing so only when the vector is full amortizes the
             // cost.
@@ -43,7 +41,7 @@ impl Subscribers {
 
     /// Removes the tasks whose threshold is below `reached`.
     #[inline]
-    pub fn take(&mut self, reached: u64) -> Wakeups {
+    pub(crate) fn take(&mut self, reached: u64) -> Wakeups {
         if self.tasks.is_empty() || self.lowest >= reached {
             return Wakeups(Vec::new());
         }
@@ -58,13 +56,13 @@ impl Subscribers {
     }
 
     /// Removes all tasks.
-    pub fn take_all(&mut self) -> Wakeups {
+    pub(crate) fn take_all(&mut self) -> Wakeups {
         Wakeups(std::mem::take(&mut self.tasks).into_iter().map(|(_, task)| task).collect())
     }
 
     /// Whether no task is waiting.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tasks.is_empty()
     }
 }
@@ -72,12 +70,11 @@ impl Subscribers {
 /// Tasks to wake once no lock is held, because a waker is user code.
 #[derive(Debug)]
 #[must_use = "the tasks wait until they are woken"]
-#[doc(hidden)]
-pub struct Wakeups(Vec<Arc<TaskSlot>>);
+pub(crate) struct Wakeups(Vec<Arc<TaskSlot>>);
 
 impl Wakeups {
     /// Wakes the tasks.
-    pub fn wake(self) {
+    pub(crate) fn wake(self) {
         UserCalls::wake(self.0);
     }
 

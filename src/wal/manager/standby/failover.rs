@@ -35,7 +35,7 @@ impl SegmentManager {
             self.fail_over_from(pair, side);
         }
         self.preallocator.mark_urgent();
-        self.progress.set_hurry(true);
+        self.progress.set_urgent(true);
         let create = |id| self.create_replacement(failed, id, first_lsn);
         Some(self.with_failover(self.jobs.next_id(), Retry::WhileEitherStalls, create))
     }
@@ -58,7 +58,7 @@ impl SegmentManager {
         };
         segment.date(failed.newest_time());
         for id in [failed.id(), segment.id()] {
-            self.summarizer.iter().for_each(|summarizer| summarizer.changes_places(id));
+            self.summarizer.iter().for_each(|summarizer| summarizer.segment_moved(id));
         }
         // A superblock update that reports an error may still have reached the disk.
         self.record_prepared(&segment).inspect_err(|_| self.preallocator.retain(&segment))?;

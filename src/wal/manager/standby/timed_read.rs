@@ -48,7 +48,7 @@ impl SegmentManager {
                 Err(RecvTimeoutError::Disconnected) => return true,
                 Err(RecvTimeoutError::Timeout) => {
                     timeouts += 1;
-                    if timeouts == BACKGROUND_FACTOR || self.progress.is_in_a_hurry() {
+                    if timeouts == BACKGROUND_FACTOR || self.progress.is_urgent() {
                         return false;
                     }
                 }

@@ -377,7 +377,7 @@ impl SuperblockFile {
         // Update stale peer records: either directory may have been moved or copied, and neither
         // may still mark the standby as unused.
         for side in [Side::Standby, Side::Primary] {
-            self.go_to(side);
+            self.switch_to(side);
             let peer = self.peer.as_ref().and_then(|peer| PathText::of(peer.directory()));
             let known = self.active.content.other;
             if known.map(|other| other.path) != peer || known.is_some_and(|other| other.is_unused) {
@@ -390,7 +390,7 @@ impl SuperblockFile {
     /// Detaches the standby. After an error it is detached too, but the primary's superblock
     /// records it until the next update.
     pub(crate) fn part(&mut self) -> Result<()> {
-        self.go_to(Side::Primary);
+        self.switch_to(Side::Primary);
         self.peer = None;
         // The newest content may come from the standby, where `other` refers to the primary.
         self.content.other = None;
@@ -407,7 +407,7 @@ impl SuperblockFile {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         match Self::find_in_both(pair, Access::ReadWrite)? {
             FoundSuperblock::Some(mut newest) if newest.side() == Side::Standby => {
-                newest.go_to(Side::Primary);
+                newest.switch_to(Side::Primary);
                 newest.write_newer(newest.content)
             }
             _ => Ok(()),
@@ -454,7 +454,7 @@ impl SuperblockFile {
     }
 
     /// Directs later updates to the directory `side`.
-    pub(crate) fn go_to(&mut self, side: Side) {
+    pub(crate) fn switch_to(&mut self, side: Side) {
         if let Some(peer) = self.peer.as_mut().filter(|peer| peer.side == side) {
             std::mem::swap(&mut self.active, peer);
         }
@@ -473,11 +473,11 @@ impl SuperblockFile {
 
     /// Records this directory's sequence number in the peer's superblock. Until then, a stale copy
     /// of this directory would go undetected.
-    pub(crate) fn tell_other(&mut self) -> Result<()> {
+    pub(crate) fn update_inactive_copy(&mut self) -> Result<()> {
         let active = self.side();
-        self.go_to(active.other());
+        self.switch_to(active.other());
         let told = if self.side() == active { Ok(()) } else { self.write_newer(self.content) };
-        self.go_to(active);
+        self.switch_to(active);
         told
     }
 

@@ -44,7 +44,7 @@ fn a_half_written_update_is_completed_on_the_standby() {
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
     half_written(&mut superblock, &first);
-    superblock.go_to(Side::Standby);
+    superblock.switch_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     assert_eq!(slots_with_the_end(&second), 2);
 }
@@ -99,7 +99,7 @@ fn the_slot_that_the_peer_relies_on_is_not_overwritten() {
     superblock.join(&disks[0], &disks[1]).unwrap();
     let older = first.contents(FILE_NAME).unwrap();
     superblock.update(|sb| sb.durable = END).unwrap();
-    superblock.go_to(Side::Standby);
+    superblock.switch_to(Side::Standby);
     superblock.update(|sb| sb.owner = Some(1)).unwrap();
     // The slot written last was only in the page cache.
     let mut found = first.contents(FILE_NAME).unwrap();
@@ -112,7 +112,7 @@ fn the_slot_that_the_peer_relies_on_is_not_overwritten() {
     else {
         panic!("there is one");
     };
-    superblock.go_to(Side::Primary);
+    superblock.switch_to(Side::Primary);
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::PowerOff));
     superblock.settle().unwrap_err();
     let written = first.trace().into_iter().rfind(|call| call.contains(" write ")).unwrap();
@@ -126,7 +126,7 @@ fn a_failed_detach_does_not_mark_the_primary_as_a_standby() {
     let (first, second) = (SimDisk::new(), SimDisk::new());
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
-    superblock.go_to(Side::Standby);
+    superblock.switch_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     first.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::Os(5)));
     superblock.part().unwrap_err();
@@ -145,7 +145,7 @@ fn a_failed_attach_does_not_block_another_standby() {
     superblock.part().unwrap();
     superblock.join(&as_disk(&first), &as_disk(&third)).unwrap();
     assert_eq!(third.files(), [FILE_NAME]);
-    superblock.go_to(Side::Standby);
+    superblock.switch_to(Side::Standby);
     superblock.update(|sb| sb.durable = END).unwrap();
     assert_eq!(slots_with_the_end(&third), 2);
 }
