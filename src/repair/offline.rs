@@ -64,7 +64,7 @@ impl OfflineLog {
     ///
     /// # Errors
     /// As [`Options::open_if`].
-    pub fn open<E: From<Error> + fmt::Display>(
+    pub(crate) fn open<E: From<Error> + fmt::Display>(
         self,
         options: &Options,
         view: &LogView,

@@ -581,6 +581,7 @@ impl Wal {
     /// ask whether [`Health::oldest_write`] is `Some`. `false` in a process that did not open the
     /// log.
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn has_unfinished_write(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.has_unfinished_write()
     }
@@ -589,6 +590,7 @@ impl Wal {
     /// [`Options::slow_sync`](crate::Options::slow_sync). Cheaper than reading
     /// [`Health::condition`]. `false` in a process that did not open the log.
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn is_busy(&self) -> bool {
         self.log.opener.is_here() && self.log.monitor.is_busy()
     }

@@ -279,6 +279,7 @@ impl Options {
 
     /// The value passed to [`Options::owner`].
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn expected_owner(&self) -> Option<u64> {
         self.owner
     }

@@ -78,7 +78,25 @@ fn retired_words_stay_retired() {
 /// only while no other file can reach their fields.
 #[test]
 fn concurrent_state_has_private_fields() {
-    let mut unseen = vec!["State", "SegmentManager"];
+    let mut unseen = [
+        "State",
+        "Staging",
+        "Rotation",
+        "Leader",
+        "IdleMarker",
+        "WaitQueue",
+        "Subscribers",
+        "Status",
+        "SegmentManager",
+        "Preallocator",
+        "Recycler",
+        "Reserve",
+        "Standby",
+        "Jobs",
+        "SharedSuperblock",
+        "SegmentTable",
+    ]
+    .to_vec();
     for (path, text) in ["src/wal/commit", "src/wal/manager"].map(sources_in).concat() {
         for item in syn::parse_file(&text).unwrap().items {
             let syn::Item::Struct(item) = item else { continue };

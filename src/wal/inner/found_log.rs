@@ -36,6 +36,7 @@ impl FoundLog {
 
     /// The log's identity.
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn uuid(&self) -> LogUuid {
         self.uuid
     }

@@ -31,7 +31,7 @@ pub(crate) struct LastBlock {
 impl LastBlock {
     /// An empty cache that reports no timestamp before `earliest`, in seconds since 1970.
     #[must_use]
-    pub fn after(earliest: u32) -> Self {
+    pub(crate) fn after(earliest: u32) -> Self {
         LastBlock { earliest, ..LastBlock::default() }
     }
 }
