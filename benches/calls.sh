@@ -1,7 +1,8 @@
 #!/bin/sh
-# Counts the system calls and context switches of one durable record: one writer, 8, 64 and 256 blocking ones, and one
-# thread with tickets. perf counts in the kernel, so that nothing is slowed down by being looked at. Needs perf, and to be
-# root. With many writers the figures depend on the machine: how many records share a block.
+# Counts the system calls and context switches per durable record, for 1, 8, 64 and 256 blocking
+# writers and for one thread with tickets. perf counts in the kernel, so measuring does not slow the
+# log down. Needs perf and root. With many writers, the figures depend on how many records share a
+# block, which varies by machine.
 set -eu
 cd "$(dirname "$0")/.."
 program=${CARGO_TARGET_DIR:-target}/release/instructions

@@ -1,21 +1,21 @@
 #!/bin/sh
-# Counts the instructions of one append, read, step of an iterator, open, and batch of 800 entries for 100 groups, with
-# callgrind: the same whatever else the machine does. Compares with benches/instructions.txt and fails where one takes
-# over 10 % more;
-# `benches/instructions.sh --write` writes that file anew. Needs valgrind.
+# Uses callgrind to count the instructions of one append, read, iterator step, open, and batch of
+# 800 entries for 100 groups. The counts do not depend on machine load. Fails if one exceeds its
+# baseline in benches/instructions.txt by more than 10%.
+# `benches/instructions.sh --write` updates the baselines. Needs valgrind.
 set -eu
 cd "$(dirname "$0")/.."
 program=${CARGO_TARGET_DIR:-target}/release/instructions
 cargo build -p seawall-checks --release --no-default-features --bin instructions 2>/dev/null
 [ -x "$program" ] || { echo "$program was not built"; exit 2; }
 
-# Instructions of all threads: those of N repetitions.
+# The instructions that all threads execute in N repetitions.
 count() {
     valgrind --tool=callgrind --callgrind-out-file=/dev/null "$program" "$1" "$2" 2>&1 |
         sed -n 's/^==[0-9]*== Collected : \([0-9]*\).*/\1/p'
 }
 
-# The median of three differences, each of so many repetitions that what the log does in the background hardly counts.
+# The median of three differences, each over enough repetitions to drown out background work.
 each() {
     for _ in 1 2 3; do
         few=$(count "$1" "$2")

@@ -1,15 +1,16 @@
 #!/bin/sh
-# Runs a command whose writes are held to a number of megabytes a second, as on a rented disk:
+# Runs a command with its write bandwidth limited to the given MB/s, as on a cloud volume:
 #
-#     benches/throttled.sh 200 cargo run --release --manifest-path benches/peers/Cargo.toml -- --only c --quick
+#     benches/throttled.sh 200 cargo run --release --manifest-path benches/peers/Cargo.toml \
+#         -- --only c --quick
 #
-# The limit holds for the device that has the directory for temporary files. Needs Linux, and to be root.
+# The limit applies to the device that holds the temporary directory. Needs Linux and root.
 set -eu
 [ $# -ge 2 ] || { sed -n '2,6s/^# \{0,1\}//p' "$0"; exit 2; }
 bytes=$(($1 * 1000000))
 shift
 place=${TMPDIR:-/tmp}
-# A partition has no limit of its own, but its disk.
+# A limit can be set only on a whole disk, not on a partition.
 device=$(findmnt --noheadings --output MAJ:MIN --target "$place" | tr -d ' ')
 disk=/sys/dev/block/$device
 [ -d "$disk" ] || { echo "$place lies on no disk whose speed can be limited" >&2; exit 2; }

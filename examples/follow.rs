@@ -1,4 +1,5 @@
-//! Following a log: a second thread reads what becomes durable, and a view reads it from outside, without the lock.
+//! Following a log: a second thread reads records as they become durable, and a `LogView` reads the
+//! files without taking the directory lock.
 //!
 //! `cargo run --release --example follow`
 
@@ -8,8 +9,8 @@ use seawall::{LogView, Lsn, Options, Record, Wal};
 
 const RECORDS: u64 = 2000;
 
-/// Applies records to its own state, here a sum. A follower returns only durable records, so its state never has to
-/// be rolled back. It ends when the log is closed.
+/// Applies records to this thread's state, here a sum. `Wal::follow` yields only durable records,
+/// so the state never has to be rolled back. The iterator ends when the log is closed.
 fn follow(wal: &Wal, from: Lsn) -> Result<(u64, u64), seawall::Error> {
     let (mut sum, mut seen) = (0, 0);
     for record in wal.follow(from) {
@@ -28,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let wal = Options::new().segment_size(256 << 10).open(dir.path())?;
 
     std::thread::scope(|scope| -> Result<(), Box<dyn Error>> {
-        // From the beginning, while the log grows.
+        // The first follower reads from the beginning while the log grows.
         let early = scope.spawn(|| follow(&wal, Lsn::ZERO));
 
         let mut middle = Lsn::ZERO;
@@ -41,15 +42,15 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
 
-        // A later one continues where it stopped the last time: an address is all it has to remember.
+        // The second starts in the middle. To resume, a follower only has to remember an LSN.
         let log = &wal;
         let late = scope.spawn(move || follow(log, middle));
 
-        // Another program may read the log at any time, as the tool does: no lock, no change. It sees what is written
-        // so far.
+        // Another process can read the log at any time, as the CLI does. A view takes no lock,
+        // modifies nothing, and sees the records written so far.
         let view = LogView::open(dir.path())?;
         let records = view.segments().iter().flat_map(|segment| segment.heads()).count();
-        println!("a view from outside, meanwhile: {records} records in {} segments", view.segments().len());
+        println!("read-only view, during the writes: {records} records in {} segments", view.segments().len());
 
         wal.close()?;
         let (early, late) = (early.join().map_err(|_| "panicked")??, late.join().map_err(|_| "panicked")??);
@@ -60,10 +61,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         Ok(())
     })?;
 
-    // At the end, everything can be read.
+    // Once the log is closed, a view sees every record.
     let view = LogView::open(dir.path())?;
     let records = view.segments().iter().flat_map(|segment| segment.heads()).count();
-    println!("a view from outside, at the end: {records} records, closed: {}", view.was_closed());
+    println!("read-only view, after closing: {records} records, closed: {}", view.was_closed());
     assert_eq!(records as u64, RECORDS);
     assert!(view.was_closed());
     Ok(())

@@ -1,5 +1,5 @@
-//! Many threads, few syncs: threads that wait at the same time share one. With tickets a single thread achieves the
-//! same.
+//! Group commit: threads that wait at the same time share one sync. A single thread gets the same
+//! effect with tickets.
 //!
 //! `cargo run --release --example group_commit`
 
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         measured(&wal, "one thread, waiting ", || (0..EACH).map(|n| wal.append(record(n))).collect())?;
     assert!(alone >= EACH as u64);
 
-    // Sixteen threads that wait concurrently: during one sync, the records of the others accumulate for the next.
+    // With sixteen threads, the records that arrive during one sync share the next.
     let (lsns, together) = measured(&wal, "sixteen threads     ", || {
         std::thread::scope(|scope| {
             let append = |thread: usize| {
@@ -60,7 +60,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(lsns.len(), THREADS * EACH);
     println!("  {:.1} records per sync", lsns.len() as f64 / together as f64);
 
-    // One thread with tickets: it submits everything and waits once. Earlier submissions become durable earlier.
+    // One thread with tickets submits everything and waits once. Batches become durable in
+    // submission order, so waiting for the last ticket is enough.
     let (lsns, tickets) = measured(&wal, "one thread, tickets ", || {
         let mut last: Option<Ticket> = None;
         let mut lsns = Vec::new();
@@ -76,7 +77,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     })?;
     println!("  {:.1} records per sync", lsns.len() as f64 / tickets as f64);
 
-    // In the order in which they were submitted, and intact.
+    // The records are intact and in submission order.
     for (n, lsn) in lsns.iter().enumerate() {
         assert_eq!(wal.read(*lsn)?.payload(), record(n));
     }

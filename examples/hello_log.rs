@@ -1,4 +1,4 @@
-//! The log on one page: append, read, submit, iterate, reopen, release.
+//! A tour of the log API: append, read, submit, iterate, reopen and release.
 //!
 //! `cargo run -p hello_log`
 
@@ -12,24 +12,25 @@ fn main() -> Result<(), Box<dyn Error>> {
     // A log is a directory. It is created if it is missing.
     let wal = Wal::open(dir.path())?;
 
-    // One record. When this returns, it is on the device: no crash can undo it.
+    // Append one record. When `append` returns, the record is durable and survives any crash.
     let hello = wal.append(b"hello")?;
     println!("\"hello\" is at LSN {hello}");
     assert_eq!(wal.read(hello)?.payload(), b"hello");
 
-    // Records that belong together: after a crash either all of them are there, or none.
+    // A batch is atomic: after a crash, either all of its records are present or none is.
     let mut batch = wal.batch();
     let debit = batch.push(b"debit Alice 5");
     let credit = batch.push(b"credit Bob 5");
 
-    // Submitting fixes the order and does not wait. The ticket says when the batch is durable.
+    // `submit` assigns the LSNs without waiting for the sync. The ticket completes when the batch
+    // is durable.
     let ticket = wal.submit(&batch)?;
     let (debit, credit) = (ticket.lsn_of(debit), ticket.lsn_of(credit));
     assert_eq!(wal.read(debit)?.payload(), b"debit Alice 5", "readable once it is submitted");
     ticket.wait()?;
     println!("the transfer is at LSN {debit} and {credit}");
 
-    // Close it and reopen it. Addresses do not change.
+    // Close and reopen the log. LSNs do not change.
     wal.close()?;
     drop(wal);
     let wal = Options::new().open(dir.path())?;
@@ -42,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     assert_eq!(found, [&b"hello"[..], b"debit Alice 5", b"credit Bob 5"]);
 
-    // What is no longer needed is released, in whole segments.
+    // Release the records that are no longer needed. Space is reclaimed in whole segments.
     wal.release(credit)?;
     println!("{} bytes of files for {} records", wal.stats().disk_bytes, found.len());
     wal.close()?;

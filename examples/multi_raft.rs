@@ -27,7 +27,8 @@ fn measured<T>(
     Ok(syncs)
 }
 
-/// Creating a group waits for the disk, so many threads do it: those that wait at the same time share a sync.
+/// Creates the groups from many threads. Each creation waits for a sync, and concurrent creations
+/// share one.
 fn create(log: &RaftLog) -> Result<(), Box<dyn Error>> {
     let members = ConfState::from((vec![1, 2, 3], vec![]));
     std::thread::scope(|scope| {
@@ -47,8 +48,8 @@ fn create(log: &RaftLog) -> Result<(), Box<dyn Error>> {
     })
 }
 
-/// One entry and the commit index for each of these groups, in one batch. `seawall::raft::drive_all` does the same
-/// with the Readys of nodes.
+/// Writes one entry and the commit index for each of `groups`, in one batch.
+/// `seawall::raft::drive_all` batches the Readys of many nodes in the same way.
 fn append(log: &RaftLog, groups: impl Iterator<Item = u64>, index: u64) -> Result<(), Box<dyn Error>> {
     let mut batch = log.batch();
     for id in groups {
@@ -73,7 +74,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for round in 1..=ROUNDS {
         let what = format!("round {round}: an entry for each, in one batch");
         let syncs = measured(&log, &what, || append(&log, 1..=GROUPS, round))?;
-        assert!(syncs <= 3, "one sync, and those of marker blocks that fall into the same moment: {syncs}");
+        assert!(syncs <= 3, "expected one sync, plus any for concurrent marker blocks: {syncs}");
     }
     // For comparison: a sync for each group.
     measured(&log, "an entry for 100 of them, a batch for each", || {

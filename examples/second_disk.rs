@@ -1,7 +1,9 @@
-//! A log with a standby on a second disk: what a writer notices when the first one hangs.
+//! Failover to a standby on a second disk: the latency a writer sees when the primary stalls.
 //!
-//! `cargo run --example second_disk -- /mnt/a/log /mnt/b/log 60` appends for a minute. Meanwhile, in another terminal, let the first file system hang:
-//! `sudo fsfreeze --freeze /mnt/a; sleep 10; sudo fsfreeze --unfreeze /mnt/a`. Without arguments it shows the beginning only.
+//! `cargo run --example second_disk -- /mnt/a/log /mnt/b/log 60` appends for a minute. Meanwhile,
+//! freeze the primary's file system from another terminal: `sudo fsfreeze --freeze /mnt/a; sleep
+//! 10; sudo fsfreeze --unfreeze /mnt/a`. Without arguments, the example appends for one second in a
+//! temporary directory.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -10,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use seawall::{Observer, Options};
 
-/// Says where the log goes on.
-struct Told;
+/// Prints each failover and failback.
+struct PrintFailovers;
 
-impl Observer for Told {
+impl Observer for PrintFailovers {
     fn changed_directory(&self, to: &Path) {
-        println!("the log goes on in {}", to.display());
+        println!("the log now writes to {}", to.display());
     }
 }
 
@@ -26,7 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (first, second) = (directory("first"), directory("second"));
     let seconds = args.next().map_or(Ok(1), |seconds| seconds.parse())?;
 
-    let wal = Options::new().standby(&second).observer(Arc::new(Told)).open(&first)?;
+    let wal = Options::new().standby(&second).observer(Arc::new(PrintFailovers)).open(&first)?;
     let (begun, mut appends, mut longest) = (Instant::now(), 0, Duration::ZERO);
     while begun.elapsed() < Duration::from_secs(seconds) {
         let before = Instant::now();
@@ -38,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("{appends} appends, the longest took {longest:.1?}");
     wal.close()?;
 
-    // The log knows its standby: nobody need name it again.
+    // The log records its standby directory, so later opens need not specify it.
     let wal = Options::new().open(&first)?;
     println!("{} records found, {} segments", wal.iter().count(), wal.segments().len());
     Ok(())

@@ -12,8 +12,8 @@ use seawall::raft::{Apply, Node, NodeConfig, RaftOptions};
 
 const GROUP: u64 = 7;
 
-/// The state machine: words and their counts. It is in memory, so a restart rebuilds it from the snapshot and the
-/// later entries.
+/// The state machine: words and their counts. It is in memory, so a restart rebuilds it from the
+/// snapshot and the later entries.
 #[derive(Default, Debug, PartialEq, Eq)]
 struct Words(BTreeMap<String, u64>);
 
@@ -55,8 +55,8 @@ impl Server {
         Ok(Server { node, words, applied })
     }
 
-    /// One turn of the loop. A server with peers would also send `out.messages`, pass incoming messages to
-    /// `Node::step`, and call `Node::tick` about every 100 ms.
+    /// One iteration of the event loop. A server with peers would also send `out.messages`, pass
+    /// incoming messages to `Node::step`, and call `Node::tick` about every 100 ms.
     fn turn(&mut self) -> Result<(), Box<dyn Error>> {
         let out = self.node.wait_durable()?;
         for apply in out.apply {
@@ -92,7 +92,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("{:?}", server.words);
 
-    // The snapshot replaces the entries up to here; then they can be removed.
+    // The snapshot covers all applied entries, so they can be compacted.
     server.node.save_snapshot(server.applied, server.words.save())?;
     server.node.compact(server.applied)?;
     server.count("afterwards")?;

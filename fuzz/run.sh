@@ -1,7 +1,8 @@
 #!/bin/sh
 # Fuzzes each target for MINUTES, one after the other: ./run.sh MINUTES [TARGET...]
-# Needs cargo-fuzz (cargo install cargo-fuzz --locked), and uses nightly if it is there. Inputs found go to corpus/, failing ones to artifacts/.
-# Ends with 1 if something was found, and with 2 if a target could not be fuzzed.
+# Needs cargo-fuzz (cargo install cargo-fuzz --locked), and uses nightly if it is installed.
+# New inputs go to corpus/, failing ones to artifacts/.
+# Exits with 1 if a failure was found, and with 2 if a target could not be fuzzed.
 set -u
 minutes=${1:?usage: run.sh MINUTES [TARGET...]}
 shift
@@ -9,7 +10,7 @@ cd "$(dirname "$0")" || exit 2
 if cargo +nightly --version >/dev/null 2>&1; then
     toolchain=+nightly
 else
-    # Lets the stable compiler do what fuzzing needs.
+    # Enables the unstable flags that fuzzing needs on the stable compiler.
     toolchain=
     export RUSTC_BOOTSTRAP=1
 fi
@@ -18,14 +19,14 @@ cargo $toolchain fuzz --version >/dev/null 2>&1 || {
     exit 2
 }
 [ $# -gt 0 ] || set -- open_arbitrary open_mutated decode raft_ops raft_arbitrary verify_tool
-# One allocation may take so much: far more than any input asks for with a right to.
+# The limit on a single allocation: far more than any input legitimately needs.
 malloc_limit_mb=64
 found=0 failed=0
 for target in "$@"; do
     log=$(mktemp)
     mkdir -p "corpus/$target"
-    # What reads arbitrary bytes runs under the address sanitizer, which enforces the limit on allocations; the crate has
-    # no unsafe code there, and the others are several times faster without.
+    # Targets that parse arbitrary bytes run under AddressSanitizer, only because it enforces the
+    # allocation limit (that code has no `unsafe`). The others run several times faster without it.
     case $target in
         decode) max_len=4352 sanitizer=address ;;
         open_arbitrary | raft_arbitrary) max_len=2048 sanitizer=address ;;

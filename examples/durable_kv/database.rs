@@ -1,12 +1,14 @@
-//! The state machines of all groups: a redb database with the pairs of each, and its position in the log.
+//! The state machines of all groups, stored in one redb database: each group's key-value pairs and
+//! its applied position.
 //!
 //! ```text
 //!   pairs       (group, key) -> value
 //!   positions   group -> what `Durable::commit` was given
 //! ```
 //!
-//! Both change in **one** transaction, so that after a crash the database knows which commands are in it. A commit of redb is durable when
-//! it returns (`Durability::Immediate`, the default).
+//! Both tables change in **one** transaction, so after a crash the database knows exactly which
+//! commands it contains. A redb commit is durable when it returns (`Durability::Immediate`, the
+//! default).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,7 +32,7 @@ const POSITIONS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("positio
 pub(crate) struct Database {
     database: Arc<redb::Database>,
     group: u64,
-    /// The open transaction, and what went wrong in it first.
+    /// The open transaction. `failed` holds the first error that occurred in it.
     open: Option<WriteTransaction>,
     failed: Fallible<()>,
 }
@@ -38,7 +40,8 @@ pub(crate) struct Database {
 /// Opens the database, which repairs itself after a crash.
 pub(crate) fn open(path: &Path) -> Fallible<Arc<redb::Database>> {
     if !path.exists() {
-        // A file whose creation was interrupted cannot be opened: it gets its name when it is complete.
+        // redb cannot open a file whose creation was interrupted, so create it under a temporary
+        // name and then rename it.
         let new = path.with_extension("new");
         if new.exists() {
             fs::remove_file(&new)?;
@@ -50,7 +53,7 @@ pub(crate) fn open(path: &Path) -> Fallible<Arc<redb::Database>> {
         tables.commit()?;
         drop(database);
         fs::rename(&new, path)?;
-        // Windows opens no directory as a file.
+        // Sync the directory through `RealDisk`, because Windows cannot open one as a file.
         RealDisk::open(path.parent().ok_or("a database without a directory")?)?.sync()?;
     }
     Ok(redb::Database::open(path)?.into())
@@ -80,7 +83,7 @@ impl Database {
         })
     }
 
-    /// Writes the pairs one by one: they need not fit into memory.
+    /// Streams the pairs one at a time, so they need not fit in memory.
     fn write_all(&self, to: &mut dyn Write) -> Fallible<()> {
         for pair in self.database.begin_read()?.open_table(PAIRS)?.range(self.range())? {
             let (key, value) = pair?;
@@ -113,13 +116,13 @@ impl Database {
 
 impl StateMachine for Database {
     type Command = Frame;
-    /// Whether the write was not refused.
+    /// Whether the write was accepted. A compare-and-swap can be refused.
     type Answer = bool;
 
     fn apply(&mut self, write: Frame) -> bool {
         match self.write(write) {
             Ok(answer) => answer,
-            // Then the transaction is not committed, and nobody gets this answer.
+            // The transaction will not commit, so no client receives this answer.
             Err(e) => {
                 self.failed = std::mem::replace(&mut self.failed, Ok(())).and(Err(e));
                 false
@@ -157,7 +160,8 @@ impl Durable for Database {
 
 impl Pairs for Database {
     fn get(&self, key: &str) -> Fallible<Option<Arc<[u8]>>> {
-        // A value does not keep its transaction open: without the table, redb would use the page again while it is read.
+        // Keep the table alive while the value is read. A value does not hold its transaction open,
+        // so redb could otherwise reuse the page.
         let pairs = self.database.begin_read()?.open_table(PAIRS)?;
         Ok(pairs.get((self.group, key))?.map(|value| value.value().into()))
     }

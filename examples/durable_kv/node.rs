@@ -1,4 +1,4 @@
-//! One node: a log, on it a replica of each group, and a database for their state machines.
+//! One node: a log, a replica of each group, and a database for their state machines.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +11,11 @@ use seawall_replica::HostOptions;
 
 use crate::database::{self, Database};
 
-/// A leader is missed after 10 to 20 of them.
+/// The Raft tick. The election timeout is 10 to 20 ticks.
 const TICK: Duration = Duration::from_millis(30);
-/// A request without an outcome after this time is answered with "again".
+/// The request timeout, after which the client is told to retry.
 const WITHIN: Duration = Duration::from_secs(1);
-/// Often, so that many snapshots are sent.
+/// Entries between snapshots. Small, so that the test transfers many snapshots.
 const SNAPSHOT_EVERY: u64 = 100;
 
 /// The group that a key belongs to: FNV-1a over its bytes.

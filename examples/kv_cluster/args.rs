@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use seawall_example_kv::fault::Fault;
 pub(crate) const USAGE: &str = "\
 usage:
   kv_cluster [--input DIR] [--data DIR] [--quick]
-      the trial: three processes, load, kills, comparison
+      run the crash test: three processes under load, with kills
         --input DIR     the files to store (default: the directory it is run in)
         --data DIR      where the nodes keep their logs; kept afterwards (default: a temporary directory)
         --quick         fewer files
   kv_cluster --id N --listen ADDR --peers 1=ADDR,2=ADDR,3=ADDR --data DIR [--members 1,2,3] [--snapshot-every N] [--fault FAULT]
-      one node; the same arguments on every node, but for --id, --listen and --data
-        --peers         where every node is that is a member or may become one
-        --members       the members that the cluster begins with (default: all of --peers); another node waits until it is added
-        --fault FAULT   a mistake, to see that it is found: stale-reads or early-answers
+      one node; use the same arguments on every node, except for --id, --listen and --data
+        --peers         the address of every current or future member
+        --members       the initial members (default: all of --peers); any other node waits to be added
+        --fault FAULT   inject a bug, to check that a test detects it: stale-reads or early-answers
   kv_cluster client ADDR,ADDR,... status | get KEY | put KEY VALUE | learner ID | voter ID | remove ID | lead ID
-      a client of running nodes, in the order of their ids; the last four change the members, and who leads them
+      a client; list the nodes in id order. The last four commands change the membership or the leader
         put             if VALUE is the name of a file, its content is stored";
 
 /// The requested command.
@@ -36,7 +36,7 @@ pub(crate) enum Command {
     Client(ClientArgs),
 }
 
-/// The whole trial.
+/// The arguments of the crash test.
 pub(crate) struct Trial {
     pub(crate) input: PathBuf,
     pub(crate) data: Option<PathBuf>,
@@ -73,7 +73,7 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
     let fault = options.get("--fault").map(|name| Fault::parse(name)).transpose()?;
     if !options.contains_key("--id") {
         if fault.is_some() {
-            return Err("--fault is for a node, and this trial would not find it: torture does".into());
+            return Err("--fault applies only to a node (--id): this crash test would not detect the bug, but `torture` does".into());
         }
         return Ok(Command::Trial(Trial {
             input: options.remove("--input").map_or_else(|| PathBuf::from("."), PathBuf::from),

@@ -25,7 +25,7 @@ pub(crate) fn run(args: &ClientArgs) -> Fallible<()> {
             Some(value) => {
                 let mut out = std::io::stdout();
                 out.write_all(&value)?;
-                // Only the value, unless a person reads it.
+                // Add a newline only on a terminal, so that piped output is exactly the value.
                 if out.is_terminal() {
                     writeln!(out)?;
                 }

@@ -8,7 +8,7 @@ use seawall_example_kv::Fallible;
 
 /// Larger files are skipped; they would not fit into an entry.
 const LARGEST_FILE: u64 = 8 << 20;
-/// Maximum total size, so that the trial ends in time for any directory.
+/// The maximum total size, so that the test finishes quickly for any directory.
 const MOST_BYTES: u64 = 48 << 20;
 /// Maximum number of files.
 const MOST_FILES: usize = 3000;

@@ -1,4 +1,4 @@
-//! The state machine: a map in memory. The log and its snapshots keep it.
+//! The state machine: an in-memory map, rebuilt from the snapshot and the log after a restart.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -16,7 +16,7 @@ pub(crate) struct Map(BTreeMap<String, Arc<[u8]>>);
 
 impl StateMachine for Map {
     type Command = Frame;
-    /// Whether the write was not refused.
+    /// Whether the write was accepted. A compare-and-swap can be refused.
     type Answer = bool;
 
     fn apply(&mut self, write: Frame) -> bool {

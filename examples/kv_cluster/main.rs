@@ -1,20 +1,23 @@
-//! A replicated key-value store on `seawall-replica`, and a trial of it that kills processes.
+//! A replicated key-value store built on `seawall-replica`, with a crash test that kills its
+//! processes.
 //!
-//! `cargo run --release --example kv_cluster` starts three nodes as separate processes, loads a directory's files
-//! into them (this repository's, or `--input DIR`), kills the leader halfway through, keeps one node away until it
-//! can only return through a snapshot, kills all of them at once, and finally compares every node's state with the
-//! files, byte for byte. The exit status is 0 only if nothing acknowledged is lost and nothing is wrong.
+//! `cargo run --release --example kv_cluster` starts three nodes as separate processes and loads
+//! the files of a directory into them (this repository, or `--input DIR`). It kills the leader
+//! during the load, keeps one node down until it needs a snapshot to catch up, and kills all nodes
+//! at once. Finally, it compares every node's state with the files, byte for byte. The exit status
+//! is 0 only if no acknowledged write is lost or wrong.
 //!
 //! ```text
 //!   orchestrator ──starts, kills──> node 1   node 2   node 3        each: one log, five groups (meta, data 2..=5)
 //!        └── clients ──put, get, status, dump (TCP)──┘   └── members (TCP) ──┘
 //! ```
 //!
-//! What a service of your own needs is in `node` (the log and its groups) and `machine` (the state machine). The rest is the trial.
-//! The client protocol is in `examples/kv`.
+//! To build your own service, start from `node` (the log and its groups) and `machine` (the state
+//! machine). The other modules implement the crash test. The client protocol is in `examples/kv`.
 //!
-//! The same binary runs a single node: `kv_cluster --id 1 --listen ADDR --peers 1=ADDR,2=ADDR,3=ADDR --data DIR`, and
-//! acts as a client of it: `kv_cluster client ADDR,... status | get KEY | put KEY VALUE`.
+//! The same binary runs a single node: `kv_cluster --id 1 --listen ADDR --peers
+//! 1=ADDR,2=ADDR,3=ADDR --data DIR`, and acts as a client of it: `kv_cluster client ADDR,...
+//! status | get KEY | put KEY VALUE`.
 
 mod args;
 mod commands;

@@ -1,4 +1,4 @@
-//! One node: a log, and on it a replica of each group.
+//! One node: a log, and a replica of each group on that log.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use seawall_replica::HostOptions;
 
 use crate::machine::Map;
 
-/// The group that stores what the cluster knows about itself.
+/// The group that stores the cluster's metadata.
 pub(crate) const META: u64 = 1;
 /// The groups among which keys are distributed by hash.
 pub(crate) const DATA: [u64; 4] = [2, 3, 4, 5];
@@ -19,11 +19,11 @@ const GROUPS: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
 /// Prefix of the keys in the meta group.
 pub(crate) const META_PREFIX: &str = "meta/";
 
-/// A leader is missed after 10 to 20 of them.
+/// The Raft tick. The election timeout is 10 to 20 ticks.
 const TICK: Duration = Duration::from_millis(30);
-/// A request without an outcome after this time is answered with "again".
+/// The request timeout, after which the client is told to retry.
 const WITHIN: Duration = Duration::from_secs(1);
-/// A whole file with its path, and some margin.
+/// Large enough for the largest input file and its path, with some margin.
 const LARGEST_COMMAND: u64 = 10 << 20;
 const SEGMENT: u64 = 32 << 20;
 
@@ -32,7 +32,7 @@ pub(crate) fn groups() -> impl Iterator<Item = u64> {
     GROUPS.into_iter()
 }
 
-/// A group's name, for people.
+/// A group's display name.
 pub(crate) fn name_of(group: u64) -> String {
     if group == META { "meta".to_owned() } else { format!("data {}", group - 1) }
 }

@@ -1,4 +1,4 @@
-//! The trial: starts the nodes, loads them, kills them, and compares.
+//! The crash test: starts the nodes, loads data, kills nodes, and verifies their state.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -22,14 +22,14 @@ const NODES: [u64; 3] = [1, 2, 3];
 const ALL: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
 const WORKERS: usize = 8;
 const PUT_WITHIN: Duration = Duration::from_secs(30);
-/// A cold start that needs more terms than this, and one for each second, has an election problem.
+/// A cold start may take this many terms, plus one per second. More indicates an election bug.
 const MOST_TERMS: u64 = 5;
 
-/// The size of the trial.
+/// The size of the crash test.
 struct Scale {
     /// Minimum number of puts in the first load.
     puts: usize,
-    /// Leaders killed during it.
+    /// The number of leaders killed during the first load.
     kills: usize,
     /// Entries of a group between two snapshots.
     snapshot_every: u64,
@@ -37,10 +37,10 @@ struct Scale {
 
 const QUICK: Scale = Scale { puts: 300, kills: 1, snapshot_every: 20 };
 const FULL: Scale = Scale { puts: 6000, kills: 3, snapshot_every: 200 };
-/// The first load ends at this many bytes, however few puts that is.
+/// The size limit of the first load, in bytes. It overrides the minimum number of puts.
 const MOST_BYTES: u64 = 96 << 20;
 
-/// Runs the trial; returns whether nothing was lost and nothing was wrong.
+/// Runs the crash test. Returns whether nothing was lost or wrong.
 pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
     let scratch;
     let data = match &trial.data {
@@ -67,16 +67,16 @@ pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
     course.verdict()
 }
 
-/// What was acknowledged and must be there in the end.
+/// The acknowledged writes, all of which must be present at the end.
 type Acknowledged = Mutex<BTreeMap<String, Arc<[u8]>>>;
 
 /// A key and its value.
 type Item = (String, Arc<[u8]>);
 
-/// The course of the trial.
+/// The state of a running crash test.
 struct Course {
     cluster: Cluster,
-    /// What each node is started with, besides what every cluster's nodes are.
+    /// Extra command-line arguments for each node.
     args: Vec<String>,
     client: Client,
     acknowledged: Arc<Acknowledged>,
@@ -165,8 +165,8 @@ impl Course {
         Ok(())
     }
 
-    /// Stores all items from several clients at once; `midway` is called that many times, evenly spread over the
-    /// load.
+    /// Stores all items from several concurrent clients. Calls `midway` `times` times, evenly
+    /// spread over the load.
     fn load(
         &mut self,
         items: &[Item],
@@ -192,7 +192,7 @@ impl Course {
                 }
                 thread::sleep(Duration::from_millis(2));
             };
-            // No client continues with items that will not be checked.
+            // Stop the clients from starting items that would not be checked.
             next.store(items.len(), Ordering::Relaxed);
             let ended =
                 workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| "a client panicked")?);
@@ -292,7 +292,7 @@ impl Course {
     }
 }
 
-/// One client's share.
+/// One client's loop: takes items from the shared list and stores them.
 fn put_all(
     items: &[Item],
     next: &AtomicUsize,
@@ -311,7 +311,7 @@ fn put_all(
     }
 }
 
-/// A counter at a terminal; otherwise a line at each quarter.
+/// Shows a running counter on a terminal, and otherwise one line per quarter of the load.
 fn show_progress(count: usize, all: usize, shown: &mut usize) {
     let mut out = std::io::stdout().lock();
     let step = if out.is_terminal() { all.div_ceil(100) } else { all.div_ceil(4) };

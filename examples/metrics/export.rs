@@ -1,10 +1,11 @@
-//! What is exported: the log's own metrics, which need nothing but a recorder, and what it knows at one moment, as gauges.
+//! The Prometheus exporter. The log reports its counters and histograms to the installed recorder;
+//! this module adds its current state as gauges.
 
 use metrics::gauge;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use seawall::groups::{Error, GroupLog, LargestGroups};
 
-/// From a fast device to one that hangs, in seconds.
+/// Histogram buckets in seconds, covering everything from a fast device to a stalled one.
 const TIMES: &[f64] =
     &[0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0];
 
@@ -14,7 +15,7 @@ pub(crate) fn install() -> Result<PrometheusHandle, BuildError> {
         .install_recorder()
 }
 
-/// Reads the values of this moment. Call it before each answer, or every few seconds.
+/// Refreshes the gauges. Call it before each scrape, or every few seconds.
 #[allow(clippy::cast_precision_loss)] // the facade's gauges are of f64
 pub(crate) fn update(
     log: &GroupLog,

@@ -1,8 +1,10 @@
-//! A log watched with Prometheus and Grafana: `cargo run --release --example metrics`, then
-//! `curl http://127.0.0.1:9184/metrics`. With `-- --once` it works for two seconds, prints the metrics and ends.
+//! Monitoring a log with Prometheus and Grafana.
 //!
-//! `dashboard.json` is a dashboard to import into Grafana, `alerts.yml` are rules for Prometheus. A test reads the names in both and
-//! compares them with those that this program exports (`tests/dashboard.rs`).
+//! Run `cargo run --release --example metrics`, then `curl http://127.0.0.1:9184/metrics`. With
+//! `-- --once`, the example runs for two seconds, prints the metrics and exits.
+//!
+//! `dashboard.json` is a Grafana dashboard, and `alerts.yml` holds Prometheus alert rules.
+//! `tests/dashboard.rs` checks that both use only metrics that this example exports.
 
 mod export;
 
@@ -20,11 +22,11 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 const ADDRESS: &str = "127.0.0.1:9184";
 const GROUPS: u64 = 8;
-/// Each group costs memory in Prometheus. `seawall groups` shows all.
+/// The most groups to export, since each costs memory in Prometheus. `seawall groups` lists all.
 const EXPORTED: usize = 100;
 
 fn main() -> Result<(), Failure> {
-    // Before the log is opened, so that nothing is missed.
+    // Install the recorder before opening the log, so that no metric is missed.
     let exporter = export::install()?;
     let dir = tempfile::tempdir()?;
     let wal = Options::new().segment_size(1 << 20);
@@ -43,7 +45,7 @@ fn main() -> Result<(), Failure> {
     let listener = TcpListener::bind(ADDRESS)?;
     println!("http://{ADDRESS}/metrics");
     for connection in listener.incoming() {
-        // Prometheus asks every few seconds, and that is when the values of the moment are read.
+        // Refresh the gauges on each scrape.
         export::update(&log, &mut largest, &exporter)?;
         if let Err(e) = answer(connection?, &exporter) {
             eprintln!("a request was not answered: {e}");
@@ -52,8 +54,8 @@ fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// A program with an HTTP server of its own gives it this text. The exporter also has a server, with its feature
-/// `http-listener`.
+/// A minimal HTTP response. A real application would serve this text from its own HTTP server, or
+/// enable the exporter's `http-listener` feature.
 fn answer(mut connection: TcpStream, exporter: &PrometheusHandle) -> std::io::Result<()> {
     connection.set_read_timeout(Some(Duration::from_secs(1)))?;
     let mut request = BufReader::new(&connection).lines();
@@ -66,7 +68,8 @@ fn answer(mut connection: TcpStream, exporter: &PrometheusHandle) -> std::io::Re
     )
 }
 
-/// Appends, and purges all but the newest entries. The first group keeps its entries for long, so they are relocated.
+/// Appends entries and purges the old ones. Group 1 keeps its entries long enough for them to be
+/// relocated.
 fn work(group: &Group) -> Result<(), seawall::groups::Error> {
     let log = group.log();
     let keeps = if group.id() == 1 { Duration::from_secs(20) } else { Duration::from_millis(200) };

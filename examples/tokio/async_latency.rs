@@ -1,11 +1,11 @@
-//! How long one call holds a thread of an async runtime: 1,000 tasks on two threads, each of which submits and awaits its
-//! ticket, over many rotations. Beside calls that may not wait, the same with calls that may.
+//! Measures how long one call blocks a thread of an async runtime. 1,000 tasks on two threads each
+//! submit a batch and await its ticket, across many segment rotations. The non-blocking calls are
+//! compared with the blocking `submit`.
 //!
 //! `cargo run --release --example async_latency -- [SECONDS] [DIRECTORY]`
 //!
-//! Each row is one kind of call: percentiles and the maximum of the time from its beginning to its return. The maximum
-//! includes what the scheduler of the machine does to the thread, so it says something only on a machine that does
-//! nothing else.
+//! Each row gives the latency percentiles and the maximum for one kind of call. The maximum
+//! includes OS scheduling delays, so it is meaningful only on an otherwise idle machine.
 
 use std::error::Error;
 use std::future::Future;
@@ -74,7 +74,7 @@ enum How {
     Await,
 }
 
-/// One kind of call, and the polls of the tickets.
+/// The latencies of one kind of submit call, and of polling the tickets.
 #[derive(Default)]
 struct Measured {
     submits: Calls,
@@ -87,7 +87,7 @@ async fn submit(wal: &Wal, batch: Batch, how: How, submits: &Calls) -> Result<Ti
         How::Try => match submits.time(|| wal.try_submit(&batch)) {
             Ok(ticket) => Ok(ticket),
             Err(TrySubmitError::Failed { error, .. }) => Err(error),
-            // A refusal was a call, too. Now the task waits.
+            // The refused call was timed too. Now wait asynchronously.
             Err(TrySubmitError::WouldBlock(_)) => wal.submit_async(&batch).await,
         },
         How::Await => Polls(wal.submit_async(batch), submits).await,
@@ -126,12 +126,12 @@ fn worker(wal: &Wal, how: How, measured: &Arc<Measured>, stop: &Arc<AtomicBool>)
 
 /// Runs the tasks for this long.
 fn run(dir: &Path, how: How, name: &str, time: Duration) -> Result<(), Box<dyn Error>> {
-    // Small segments, so that there are many rotations; little room, so that tasks meet it.
+    // Small segments cause many rotations, and a small staging buffer causes backpressure.
     let wal = Options::new().segment_size(4 << 20).max_staged_size(64 << 10).open(dir)?;
     let (measured, stop) = (Arc::new(Measured::default()), Arc::new(AtomicBool::new(false)));
     std::thread::scope(|scope| {
         let threads = [(); 2].map(|()| scope.spawn(|| worker(&wal, how, &measured, &stop)));
-        // What is durable is released, so that files are used again, as in a log at work.
+        // Release durable records, so that segments are recycled as they are in production.
         let end = Instant::now() + time;
         while Instant::now() < end {
             std::thread::sleep(Duration::from_millis(20));
@@ -147,7 +147,7 @@ fn run(dir: &Path, how: How, name: &str, time: Duration) -> Result<(), Box<dyn E
     measured.tickets.print("  poll of its ticket");
     let stats = wal.stats();
     println!(
-        "  {} rotations, {} waits for staging room, {} waits for a segment",
+        "  {} rotations, {} waits for buffer space, {} waits for a segment",
         stats.rotations, stats.space_waits, stats.segment_waits
     );
     wal.close()?;

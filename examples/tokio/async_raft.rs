@@ -1,10 +1,10 @@
-//! A whole Raft service on tokio: a cluster is started, keys are put and read linearizably, a member is added, another
-//! one removed, and all are started again.
+//! A complete Raft service on tokio: it starts a cluster, writes keys and reads them linearizably,
+//! adds one member, removes another, and restarts all of them.
 //!
 //! `cargo run --release --example async_raft`
 //!
-//! `seawall-replica` runs the members. What is left to write is the state, what a command does to it, and how both become bytes. Here all members
-//! run in one process.
+//! `seawall-replica` runs the members. The application supplies the state, the function that
+//! applies a command, and the encoding of both. Here all members run in one process.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,7 +34,7 @@ impl Data for Pairs {
     }
 }
 
-/// What a command does, on every member.
+/// Applies a command. Runs on every member.
 fn put(pairs: &mut Pairs, Pairs(new): Pairs) {
     pairs.0.extend(new);
 }
@@ -46,20 +46,20 @@ struct Member {
     store: Replica<Store>,
 }
 
-/// How a member begins.
+/// How a member starts.
 enum First {
-    /// With the first members of the group.
+    /// Create the group with its initial members.
     Create,
-    /// Without members, until it is added.
+    /// Start empty and wait to be added to the group.
     Join,
-    /// Where it was.
+    /// Resume from the existing log.
     Open,
 }
 
 impl Member {
     async fn start(dir: &Path, id: u64, addresses: &Addresses, how: First) -> Result<Member, Failure> {
         let log = RaftOptions::new().node_id(id).open(dir.join(id.to_string()))?;
-        // With a slow disk an election takes a while, and whoever asks waits for the leader.
+        // Requests wait for a leader, and an election can take a while on a slow disk.
         let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
         let host = options.start(log, addresses.clone()).await?;
         let empty = InMemory::new(Pairs::default(), put);
@@ -85,14 +85,14 @@ async fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
     let mut addresses = Addresses::new();
     for id in 1..=4 {
-        // Somewhere free.
+        // Pick a free port.
         addresses.insert(id, std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
     }
     let mut members = Vec::new();
     for id in 1..=3 {
         members.push(Member::start(dir.path(), id, &addresses, First::Create).await?);
     }
-    // At any of them: whoever leads gets it.
+    // Any member accepts a write and forwards it to the leader.
     members[2].put("colour", "blue").await?;
     for member in &members {
         println!("node {}: colour is {:?}", member.host.id(), member.get("colour").await?);

@@ -1,4 +1,5 @@
-//! Submits and tickets are futures: tasks of an async program await them, and no runtime thread waits for the disk.
+//! Submits and tickets as futures: async tasks await them, and no runtime thread blocks on the
+//! disk.
 //!
 //! `cargo run --release --example async_tickets`
 
@@ -14,8 +15,9 @@ const REQUESTS: u64 = 50;
 
 /// The work of a server for one client: each request is answered when it is durable.
 ///
-/// The first `await` waits for room in the log, which there usually is: no more than `Options::max_staged_size` may be
-/// staged, and the next segment must be ready. The second waits until the record is durable. Neither blocks the thread.
+/// The first `await` is backpressure and usually completes at once: it waits only if
+/// `Options::max_staged_size` is reached or the next segment is not ready. The second waits until
+/// the record is durable. Neither blocks the thread.
 async fn client(wal: Wal, id: u64) -> Result<Vec<Lsn>, seawall::Error> {
     let mut answered = Vec::new();
     for request in 0..REQUESTS {
@@ -54,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         })
         .await?;
 
-    // An answered record is on the device, at the address from its ticket.
+    // Every acknowledged record is durable, at the LSN that its ticket returned.
     let mut records = 0;
     for (id, lsns) in &all {
         for (request, lsn) in (0..).zip(lsns) {
@@ -69,14 +71,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(records, CLIENTS * REQUESTS);
     assert_eq!(stats.records, records);
 
-    // Without a task at all: a function gets the outcome.
+    // A callback can receive the outcome instead of a task.
     let (done, outcomes) = tokio::sync::oneshot::channel();
     let mut batch = wal.batch();
     batch.push(b"a request");
     wal.submit_async(batch).await?.on_done(move |outcome| drop(done.send(outcome)));
     println!("the callback says: durable, at LSN {}", outcomes.await??);
 
-    // A deadline belongs to the future, not to the record: the batch is flushed whether anyone waits or not.
+    // A timeout cancels only the wait. The batch is flushed whether or not anyone awaits it.
     let mut batch = wal.batch();
     batch.push(b"no one waits for this one");
     let ticket = wal.submit(&batch)?;

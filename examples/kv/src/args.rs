@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -9,7 +9,7 @@ use seawall::{Compression, Options};
 use crate::Fallible;
 use crate::fault::Fault;
 
-/// Of a node's log.
+/// The segment size of a node's log.
 pub const SEGMENT: u64 = 4 << 20;
 
 /// The help text of the example `name`.
@@ -17,15 +17,15 @@ pub fn usage(name: &str) -> String {
     format!(
         "usage:
   {name} [--data DIR] [--fault FAULT]
-      the trial: four processes, load, kills, changes of members, comparison
+      run the crash test: four processes under load, with kills and membership changes
         --data DIR      where the nodes keep their logs and states; kept afterwards (default: a temporary directory)
-        --fault FAULT   a mistake that the trial must find: stale-reads or early-answers
+        --fault FAULT   inject a bug that the test must detect: stale-reads or early-answers
   {name} --id N --listen ADDR --peers 1=ADDR,2=ADDR,... --data DIR [--members 1,2,3] [--standby DIR] [--compress] [--fault FAULT]
       one node
-        --peers         where every node is that is a member or may become one
-        --members       the first members, the same on each of them; without it, the node waits until it is added
-        --standby       a directory on another disk, where the log goes on when its own disk hangs or fails
-        --compress      the log compresses what it writes on a fast disk, too"
+        --peers         the address of every current or future member
+        --members       the initial members, identical on each; without it, the node waits to be added
+        --standby       a directory on another disk, for failover when the log's own disk stalls or fails
+        --compress      always compress the log, even on a fast disk"
     )
 }
 
@@ -36,39 +36,39 @@ pub enum Command {
     Node(NodeArgs),
 }
 
-/// The whole trial.
+/// The arguments of the crash test.
 pub struct Trial {
     pub data: Option<PathBuf>,
     pub fault: Option<Fault>,
 }
 
-/// One node.
+/// The arguments of one node.
 pub struct NodeArgs {
     pub id: u64,
     pub listen: SocketAddr,
     /// All nodes that are members or may become members, this one included.
     pub peers: BTreeMap<u64, SocketAddr>,
     pub data: PathBuf,
-    /// The members that the groups begin with; empty for a node that joins them later.
+    /// The initial members of the groups; empty for a node that joins later.
     pub members: Vec<u64>,
-    /// Where the log goes on when its disk hangs or fails.
+    /// The directory that the log fails over to when its disk stalls or fails.
     pub standby: Option<PathBuf>,
     /// The log always compresses what it writes.
     pub compress: bool,
     pub fault: Option<Fault>,
-    /// Started by an orchestrator: the node ends when its standard input closes.
+    /// Whether an orchestrator started the node. If so, it exits when its standard input closes.
     pub managed: bool,
 }
 
 impl NodeArgs {
-    /// How the node's log is stored.
+    /// The options of the node's log.
     pub fn log_options(&self) -> Options {
         let mut options = Options::new().segment_size(SEGMENT);
         if let Some(standby) = &self.standby {
             options = options.standby(standby);
         }
         if self.compress {
-            // Small blocks, too, become shorter by a sector.
+            // With 512-byte alignment, compression can save a sector even on small blocks.
             options = options.compression(Compression::Always).block_align(512);
         }
         options

@@ -1,4 +1,4 @@
-//! A client: finds the leader by asking, and retries until it has an answer.
+//! A client that follows redirects to the leader and retries until it gets an answer.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Write as _};
@@ -45,7 +45,7 @@ impl Client {
             Frame::read(link)?.ok_or_else(|| "the node hung up".into())
         });
         if answer.is_err() {
-            // What a broken connection still delivers belongs to another request.
+            // Drop the connection, or a late reply would be taken for the next request's.
             self.links.remove(&node);
         }
         answer
@@ -63,7 +63,7 @@ impl Client {
         done.map_err(|e| format!("{key:?} was not acknowledged within {within:?}; last: {e}").into())
     }
 
-    /// Has a group's leader carry out an order.
+    /// Sends an admin command to a group's leader and waits until it has taken effect.
     pub fn order(&mut self, group: u64, words: &str, within: Duration) -> Fallible<()> {
         let done = self.repeat(self.next(0), &Frame::Order { group, words: words.to_owned() }, within);
         done.map_err(|e| {
@@ -71,7 +71,7 @@ impl Client {
         })
     }
 
-    /// Repeats a request that does no harm when it is repeated, at one node after the other, until it is done.
+    /// Retries an idempotent request on one node after another until it succeeds or times out.
     fn repeat(&mut self, at: u64, request: &Frame, within: Duration) -> Fallible<()> {
         let (begun, mut node) = (Instant::now(), at);
         let mut last = String::new();
@@ -84,7 +84,7 @@ impl Client {
                 }
                 Ok(Frame::GoTo { .. }) => last = format!("node {node} does not know a leader"),
                 Ok(Frame::Again { why }) => last = format!("node {node}: {why}"),
-                Ok(_) => return Err(format!("node {node} gave an answer to something else").into()),
+                Ok(_) => return Err(format!("node {node} sent an unexpected response").into()),
                 Err(e) => last = format!("node {node}: {e}"),
             }
             node = self.next(node);
@@ -93,7 +93,7 @@ impl Client {
         Err(last.into())
     }
 
-    /// The value under the key, as this node has it. What was acknowledged before is in it.
+    /// Reads a key at `node`. The result reflects every write acknowledged before the call.
     pub fn get(&mut self, node: u64, key: &str) -> Fallible<Option<Vec<u8>>> {
         match self.ask(node, &Frame::Get { key: key.to_owned() })? {
             Frame::Value { value } => Ok(Some(value)),
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// A node's report about itself.
+    /// Fetches a node's status report.
     pub fn status(&mut self, node: u64) -> Fallible<NodeReport> {
         match self.ask(node, &Frame::Status)? {
             Frame::Text { text } => NodeReport::parse(&text),
@@ -110,7 +110,7 @@ impl Client {
         }
     }
 
-    /// Everything in a node's own state machine.
+    /// Fetches the full contents of a node's local state machines.
     pub fn dump(&mut self, node: u64) -> Fallible<BTreeMap<String, Vec<u8>>> {
         let mut all = BTreeMap::new();
         let mut frame = self.ask(node, &Frame::Dump)?;

@@ -1,4 +1,4 @@
-//! The processes of a trial: started, killed, and waited for.
+//! Starts, kills and waits for the node processes of a crash test.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::report::NodeReport;
 
 const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 
-/// A node has ended on its own, and has said this.
+/// The error for a node that exited unexpectedly, with its standard error output.
 #[derive(Debug)]
 pub struct Ended(String);
 
@@ -28,7 +28,7 @@ impl fmt::Display for Ended {
 
 impl std::error::Error for Ended {}
 
-/// The processes.
+/// The node processes and their addresses.
 pub struct Cluster {
     pub addresses: BTreeMap<u64, SocketAddr>,
     data: PathBuf,
@@ -36,7 +36,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// All addresses are known before anything is started.
+    /// Picks a free loopback port for each node, so all addresses are known before any node starts.
     pub fn new(data: PathBuf, ids: &[u64]) -> Fallible<Self> {
         let mut held = Vec::new();
         let mut addresses = BTreeMap::new();
@@ -52,7 +52,7 @@ impl Cluster {
         self.data.join(format!("node-{id}"))
     }
 
-    /// Starts a node with all addresses and these arguments. It ends when this process does.
+    /// Starts a node with the peer addresses and `args`. The node exits when this process does.
     pub fn start(&mut self, id: u64, args: &[String]) -> Fallible<()> {
         let dir = self.dir(id);
         std::fs::create_dir_all(&self.data)?;
@@ -85,7 +85,7 @@ impl Cluster {
         self.data.join(format!("node-{id}.err"))
     }
 
-    /// [`Ended`] if one of them has.
+    /// Fails with [`Ended`] if a node has exited.
     pub fn check(&mut self) -> Fallible<()> {
         for (id, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
@@ -97,7 +97,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks until there is an answer.
+    /// Polls `ask` until it returns a value or the timeout expires.
     pub fn wait<T>(
         &mut self,
         client: &mut Client,
@@ -140,7 +140,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until all nodes have applied the same index in every group, and everything that is committed.
+    /// Waits until all nodes have applied the same index in every group, and everything that is
+    /// committed.
     pub fn wait_until_equal(&mut self, client: &mut Client, groups: &[u64]) -> Fallible<Vec<NodeReport>> {
         self.wait_for_leaders(client, groups)?;
         let running: Vec<u64> = self.running.keys().copied().collect();
@@ -166,7 +167,8 @@ impl Drop for Cluster {
     }
 }
 
-/// A killed orchestrator cannot stop its nodes, but its end of their standard input closes.
+/// Exits this process when its standard input closes. A killed orchestrator cannot stop its nodes,
+/// but the OS closes its end of the pipe.
 pub fn end_with_the_parent() -> Fallible<()> {
     thread::Builder::new().name("parent".into()).spawn(|| {
         let mut nothing = [0; 1];

@@ -1,13 +1,13 @@
-//! Mistakes that can be built into a node, to see that they are found.
+//! Bugs that can be injected into a node, to show that the tests detect them.
 
 use crate::Fallible;
 
-/// A mistake in the service.
+/// An injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Reads do not ask the leader how far they must go.
+    /// Reads use the local state without getting a read index from the leader.
     StaleReads,
-    /// Writes are answered before a majority has them durably.
+    /// Writes are acknowledged before they are durable on a majority.
     EarlyAnswers,
 }
 

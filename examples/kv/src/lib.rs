@@ -1,5 +1,5 @@
 //! The code shared by the key-value examples `kv_cluster`, `durable_kv`, `openraft_kv` and
-//! `openraft_09_kv`: the client protocol, a client, and a trial that kills node processes.
+//! `openraft_09_kv`: the client protocol, a client, and a crash test that kills node processes.
 //!
 //! Each example supplies its own node: the log, the Raft groups and the state machine.
 #![allow(missing_docs)]

@@ -1,7 +1,8 @@
-//! Clients of the trial: writers that count, and readers that know what they must see at least.
+//! The clients of the crash test: writers that store counters, and readers that detect stale reads.
 //!
-//! Each key has one writer, which puts the values 1, 2, 3, ... of that key. A read that begins after the put of `n` was
-//! acknowledged, or after another read has returned `n`, must return `n` or more, and nothing that was not put yet.
+//! Each key has one writer, which puts the values 1, 2, 3, ... of that key. A read that begins
+//! after the put of `n` was acknowledged, or after another read has returned `n`, must return `n`
+//! or more, and nothing that was not put yet.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +21,7 @@ const READ_AFTER: u64 = 2;
 const PUT_WITHIN: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// A key, and how far its writer is.
+/// A key and the progress of its writer.
 struct Key {
     name: String,
     /// The last value that was sent.
@@ -37,7 +38,7 @@ pub(crate) struct Load {
     pub(crate) puts: AtomicU64,
     /// Reads that were answered, and are checked.
     pub(crate) reads: AtomicU64,
-    /// What must not happen.
+    /// The violations found so far.
     wrong: Mutex<Vec<String>>,
 }
 
@@ -54,7 +55,8 @@ impl Load {
         }
     }
 
-    /// Runs the clients while `course` runs. All puts are acknowledged when this returns, unless it says otherwise.
+    /// Runs the clients for as long as the closure runs. On return, every put has either been
+    /// acknowledged or recorded as a violation.
     pub(crate) fn during<T>(&self, course: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             for n in 0..WRITERS {
@@ -69,14 +71,14 @@ impl Load {
         })
     }
 
-    /// What every member must have: the last value of each key.
+    /// The state that every member must have: the last value of each key.
     pub(crate) fn expected(&self) -> BTreeMap<String, Vec<u8>> {
         let last = |key: &Key| key.known.load(Ordering::SeqCst);
         let written = self.keys.iter().filter(|key| last(key) > 0);
         written.map(|key| (key.name.clone(), value(&key.name, last(key)))).collect()
     }
 
-    /// What went wrong.
+    /// The violations found so far.
     pub(crate) fn wrong(&self) -> Vec<String> {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -104,7 +106,8 @@ impl Load {
             }
             key.known.fetch_max(n, Ordering::SeqCst);
             self.puts.fetch_add(1, Ordering::Relaxed);
-            // At the moment and at a node where an answer that came too early shows. It need not be answered.
+            // Read immediately from another node, where a premature acknowledgement is most likely
+            // to show. The read is allowed to fail.
             if n % READ_AFTER == 0 {
                 self.check(&mut client, key, *other);
             }
@@ -124,8 +127,8 @@ impl Load {
         }
     }
 
-    /// Reads a key at a node. Returns whether it was answered: a node that is down, or was removed, or knows no leader, does
-    /// not answer.
+    /// Reads a key at a node and checks the value. Returns whether the node answered; it does not
+    /// if it is down, was removed, or knows no leader.
     fn check(&self, client: &mut Client, key: &Key, node: u64) -> bool {
         let least = key.known.load(Ordering::SeqCst);
         let Ok(found) = client.get(node, &key.name) else { return false };
@@ -137,13 +140,13 @@ impl Load {
                 "node {node} returned value {n} of {:?}, which had {least} before and {most} after the read",
                 key.name
             )),
-            None => self.blame(format!("node {node} returned bytes of {:?} that nobody put", key.name)),
+            None => self.blame(format!("node {node} returned bytes of {:?} that were never written", key.name)),
         }
         true
     }
 }
 
-/// The n-th value of a key: the number, and bytes that follow from both.
+/// The `n`th value of a key: the number, followed by bytes derived from the key and the number.
 fn value(key: &str, n: u64) -> Vec<u8> {
     let seed = key.bytes().fold(n, |seed, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte)));
     let mut random = Random(seed | 1);
@@ -154,13 +157,13 @@ fn value(key: &str, n: u64) -> Vec<u8> {
     value
 }
 
-/// The reverse of [`value`], if the bytes are the value of any number.
+/// The inverse of [`value`]; `None` if the bytes are not a valid value of this key.
 fn number(key: &str, found: &[u8]) -> Option<u64> {
     let n = u64::from_le_bytes(*found.first_chunk()?);
     (value(key, n) == found).then_some(n)
 }
 
-/// Xorshift; not 0.
+/// A xorshift generator. The state must not be 0.
 struct Random(u64);
 
 impl Random {

@@ -1,31 +1,31 @@
-//! What an operator can order: a member added, promoted or removed, and leadership handed over.
+//! Admin commands: add, promote or remove a member, or transfer leadership.
 //!
-//! An order names the state that is wanted, so that it can be repeated until it is reached.
+//! Each command names the desired state, so it is idempotent and can be retried.
 
 use crate::Fallible;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Order {
-    /// This node is to receive everything, without a vote.
+    /// Add this node as a learner.
     Learner(u64),
-    /// This learner is to vote.
+    /// Promote this learner to voter.
     Voter(u64),
-    /// This node is to be no member.
+    /// Remove this node from the group.
     Remove(u64),
-    /// This voter is to lead.
+    /// Transfer leadership to this voter.
     Lead(u64),
 }
 
 impl Order {
     pub fn parse(words: &str) -> Fallible<Order> {
-        let (what, id) = words.split_once(' ').ok_or("an order without a node")?;
+        let (what, id) = words.split_once(' ').ok_or("the admin command needs a node id")?;
         let id = id.parse()?;
         Ok(match what {
             "learner" => Order::Learner(id),
             "voter" => Order::Voter(id),
             "remove" => Order::Remove(id),
             "lead" => Order::Lead(id),
-            _ => return Err(format!("unknown order {what:?}").into()),
+            _ => return Err(format!("unknown admin command {what:?}").into()),
         })
     }
 }

@@ -1,10 +1,10 @@
-//! Reports of the nodes about themselves, and a table of them.
+//! The status reports of nodes: parsing, and formatting as a table.
 
 use std::collections::BTreeMap;
 
 use crate::Fallible;
 
-/// One node.
+/// The status of one node.
 #[derive(Clone, Debug, Default)]
 pub struct NodeReport {
     pub id: u64,
@@ -14,7 +14,7 @@ pub struct NodeReport {
     pub groups: BTreeMap<u64, GroupReport>,
 }
 
-/// One group on one node.
+/// The status of one group on one node.
 #[derive(Clone, Debug, Default)]
 pub struct GroupReport {
     pub role: String,
@@ -70,7 +70,7 @@ impl NodeReport {
     }
 }
 
-/// All nodes and groups, for people.
+/// Formats all nodes and groups as a human-readable table.
 pub fn table(nodes: &[NodeReport], name_of: fn(u64) -> String) -> String {
     let mut out = String::from(
         "  node  group  role           term    commit   applied   entries   snapshots received\n",

@@ -1,4 +1,4 @@
-//! The trial: nodes under load, killed, added and removed; then the comparison.
+//! The crash test: kills, adds and removes nodes under load, then verifies their state.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,15 @@ const NODES: [u64; 4] = [1, 2, 3, 4];
 const FIRST: [u64; 3] = [1, 2, 3];
 const JOINING: u64 = 4;
 const LEAVING: u64 = 1;
-/// How long an order may take.
+/// The timeout of an admin command.
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
-/// The load runs until there were this many puts and checked reads: fewer would show nothing.
+/// The minimum number of puts and of checked reads for a meaningful run.
 const FEWEST: u64 = 800;
-/// How long that may take, and until the nodes compact: where syncs are slow, twenty puts are acknowledged in a second.
+/// The timeout for reaching that minimum and for compaction. It is generous because a slow disk may
+/// acknowledge only twenty puts per second.
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
 
-/// Runs the trial; returns whether nothing was lost, wrong or stale.
+/// Runs the crash test. Returns whether nothing was lost, wrong or stale.
 pub fn run(trial: &Trial) -> Fallible<bool> {
     let scratch;
     let data = match &trial.data {
@@ -49,7 +50,7 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
             course.leave_one_away()?;
         }
         course.wait_for_load(&load)?;
-        // A mistake of the nodes has shown by the end of this, or shows in the comparison.
+        // An injected bug shows either by the end of this step or in the final comparison.
         course.kill_all()?;
         if trial.fault.is_none() {
             course.replace_a_member()?;
@@ -58,7 +59,7 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
         Fallible::Ok(())
     });
     match done.and_then(|()| course.verdict(&load)) {
-        // Raft itself may notice first that something is missing.
+        // Raft itself may detect the lost data first and stop the node.
         Err(e) if e.is::<Ended>() => {
             println!("\nFAILED: {e}");
             Ok(false)
@@ -67,7 +68,7 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
     }
 }
 
-/// The course of the trial.
+/// The state of a running crash test.
 struct Course {
     cluster: Cluster,
     client: Client,
@@ -108,7 +109,7 @@ impl Course {
         Ok(reports.iter().max_by_key(|r| r.leads()).map(|r| r.id).ok_or("no node answers")?)
     }
 
-    /// Waits until a node has applied all that the others have now.
+    /// Waits until a node has caught up with the current state of the others.
     fn wait_until_caught_up(&mut self, id: u64) -> Fallible<NodeReport> {
         let reports = self.wait_for_leaders()?;
         let commit = |group: &u64| {
@@ -193,7 +194,8 @@ impl Course {
         self.start(JOINING)?;
         for group in GROUPS {
             self.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
-            // Somewhere between the message of its first snapshot and the end of its installation.
+            // Aim for a time between the sending of its first snapshot and the end of the
+            // installation.
             thread::sleep(Duration::from_millis(12 * group));
             self.cluster.kill(JOINING)?;
             self.start(JOINING)?;
@@ -209,7 +211,7 @@ impl Course {
         self.say(&format!("node {JOINING} leads every group"));
         self.order_all(&format!("remove {LEAVING}"))?;
         self.cluster.kill(LEAVING)?;
-        self.say(&format!("node {LEAVING} is no member any more, and stopped"));
+        self.say(&format!("node {LEAVING} was removed and stopped"));
         Ok(())
     }
 

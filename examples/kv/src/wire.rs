@@ -1,4 +1,4 @@
-//! The wire format: frames.
+//! The wire protocol: length-prefixed frames.
 //!
 //! ```text
 //!   length u32 | tag u8 | body                       the length counts tag and body; little-endian
@@ -20,13 +20,13 @@ use std::io::{self, Read, Write};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A larger frame is not valid.
+/// The maximum frame size.
 const LARGEST: u32 = 1 << 30;
 
 /// One frame.
 #[derive(Clone, Debug)]
 pub enum Frame {
-    /// Whoever sends it is another member, not a client.
+    /// Identifies the connection as coming from another member, not from a client.
     Member,
     /// An RPC between the members of an openraft group.
     Raft {
@@ -42,7 +42,7 @@ pub enum Frame {
         key: String,
         value: Vec<u8>,
     },
-    /// Replaces a value if it is the old one; an empty old one stands for none.
+    /// Compare-and-swap. An empty `old` matches a missing value.
     Swap {
         key: String,
         old: Vec<u8>,
@@ -53,7 +53,7 @@ pub enum Frame {
     },
     Status,
     Dump,
-    /// What a group's leader is asked to see to, in words.
+    /// An admin command for a group's leader, as text.
     Order {
         group: u64,
         words: String,
@@ -97,7 +97,7 @@ fn get_pair(body: &[u8]) -> io::Result<(String, &[u8])> {
     Ok((text(key)?, value))
 }
 
-/// What is behind its length (u32), and the rest.
+/// Splits off a field with a `u32` length prefix. Returns the field and the remainder.
 fn split(body: &[u8]) -> io::Result<(&[u8], &[u8])> {
     let (len, rest) = body.split_first_chunk().ok_or_else(|| bad("a length that is cut off"))?;
     rest.split_at_checked(u32::from_le_bytes(*len) as usize).ok_or_else(|| bad("a part that is cut off"))
@@ -256,12 +256,12 @@ impl Frame {
         Frame::of_bytes(bytes).map(Some)
     }
 
-    /// [`Frame::write`] for a task.
+    /// The async version of [`Frame::write`].
     pub async fn send(&self, to: &mut TcpStream) -> io::Result<()> {
         to.write_all(&self.to_bytes()?).await
     }
 
-    /// [`Frame::read`] for a task.
+    /// The async version of [`Frame::read`].
     pub async fn receive(from: &mut TcpStream) -> io::Result<Option<Frame>> {
         let len = match from.read_u32_le().await {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -275,7 +275,7 @@ impl Frame {
     }
 }
 
-/// A write is a command of the state machines: the frame without its length.
+/// A write frame, without its length prefix, doubles as the state machine command.
 #[cfg(feature = "replica")]
 impl seawall_replica::Data for Frame {
     fn encode(&self) -> crate::Fallible<Vec<u8>> {

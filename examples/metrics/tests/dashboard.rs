@@ -1,4 +1,4 @@
-//! The dashboard and the alert rules of the example `metrics` ask for nothing that the example does not export.
+//! Checks that the dashboard and the alert rules use only metrics that the example exports.
 
 #[path = "../export.rs"]
 mod export;
@@ -13,7 +13,7 @@ use serde_json::Value;
 const DASHBOARD: &str = include_str!("../dashboard.json");
 const ALERTS: &str = include_str!("../alerts.yml");
 
-/// The names in an expression, or in anything that contains some.
+/// The metric names that occur in `text`.
 fn names(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.filter(|word| word.starts_with("seawall_")).map(str::to_owned).collect()
@@ -35,7 +35,7 @@ fn the_dashboard_and_the_alerts_use_names_that_are_exported() {
     log.create_group(7, None).unwrap().append(&["one"]).unwrap().1.wait().unwrap();
     export::update(&log, &mut LargestGroups::new(100), &exporter).unwrap();
     let exported = exporter.render();
-    // Whoever reads a counter for an alert needs its zero, before anything has gone wrong.
+    // An alert on a counter needs the counter to be exported as zero before its first increment.
     assert!(exported.contains("\nseawall_poisonings_total 0\n"), "{exported}");
     let samples: BTreeSet<String> =
         exported.lines().filter(|line| !line.starts_with('#')).flat_map(names).collect();

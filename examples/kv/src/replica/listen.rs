@@ -1,4 +1,4 @@
-//! What clients ask for, done with this node's replica of each group.
+//! The server: executes client requests on this node's replica of each group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::members_key;
 use crate::orders::Order;
 use crate::wire::Frame;
 
-/// A state machine that has pairs, and answers whether a write was not refused.
+/// A key-value state machine. Its answer to a write is whether the write was accepted.
 pub trait Pairs: StateMachine<Command = Frame, Answer = bool> {
     fn get(&self, key: &str) -> Fallible<Option<Arc<[u8]>>>;
 
@@ -35,18 +35,19 @@ pub struct Sharding {
 struct Service<M> {
     sharding: Sharding,
     host: Host,
-    /// The host's, to tell how it is.
+    /// The host's log, for status reports.
     log: RaftLog,
     recovered: Duration,
     replicas: RwLock<BTreeMap<u64, Replica<M>>>,
-    /// Makes the state machine of a group as it is before the first command.
+    /// Creates the initial state machine of a group.
     machine: Box<dyn Fn(u64) -> M + Send + Sync>,
     /// Connections of other members.
     members: mpsc::Sender<TcpStream>,
     fault: Option<Fault>,
 }
 
-/// Serves clients until this node's part of a group has failed. Opening the log took `recovered`.
+/// Serves clients until one of this node's replicas fails. `recovered` is the time it took to open
+/// the log.
 pub async fn run<M: Pairs>(
     args: &NodeArgs,
     sharding: Sharding,
@@ -79,7 +80,7 @@ pub async fn run<M: Pairs>(
             connected = listener.accept() => {
                 let (stream, _) = connected?;
                 let service = Arc::clone(&service);
-                // A broken connection is for its client to notice.
+                // Connection errors are ignored here; the client notices them.
                 tokio::spawn(async move { service.serve(stream).await });
             }
             Some(ended) = ends.join_next() => ended??,
@@ -92,11 +93,11 @@ impl<M: Pairs> Service<M> {
         Ok(self.replicas.read().await.get(&group).cloned().ok_or("no such group")?)
     }
 
-    /// Keeps this node's part of a group going, until it fails.
+    /// Supervises this node's replica of a group until the replica fails.
     async fn keep(&self, group: u64) -> Fallible<()> {
         loop {
             match self.replica(group).await?.ended().await {
-                // It may be added again.
+                // The node may be added to the group again later.
                 Error::Removed { .. } => {
                     let replica = self.host.join(group, (self.machine)(group)).await?;
                     self.replicas.write().await.insert(group, replica);
@@ -146,7 +147,7 @@ impl<M: Pairs> Service<M> {
                 Ok(Frame::Done)
             }
             Frame::Status => Ok(Frame::Text { text: self.status().await }),
-            _ => Err("an answer is no request".into()),
+            _ => Err("expected a request, got a response frame".into()),
         }
     }
 
@@ -159,13 +160,13 @@ impl<M: Pairs> Service<M> {
         match replica.propose(write).await {
             Ok(true) => Ok(Frame::Done),
             Ok(false) => Ok(Frame::Refused),
-            // So the client may do what it likes.
+            // The write had no effect, so the client can safely retry it anywhere.
             Err(e) if e.had_no_effect() => Ok(Frame::GoTo { leader: 0 }),
             Err(e) => Err(e.into()),
         }
     }
 
-    /// Every pair that this node has, and the members of each group as one more.
+    /// Sends every pair on this node, plus one pair per group that lists its members.
     async fn dump(&self, to: &mut TcpStream) -> Fallible<()> {
         for &group in self.sharding.groups {
             let replica = self.replica(group).await?;
@@ -193,7 +194,7 @@ impl<M: Pairs> Service<M> {
             stats.batches
         );
         for (group, replica) in &*self.replicas.read().await {
-            // One that has ended begins again soon.
+            // Skip a replica that has stopped; it is about to be restarted.
             let Ok(status) = replica.status().await else { continue };
             let node = status.node;
             let role = match node.membership {

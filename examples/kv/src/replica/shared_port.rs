@@ -1,4 +1,5 @@
-//! One port for clients and members: whoever connects says first which of them it is.
+//! A transport that shares one port between clients and members. A member identifies itself in its
+//! first frame.
 
 use std::io;
 
@@ -8,11 +9,11 @@ use tokio::sync::{Mutex, mpsc};
 
 use crate::wire::Frame;
 
-/// Where other members come in.
+/// The transport that receives the connections of other members.
 pub(crate) struct SharedPort(Mutex<mpsc::Receiver<TcpStream>>);
 
 impl SharedPort {
-    /// The port, and where to send the members that connect to it.
+    /// Returns the transport, and the channel on which the listener hands it member connections.
     pub(crate) fn new() -> (SharedPort, mpsc::Sender<TcpStream>) {
         let (members, incoming) = mpsc::channel(16);
         (SharedPort(incoming.into()), members)

@@ -1,4 +1,4 @@
-//! What a write makes of a value.
+//! The effect of a put, append or compare-and-swap on a value.
 
 use crate::wire::Frame;
 
