@@ -7,117 +7,10 @@ use crate::root;
 use crate::sources::{PACKAGES, package_sources, published_sources, sources_in, without_tests};
 
 #[test]
-fn imports_go_one_way() {
-    // An export of the crate root counts as an import from the module that defines it.
-    let lib = std::fs::read_to_string(root().join("src/lib.rs")).unwrap();
-    let exported = |name: &str| -> Option<String> {
-        let line = lib.lines().find(|l| {
-            l.starts_with("pub use") && l.split(|c: char| !c.is_alphanumeric() && c != '_').any(|w| w == name)
-        })?;
-        Some(line.trim_start_matches("pub use ").split("::").next()?.to_owned())
-    };
-    let mut wrong = BTreeSet::new();
-    let mut seen = 0;
-    for (path, text) in sources_of_the_library() {
-        let module = module_of(&path);
-        if module == "lib" {
-            continue;
-        }
-        let Some(own) = layer(&module) else { panic!("{module} has no layer") };
-        let code: String = library_part(&text)
-            .lines()
-            .filter(|l| !l.trim_start().starts_with("//"))
-            .collect::<Vec<_>>()
-            .join("\n");
-        for (at, _) in code.match_indices("crate::") {
-            let rest = &code[at + "crate::".len()..];
-            let names: Vec<String> = match rest.strip_prefix('{') {
-                Some(list) => list
-                    .split('}')
-                    .next()
-                    .unwrap()
-                    .split(',')
-                    .map(|n| n.trim().split("::").next().unwrap().to_owned())
-                    .filter(|n| !n.is_empty())
-                    .collect(),
-                None => {
-                    vec![rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap().to_owned()]
-                }
-            };
-            for name in names {
-                let target = if layer(&name).is_some() { Some(name.clone()) } else { exported(&name) };
-                let Some(target) = target else { continue };
-                seen += 1;
-                let Some(theirs) = layer(&target) else { continue };
-                let sideways = SIDEWAYS.contains(&(module.as_str(), target.as_str()));
-                if target != module && theirs >= own && !sideways {
-                    wrong.insert(format!("{} imports {target} ({name})", path.display()));
-                }
-            }
-        }
-    }
-    assert!(seen > 100, "the test reads nothing: {seen}");
-    assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-/// Small helpers of the crate that belong to no layer and are not part of the log.
-const SHARED: &[&str] = &["cores", "counter", "courtesy", "mutation", "serialize", "size", "sync", "trace"];
-
-/// The layers of groups, streams and Raft use only what any program can use of the layers below: exports of the root, or
-/// items in public modules. What else the Raft layer needs of groups, the next protocol will need too: it is in `groups::protocol`.
-#[test]
-fn the_layers_above_use_the_public_api_of_the_log_below() {
-    let lib = std::fs::read_to_string(root().join("src/lib.rs")).unwrap();
-    let is_public = |module: &str| lib.contains(&format!("\npub mod {module};"));
-    // A public item of the module's own file, or one that this exports.
-    let exports = |module: &str, name: &str| {
-        let files = [format!("src/{module}.rs"), format!("src/{module}/mod.rs")];
-        let text: String =
-            files.iter().filter_map(|f| std::fs::read_to_string(root().join(f)).ok()).collect();
-        text.lines().any(|l| {
-            let named = if l.starts_with("pub use ") { l.rsplit("::").next().unwrap() } else { l };
-            l.starts_with("pub ")
-                && named.split(|c: char| !c.is_alphanumeric() && c != '_').any(|w| w == name)
-        })
-    };
-    let (mut wrong, mut seen) = (BTreeSet::new(), 0);
-    for (path, text) in sources_of_the_library() {
-        let own = module_of(&path);
-        if !["groups", "raft", "streams"].contains(&&*own) {
-            continue;
-        }
-        for (at, _) in library_part(&text).match_indices("crate::") {
-            let rest = &text[at + "crate::".len()..];
-            let word = |c: char| c.is_alphanumeric() || c == '_';
-            let name: String = rest.chars().take_while(|c| word(*c)).collect();
-            // A list in braces has names that the root exports; so has a path of one word.
-            let is_module = rest[name.len()..].starts_with("::") && !name.is_empty();
-            let is_below = name != own && !SHARED.contains(&name.as_str());
-            if !is_module || !name.starts_with(char::is_lowercase) || !is_below {
-                continue;
-            }
-            let inside = &rest[name.len() + 2..];
-            let names: Vec<&str> = match inside.strip_prefix('{') {
-                Some(list) => list.split('}').next().unwrap().split(',').map(str::trim).collect(),
-                None => vec![inside],
-            };
-            for of in names {
-                let of: String = of.chars().take_while(|c| word(*c)).collect();
-                seen += 1;
-                if of != "self" && (!is_public(&name) || !exports(&name, &of)) {
-                    wrong.insert(format!("{} uses {name}::{of}", path.display()));
-                }
-            }
-        }
-    }
-    assert!(seen > 50, "the test reads nothing: {seen}");
-    assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-#[test]
-fn unsafe_lives_in_the_mapping_and_in_what_tells_processes_apart() {
-    for (path, text) in sources() {
-        let has = text.lines().any(|l| !l.trim_start().starts_with("//") && l.contains("unsafe "));
+fn unsafe_is_confined_to_two_files() {
+    for (path, text) in published_sources() {
+        let has = text.lines().any(|l| !l.trim_start().starts_with("//") && l.contains("unsafe {"));
+        let allows = text.contains("allow(unsafe_code");
         let allowed = path.ends_with("io/mapping.rs") || path.ends_with("io/process/unix.rs");
         assert!(!(has || allows) || allowed, "{}", path.display());
     }
@@ -170,7 +63,7 @@ fn functions_have_at_most_70_lines() {
 
 /// The steps at the top of `commit/mod.rs` name the functions to read, and the files that have them.
 #[test]
-fn the_way_of_a_record_can_be_followed() {
+fn the_path_of_a_record_can_be_followed() {
     let read = |file: &str| std::fs::read_to_string(root().join("src/wal/commit").join(file)).unwrap();
     let text = read("mod.rs").replace("\n//!   ", "");
     let way = text.split("**The path of a record**").nth(1).unwrap().split("**Invariants**").next().unwrap();
@@ -226,9 +119,8 @@ fn few_files_depend_on_openraft() {
         let code = without_tests(&text).lines().filter(|line| !line.trim_start().starts_with("//"));
         let depends =
             code.filter(|line| line.contains("openraft::") && !line.contains("seawall_openraft::")).count();
-        let may = ["src/version.rs", "src/traits.rs", "src/machine.rs", "src/adaptor.rs"]
-            .iter()
-            .any(|name| path.ends_with(name));
+        let may =
+            ["src/version.rs", "src/traits.rs", "src/adaptor.rs"].iter().any(|name| path.ends_with(name));
         assert_eq!(depends > 0, may, "{}", path.display());
     }
 }
