@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use seawall::{Codec, DecodeError};
 
-/// Hides payloads as an encrypting codec would, without its strength: the stored form is five bytes longer, is never
-/// the payload, and can be decoded only with the same key.
+/// Obscures payloads like an encrypting codec, but without real security. The stored form is five
+/// bytes longer, never equals the payload, and decodes only with the same key.
 #[derive(Clone, Copy, Debug)]
 pub struct Xor {
     pub id: u16,

@@ -1,13 +1,14 @@
-//! The directory of a log that is open, as a process killed now would leave it.
+//! Copies the directory of an open log, as a process killed at this instant would leave it.
 
 use std::path::Path;
 use std::{fs, io};
 
-/// Copies it to a directory that is empty or does not exist. The log may be making its next segment ready meanwhile.
+/// Copies the log to a directory that is empty or missing. The log may be preallocating its next
+/// segment during the copy.
 pub fn copy_log(from: &Path, to: &Path) {
     for _ in 0..100 {
         match copy(from, to) {
-            // A file has got another name since it was listed.
+            // A file was renamed after it was listed, so start over.
             Err(e) if e.kind() == io::ErrorKind::NotFound => fs::remove_dir_all(to).unwrap(),
             copied => return copied.unwrap(),
         }
@@ -18,7 +19,7 @@ pub fn copy_log(from: &Path, to: &Path) {
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     const SUPERBLOCK: &str = "superblock";
     fs::create_dir_all(to)?;
-    // Before the others are even listed: the segments that it names are there by then.
+    // Copy the superblock before listing the other files, so that every segment it records exists.
     if from.join(SUPERBLOCK).exists() {
         fs::copy(from.join(SUPERBLOCK), to.join(SUPERBLOCK))?;
     }

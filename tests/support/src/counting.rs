@@ -1,6 +1,7 @@
-//! A counting allocator: how many bytes are allocated, now and at most.
+//! A counting allocator that tracks current and peak heap usage.
 //!
-//! The memory usage of the process says less, because an allocator keeps freed memory.
+//! This is more precise than the resident size of the process, because allocators keep freed
+//! memory.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -12,7 +13,7 @@ pub struct Counting;
 static NOW: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
-// SAFETY: everything is left to the system's allocator, except two counters, which allocate nothing.
+// SAFETY: every call is forwarded to the system allocator. The two counters do not allocate.
 unsafe impl GlobalAlloc for Counting {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -35,7 +36,7 @@ pub fn allocated() -> usize {
     NOW.load(Ordering::Relaxed)
 }
 
-/// The maximum by which that rose during the call.
+/// The peak growth of the allocated bytes during the call.
 pub fn peak_of(what: impl FnOnce()) -> usize {
     let before = allocated();
     PEAK.store(before, Ordering::Relaxed);

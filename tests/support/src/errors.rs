@@ -1,4 +1,4 @@
-//! Shared by the tests of error messages: the variants of an error, and which of them occurred.
+//! Helpers for testing error messages: check each error's text, and that every variant is covered.
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
@@ -8,7 +8,7 @@ use std::path::Path;
 use seawall::io::Disk as _;
 use seawall::io::sim::{Fault, FaultPlan, SimDisk, Trigger};
 
-/// The variants of an enum, as its source names them.
+/// The variant names of the enum `name`, parsed from `source`.
 pub fn variants(source: &str, name: &str) -> Vec<String> {
     let body = source.split(&format!("pub enum {name} {{\n")).nth(1).unwrap().split("\n}\n").next().unwrap();
     let heads = body
@@ -21,13 +21,13 @@ fn word(text: &str) -> String {
     text.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
-/// The text with this directory as DIR, and with the separators that Linux has.
+/// Normalizes `text`: replaces `dir` with DIR and uses Linux path separators.
 pub fn placed(dir: &Path, text: &str) -> String {
     let text = text.replace(dir.to_str().unwrap(), "DIR");
     if cfg!(windows) { text.replace('\\', "/") } else { text }
 }
 
-/// The system's own words for the error that has this number on Linux.
+/// This OS's message for the error that has the given errno on Linux.
 pub fn words(number: i32) -> String {
     let disk = SimDisk::new();
     disk.plan(FaultPlan::none().with(Trigger::At(0), Fault::Os(number)));
@@ -36,29 +36,30 @@ pub fn words(number: i32) -> String {
 
 /// An error that occurred, and its expected text.
 pub struct Met {
-    /// Its place in the enum.
+    /// The variant's index in the enum.
     variant: usize,
     said: String,
     expected: String,
 }
 
-/// An error that names no file.
+/// Records an error whose message contains no path.
 pub fn met<E: Debug + Display>(e: E, expected: impl Into<String>) -> Met {
     assert_eq!(format!("{e:?}"), e.to_string(), "`main` and `unwrap` print the other form");
-    // An enum without numbers of its own counts its variants from 0.
+    // Without explicit discriminants, an enum numbers its variants from 0.
     let number = format!("{:?}", discriminant(&e));
     let variant = number.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap();
     Met { variant, said: e.to_string(), expected: expected.into() }
 }
 
-/// An error about a file in this directory, which is DIR in the expected text.
+/// Records an error about a file in `dir`, which the expected text writes as DIR.
 pub fn met_in<E: Debug + Display>(dir: &Path, e: E, expected: impl Into<String>) -> Met {
     let mut met = met(e, expected);
     met.said = placed(dir, &met.said);
     met
 }
 
-/// Every error has the expected text, and every variant occurred except those with a stated reason.
+/// Asserts that every error has its expected text, and that every variant occurred except those
+/// that `unreached` lists with a reason.
 pub fn check(source: &str, name: &str, all: &[Met], unreached: &[(&str, &str)]) {
     let there = variants(source, name);
     let differ = all.iter().filter(|met| met.said != met.expected);

@@ -1,4 +1,4 @@
-//! Groups that grow until the disk is full, on a simulated disk and on a real one.
+//! A workload that grows Raft groups until the disk, simulated or real, is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub fn options(segment: u64) -> RaftOptions {
     RaftOptions::new().node_id(1).wal(wal)
 }
 
-/// On the simulated disk a single thread does everything, so that the space needed is known.
+/// Options for the simulated disk. One thread does everything, so space usage is deterministic.
 pub fn simulated() -> Options {
     let wal = Options::new().segment_size(64 << 10).max_staged_size(8 << 10).mmap(false);
     wal.idle_marker(Duration::from_secs(3600)).threads(false)
@@ -32,7 +32,7 @@ pub fn is_full(e: &Error) -> bool {
     matches!(e, Error::Log(e) if e.is_full())
 }
 
-/// One more entry for a group, committed and applied.
+/// Appends one committed and applied entry to a group.
 pub fn grow(log: &RaftLog, id: u64) -> Result<()> {
     let last = log.group(id).unwrap().recovered().last_index;
     let mut big: Entry = entry(last + 1, 1);
@@ -61,7 +61,8 @@ pub fn fill(log: &RaftLog) -> u64 {
     0
 }
 
-/// Index, term and data of every entry, copied: a slice of the mapping would keep its file's space.
+/// The index, term and data of every entry. The data is copied, because a slice of the mapping
+/// would keep its file's space from being freed.
 pub fn all_entries(log: &RaftLog) -> Vec<Vec<(u64, u64, Vec<u8>)>> {
     let of = |group: GroupStorage| {
         let recovered = group.recovered();

@@ -1,4 +1,4 @@
-//! A disk on which chosen calls hang until they are released.
+//! A disk wrapper that blocks chosen calls until the test releases them.
 
 use std::io;
 use std::path::Path;
@@ -8,16 +8,17 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use seawall::io::{Access, Allocated, Disk, File, Lock};
 
-/// Longer than anything should take.
+/// A timeout that no correct run should reach.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A directory whose calls hang at a gate only: in memory, if the system has such a place. A real disk hangs now and then while others write to it.
+/// A temporary directory on an in-memory file system, if the OS has one, so that only the gate
+/// causes stalls. A real disk stalls occasionally when other processes write to it.
 pub fn quick_dir() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 
-/// Which calls hang, and how many do so now.
+/// Controls which calls block, and counts the calls that are blocked.
 #[derive(Debug, Default)]
 pub struct Gate {
     state: Mutex<State>,
@@ -26,34 +27,34 @@ pub struct Gate {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Calls by this name hang, on files (or the directory) whose name contains this.
+    /// The operation that blocks, and a substring of the file or directory names on which it does.
     closed: Option<(&'static str, String)>,
     hanging: usize,
-    /// Hanging calls fail when they are released.
+    /// Whether blocked calls fail when they are released.
     fail: bool,
-    /// What a sync takes beyond what the disk needs.
+    /// Extra latency added to each sync.
     more: Duration,
-    /// Every call fails that changes something.
+    /// Whether every mutating call fails.
     has_failed: bool,
-    /// Files get their new names, and the call says that it failed.
+    /// Whether renames take effect but report failure.
     denies_renames: bool,
 }
 
-/// Stands for the name of every call that changes something.
+/// A wildcard that matches every mutating operation.
 const ANY: &str = "any";
 
 const READ: &str = "read";
 
-/// The system's number for it.
+/// The OS error code for a device I/O error.
 const DEVICE_FAILED: i32 = if cfg!(windows) { 1117 } else { 5 };
 
 impl Gate {
-    /// From now on calls by this name hang, on files (or the directory) whose name contains this.
+    /// Blocks the operation `op` on files (or the directory) whose name contains `file`.
     pub fn close(&self, op: &'static str, file: &str) {
         self.state.lock().closed = Some((op, file.to_owned()));
     }
 
-    /// From now on every call hangs that changes something.
+    /// Blocks every mutating call.
     pub fn close_all(&self) {
         self.close(ANY, "");
     }
@@ -64,17 +65,17 @@ impl Gate {
         self.changed.notify_all();
     }
 
-    /// From now on each sync of a file takes so much longer.
+    /// Adds `more` to the latency of each file sync.
     pub fn slow_down(&self, more: Duration) {
         self.state.lock().more = more;
     }
 
-    /// From now on every call fails that changes something.
+    /// Makes every mutating call fail.
     pub fn fail(&self) {
         self.state.lock().has_failed = true;
     }
 
-    /// Whether files get their new names from now on although the call says that it failed.
+    /// Sets whether renames take effect but report failure.
     pub fn deny_renames(&self, yes: bool) {
         self.state.lock().denies_renames = yes;
     }
@@ -107,17 +108,17 @@ impl Gate {
         if state.fail { Err(io::Error::from_raw_os_error(DEVICE_FAILED)) } else { Ok(()) }
     }
 
-    /// Whether hanging calls fail when the gate opens.
+    /// Sets whether blocked calls fail when the gate opens.
     pub fn let_fail(&self, fail: bool) {
         self.state.lock().fail = fail;
     }
 
-    /// How many calls hang now.
+    /// The number of calls that are blocked now.
     pub fn hanging(&self) -> usize {
         self.state.lock().hanging
     }
 
-    /// Returns once this many calls hang.
+    /// Waits until `calls` calls are blocked.
     pub fn await_hanging(&self, calls: usize) {
         let mut state = self.state.lock();
         while state.hanging < calls {
@@ -134,7 +135,7 @@ pub struct HangingDisk {
 }
 
 impl HangingDisk {
-    /// The disk, and its gate, which is open.
+    /// Wraps `disk`. Returns the wrapper and its gate, which starts open.
     pub fn new(disk: Arc<dyn Disk>) -> (Arc<Self>, Arc<Gate>) {
         let gate = Arc::new(Gate::default());
         (Arc::new(HangingDisk { disk, gate: Arc::clone(&gate) }), gate)

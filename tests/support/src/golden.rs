@@ -1,8 +1,11 @@
-//! Golden logs: directories that a released version wrote, and that every later version opens whole.
+//! Golden logs: directories written by a released version, which every later version must open
+//! without losing data.
 //!
-//! `tests/golden/v1-log-killed` is a log as it was left: `v1` is its format, `log` the layer that wrote it. `v1-log-killed.txt` says
-//! what an open finds in it. `written.txt` has the checksum of each of these files, so that none of them changes unnoticed. Nothing
-//! writes a golden log twice: [`write`] refuses a name that is there or in `written.txt`, and writes only the present format.
+//! In a name such as `tests/golden/v1-log-killed`, `v1` is the format version and `log` is the
+//! layer that wrote it. `v1-log-killed.txt` lists the contents that an open must find.
+//! `written.txt` holds the checksum of each golden file, so that none changes unnoticed. A golden
+//! log is never rewritten: [`write`] refuses a name that exists or is in `written.txt`, and writes
+//! only the current format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +17,7 @@ use tempfile::TempDir;
 /// Files by their path below the log's directory.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// Where a golden log or file is.
+/// The path of a golden log or file.
 pub fn golden_file(name: &str) -> PathBuf {
     // Cargo names the package under test at run time. A published package keeps its golden files in
     // its own `tests`; those of the library are in the repository's `tests`.
@@ -65,7 +68,7 @@ pub fn copy_of(name: &str) -> TempDir {
     dir
 }
 
-/// Compares what an open found with what the log must contain.
+/// Compares `found` with the recorded contents of the golden log `name`.
 ///
 /// # Panics
 /// At the first line that differs.
@@ -83,7 +86,7 @@ pub fn check(name: &str, found: &str) {
     }
 }
 
-/// Bytes as text: what repeats is written once, so `700 of "ab"` stands for 700 bytes.
+/// Formats bytes as text, abbreviating repetition: `700 of "ab"` stands for 700 bytes.
 pub fn quote(bytes: &[u8]) -> String {
     let repeats = |unit: &usize| bytes.iter().skip(*unit).eq(&bytes[..bytes.len() - unit]);
     match (1..=bytes.len() / 2).find(repeats) {
@@ -101,10 +104,10 @@ pub fn is_there(name: &str) -> bool {
     golden_file(name).exists()
 }
 
-/// Writes a golden log, once, when a version of the format is made.
+/// Writes a golden log. This is done once, when a format version is introduced.
 ///
 /// # Panics
-/// If there is or was one of this name.
+/// If a golden log of this name exists or ever existed.
 pub fn write(name: &str, files: &Files, contents: Option<&str>) {
     let list = golden_file("written.txt");
     let mut written = std::fs::read_to_string(&list).unwrap_or_default();

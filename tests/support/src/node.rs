@@ -1,5 +1,5 @@
-//! A group of nodes in one process: every message, every durable write and every applied entry moves when the test
-//! says so.
+//! A Raft group in one process, in which the test controls when each message is delivered, each
+//! write becomes durable and each entry is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,9 +16,9 @@ use seawall::raft::{Apply, Node, NodeConfig, NodeError, Output, Proposal, RaftLo
 use tempfile::TempDir;
 
 pub const GROUP: u64 = 7;
-/// A size for which files are made quickly.
+/// A segment size that is quick to preallocate.
 pub const SMALL: u64 = 1 << 20;
-/// The default size.
+/// The default segment size.
 pub const LARGE: u64 = 64 << 20;
 pub const SOON: Duration = Duration::from_secs(30);
 
@@ -30,14 +30,14 @@ enum Mode {
     Failing,
 }
 
-/// What every fsync of a disk waits for, or how it fails.
+/// Blocks or fails every fsync of a disk.
 #[derive(Debug, Default)]
 pub struct Gate {
     mode: Mutex<Mode>,
     changed: Condvar,
 }
 
-/// The system's number for it.
+/// The OS error code for a device I/O error.
 const DEVICE_FAILED: i32 = if cfg!(windows) { 1117 } else { 5 };
 
 impl Gate {
@@ -112,7 +112,8 @@ impl Disk for GateDisk {
         self.gate.pass()?;
         self.inner.sync()
     }
-    /// Snapshots are kept there; their files are written before the batch that names them, regardless of the gate.
+    /// Snapshots live in the subdirectory, which bypasses the gate: their files are written before
+    /// the batch that refers to them.
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         self.inner.subdir(name)
     }
@@ -168,19 +169,19 @@ pub struct Member {
     pub id: u64,
     pub gate: Arc<Gate>,
     dir: PathBuf,
-    /// Removes the directory, if it was made here.
+    /// Removes the directory on drop, if this member created it.
     made: Option<TempDir>,
     log: Option<RaftLog>,
     node: Option<Node>,
     /// The state machine: the commands, by index.
     pub commands: BTreeMap<u64, Vec<u8>>,
-    /// Handed out and not applied, while `slow`.
+    /// Work that the node handed out while `slow` was set and that is not applied yet.
     pub waiting: Vec<Apply>,
-    /// The state machine accepts no entries for now.
+    /// Whether the state machine is paused.
     pub slow: bool,
     pub reads: Vec<(seawall::raft::ReadId, u64)>,
     pub failed_reads: Vec<(seawall::raft::ReadId, seawall::raft::ReadError)>,
-    /// The node said that it was removed.
+    /// Whether the node reported that it was removed from the group.
     pub removed: bool,
     pub config: NodeConfig,
     segment: u64,
@@ -202,7 +203,7 @@ impl Member {
         member
     }
 
-    /// A member whose directory is there.
+    /// A member with an existing directory.
     pub fn found(id: u64, dir: PathBuf) -> Self {
         let mut member = Member::stopped(id, dir, Arc::default(), SMALL);
         member.restart();
@@ -250,7 +251,7 @@ impl Member {
         self.waiting.clear();
     }
 
-    /// Restarts with what is on the disk; the state machine is as durable as it claims.
+    /// Restarts the node from its disk. The state machine keeps its state, as a durable one would.
     pub fn start(&mut self, config: NodeConfig) -> Result<(), NodeError> {
         self.stop();
         self.gate.open();
@@ -261,7 +262,7 @@ impl Member {
         Ok(())
     }
 
-    /// Restarts with empty memory: state machine from the newest snapshot.
+    /// Restarts the node and rebuilds the state machine from the newest snapshot.
     pub fn restart(&mut self) {
         self.stop();
         let log = open_log(self.id, &self.dir, &self.gate, self.segment);
@@ -276,7 +277,7 @@ impl Member {
         self.node = Some(Node::new(self.config.clone().applied(at.0, at.1), storage).unwrap());
     }
 
-    /// Applies one thing and reports it.
+    /// Applies one item and reports it to the node.
     pub fn apply(&mut self, apply: Apply) {
         if let Apply::Snapshot(snapshot) = &apply {
             self.commands = decode(&snapshot.data().unwrap());
@@ -304,7 +305,7 @@ impl Member {
         out.messages
     }
 
-    /// Drives until only what waits for a closed gate is left.
+    /// Drives the node until all remaining work is blocked by a closed gate.
     pub fn settle(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         loop {
@@ -332,7 +333,7 @@ impl Member {
 }
 
 impl Drop for Member {
-    /// A log that is closed waits for its disk; a test that fails must not.
+    /// Closing a log waits for its disk, so open the gate: a failing test must not hang.
     fn drop(&mut self) {
         self.gate.open();
     }
@@ -362,9 +363,9 @@ pub fn decode(mut bytes: &[u8]) -> BTreeMap<u64, Vec<u8>> {
 /// A group and the network between its members.
 pub struct Group {
     pub members: BTreeMap<u64, Member>,
-    /// These nodes are cut off.
+    /// The nodes that are partitioned from the rest.
     pub cut: BTreeSet<u64>,
-    /// Nobody reports what became of a snapshot.
+    /// If set, the outcome of a snapshot transfer is not reported to the sender.
     pub unreported: bool,
     /// Snapshots that were sent.
     pub snapshots: usize,
@@ -381,8 +382,8 @@ impl Group {
         Group { members, cut: BTreeSet::new(), unreported: false, snapshots: 0 }
     }
 
-    /// A proposal at node 1, which is cut off, while node 2 continues and compacts, so that node 1 finally gets a
-    /// snapshot.
+    /// Makes a proposal at the partitioned node 1, while node 2 continues and compacts, so that
+    /// node 1 later receives a snapshot that covers the proposal's index.
     pub fn proposal_passed_by_a_snapshot(&mut self) -> Proposal {
         self.elect(1);
         self.cut = [1].into();
@@ -412,7 +413,7 @@ impl Group {
         self.member(id).node()
     }
 
-    /// Delivers messages and writes until all is quiet.
+    /// Delivers messages and completes writes until the group is idle.
     pub fn settle(&mut self) {
         loop {
             let mut messages = Vec::new();
@@ -462,7 +463,8 @@ impl Group {
             let cut = self.cut.clone();
             let mut running = self.members.values_mut().filter(|m| m.node.is_some() && !cut.contains(&m.id));
             if let Some(leader) = running.find(|m| m.node.as_ref().is_some_and(Node::is_leader)) {
-                // Its heartbeat turns all others into followers, which is also how one steps down.
+                // The leader's heartbeat turns all others into followers, including a previous
+                // leader.
                 leader.node().tick().unwrap();
                 let leader = leader.id;
                 self.settle();
@@ -472,7 +474,7 @@ impl Group {
                     return;
                 }
             }
-            // Leases of a leader that is cut off run out.
+            // Let the leases of a partitioned leader expire.
             let ids: Vec<u64> = self.members.keys().copied().filter(|m| !self.cut.contains(m)).collect();
             for _ in 0..3 {
                 for id in &ids {
@@ -498,7 +500,8 @@ impl Group {
         self.settle();
     }
 
-    /// Ticks until all members have the same entries. A thread reads old ones for the leader, which takes time.
+    /// Ticks until all members have the same entries. This can take time, because the leader
+    /// fetches old entries on a background thread.
     pub fn tick_until_equal(&mut self) {
         let begun = Instant::now();
         loop {
@@ -522,7 +525,7 @@ impl Group {
     }
 }
 
-/// A change of one member.
+/// A configuration change for one member.
 pub fn change(id: u64, kind: ConfChangeType) -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     change.set_changes(vec![single(id, kind)].into());
@@ -536,7 +539,7 @@ fn single(id: u64, kind: ConfChangeType) -> ConfChangeSingle {
     single
 }
 
-/// Adds the learners 2 and 3, and stays between the two configurations.
+/// A change that adds learners 2 and 3 and stays in the joint configuration.
 pub fn two_learners() -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     change.set_changes([2, 3].map(|id| single(id, ConfChangeType::AddLearnerNode)).to_vec().into());

@@ -1,4 +1,5 @@
-//! Three members of a Raft cluster, each with any number of groups on one log, driven by one thread.
+//! Three members of a Raft cluster, each with any number of groups on one log, driven by one
+//! thread.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -49,7 +50,7 @@ impl Process {
 
 pub struct Cluster {
     pub processes: BTreeMap<u64, Process>,
-    /// Nobody hears from this one.
+    /// The process that is partitioned from the others.
     pub cut: Option<u64>,
     pub tick: Duration,
 }
@@ -74,7 +75,7 @@ impl Cluster {
         self.processes[&1].nodes.values().all(Node::is_leader)
     }
 
-    /// One round: each process once. Returns whether anything moved.
+    /// Drives each process once. Returns whether any made progress.
     fn round(&mut self) -> bool {
         let mut messages = Vec::new();
         for process in self.processes.values_mut() {
@@ -91,7 +92,7 @@ impl Cluster {
         moved
     }
 
-    /// Until nothing moves and everything is durable.
+    /// Runs rounds until the cluster is idle and everything is durable.
     pub fn settle(&mut self) {
         loop {
             let moved = self.round();
@@ -125,7 +126,8 @@ impl Cluster {
         self.processes.values().flat_map(|p| p.nodes.values().map(|n| n.status().term)).sum()
     }
 
-    /// The clock of process 1 is its thread: what it misses is lost. The others' clocks go on.
+    /// Runs the cluster in real time. Process 1 ticks on its own thread, so it loses the ticks that
+    /// it misses; the other processes keep ticking.
     pub fn run(&mut self, mut until: impl FnMut(&mut Cluster, Duration) -> bool) {
         let begun = Instant::now();
         let mut ticks = [0; 2];

@@ -1,4 +1,4 @@
-//! A disk that says what is done to its names.
+//! A disk wrapper that reports directory operations to a callback.
 
 use std::fmt;
 use std::io;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use seawall::io::{Access, Disk, File, Lock};
 
-/// What is about to be done.
+/// The kind of call that is about to be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Something that changes names or files, or opens a file for that.
+    /// A call that changes a directory entry or a file, or opens a file for writing.
     Change,
     /// A directory is opened, or created if it is missing.
     Subdir,
@@ -18,7 +18,7 @@ pub enum Call {
     Lock,
 }
 
-/// Calls `told` before each such call, also in directories below.
+/// Invokes the callback before each such call, including those in subdirectories.
 #[derive(Clone)]
 pub struct WatchedDisk {
     inner: Arc<dyn Disk>,

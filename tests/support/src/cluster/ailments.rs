@@ -1,8 +1,8 @@
-//! Trouble that concerns one group: an entry that is damaged or cannot be read, or a snapshot that cannot be opened, on a
-//! disk that is otherwise well.
+//! Read faults that affect one group on an otherwise healthy disk: a corrupt or unreadable entry,
+//! or a snapshot that cannot be opened.
 //!
-//! It may end the group's node on this process, and nothing else (W17). The node is then started again on the same log, which
-//! can read everything again, while the others go on.
+//! Such a fault may stop that group's node on this process, but nothing else (W17). The fault is
+//! then cleared and the node restarts on the same log, while the other groups keep running.
 
 use std::io;
 use std::ops::Range;
@@ -21,33 +21,33 @@ use super::events::{Checked, Event, Kind, Violation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
-    /// One bit of an entry is read wrongly.
+    /// One bit of an entry is flipped on read.
     Damage,
     /// An entry cannot be read.
     Entry,
-    /// There are no descriptors for a snapshot.
+    /// Opening a snapshot fails for lack of file descriptors.
     Snapshot,
 }
 
-/// What is wrong with a process's disk.
+/// The active read fault on a process's disk.
 #[derive(Clone, Debug)]
 struct Ailment {
     group: u64,
     what: What,
-    /// Files and offsets of the entry, or the beginnings of the names of snapshots.
+    /// The files and offsets of the entry, or the name prefixes of the snapshots.
     places: Vec<(String, u64)>,
 }
 
-/// Shared by a process and its disk.
+/// The read fault state, shared by a process and its disk.
 #[derive(Debug, Default)]
 pub struct Ailments {
     ailment: Mutex<Option<Ailment>>,
-    /// While the checks of the simulation read.
+    /// Set while the simulation's own checks read, to suspend the fault.
     paused: Mutex<bool>,
 }
 
 impl Ailments {
-    /// The group that has one.
+    /// The group that has a read fault, if any.
     pub fn group(&self) -> Option<u64> {
         self.ailment.lock().as_ref().map(|ailment| ailment.group)
     }
@@ -56,7 +56,7 @@ impl Ailments {
         *self.ailment.lock() = None;
     }
 
-    /// Runs something that reads everything as it is.
+    /// Runs a closure with the fault suspended.
     pub fn without<T>(&self, what: impl FnOnce() -> T) -> T {
         *self.paused.lock() = true;
         let done = what();
@@ -64,8 +64,8 @@ impl Ailments {
         done
     }
 
-    /// These bytes of a file are written again: what they hold now can be read. The file may hold older copies of an entry that
-    /// nobody needs.
+    /// Clears the fault for bytes that are being overwritten. The file may have held an obsolete
+    /// copy of the entry there.
     fn heal(&self, file: &str, bytes: Range<u64>) {
         if let Some(ailment) = &mut *self.ailment.lock() {
             ailment.places.retain(|(name, at)| name != file || !bytes.contains(at));
@@ -77,7 +77,7 @@ impl Ailments {
     }
 }
 
-/// The disk of a process, with what ails it.
+/// A disk wrapper that injects a process's read faults.
 #[derive(Debug)]
 pub struct AilingDisk {
     disk: Arc<dyn Disk>,
@@ -185,7 +185,7 @@ impl File for AilingFile {
     }
 }
 
-/// An entry that a node is about to read, if there is one: for its state machine, or for a member that lags.
+/// Picks an entry that the node is about to read, for its state machine or for a lagging follower.
 fn needed(node: &Node, rng: &mut Rng) -> u64 {
     let status = node.status();
     let to_apply = status.commit.saturating_sub(status.handed_out);
@@ -197,12 +197,12 @@ fn needed(node: &Node, rng: &mut Rng) -> u64 {
     }
 }
 
-/// Where the command at this index lies.
+/// The files and offsets that hold the command at `index`.
 fn places_of_entry(disk: &SimDisk, storage: &GroupStorage, index: u64) -> Vec<(String, u64)> {
     let Ok(found) = storage.entries(index, index + 1, None, GetEntriesContext::empty(false)) else {
         return vec![];
     };
-    // Commands begin with a number of their own.
+    // Each command starts with a unique number, so it can be found by its bytes.
     let Some(data) = found.first().map(|e| &e.data[..]).filter(|data| data.len() >= 64) else {
         return vec![];
     };
@@ -216,7 +216,8 @@ fn places_of_entry(disk: &SimDisk, storage: &GroupStorage, index: u64) -> Vec<(S
 }
 
 impl Cluster {
-    /// Something of one group on this process cannot be read from now on; if there was something already, it can be again.
+    /// Injects a read fault for one group on this process, or clears the active fault if there is
+    /// one.
     pub(super) fn ail(&mut self, id: u64, group: u64) -> Checked {
         if self.processes[&id].ailments.group().is_some() {
             self.processes[&id].ailments.cure();
@@ -229,7 +230,7 @@ impl Cluster {
         let what = [What::Damage, What::Entry, What::Snapshot][self.rng.below(3) as usize];
         let mut places = vec![(format!("{group:016x}-"), 0)];
         if what != What::Snapshot {
-            // A node that begins anew reads most.
+            // Restart the node, because a node reads the most right after it starts.
             self.replace(id, group)?;
             let mut rng = self.rng.clone();
             let Some(replica) = self.replica(id, group) else { return Ok(()) };
@@ -245,7 +246,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a group's node again, while the others on its log go on.
+    /// Restarts one group's node while the other nodes on its log keep running.
     fn replace(&mut self, id: u64, group: u64) -> Checked {
         let process = self.processes.get_mut(&id).unwrap();
         match process.replace(group, &mut self.rng) {
@@ -257,8 +258,8 @@ impl Cluster {
         }
     }
 
-    /// Whether an error comes from what ails one group of this process. If it has ended that group's node, the node is started
-    /// again, on a log that can read everything. It must have ended no other.
+    /// Returns whether `error` comes from this process's injected read fault. If the fault stopped
+    /// the affected node, clears it and restarts the node. Checks that no other node stopped.
     pub(super) fn is_ailment(&mut self, id: u64, error: &NodeError) -> Checked<bool> {
         let process = self.processes.get_mut(&id).unwrap();
         let (Some(group), Some(running)) = (process.ailments.group(), &process.running) else {
@@ -280,7 +281,7 @@ impl Cluster {
             return Err(Violation::new(Kind::TroubleSpreads, what));
         }
         if failed.is_empty() {
-            // A purge, or a snapshot that is sent.
+            // The error came from a purge or from sending a snapshot.
             return Ok(true);
         }
         process.ailments.cure();

@@ -1,4 +1,4 @@
-//! The cluster: checks and forwards the output of each call to a node.
+//! The simulated cluster, which checks and forwards the output of each call to a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub enum Drive {
 
 pub struct Cluster {
     pub(super) rng: Rng,
-    /// Which outputs are compared with the disk; drawn separately, so that other checks do not change the run of a
-    /// seed.
+    /// Chooses the outputs to compare with the disk. It is a separate generator, so that the choice
+    /// of checks does not change a seed's run.
     sampler: Rng,
     pub(super) now: u64,
     pub(super) weights: Weights,
@@ -56,7 +56,7 @@ impl Cluster {
         let nodes = if rng.below(3) == 0 { 5 } else { 3 };
         let setup = Setup::of(&mut rng);
         let mut keeping = || match rng.below(4) {
-            // A state machine that outlives a disk that was reset would notice that itself.
+            // A state machine that survived the disk rollback would detect it before the checks do.
             _ if sabotage == Sabotage::Rollback => Keeping::Nothing,
             0 => Keeping::Nothing,
             1 => Keeping::All,
@@ -93,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// Starts all processes and makes the groups on their first members.
+    /// Starts all processes and creates the groups on their initial members.
     pub fn found(&mut self) -> Checked {
         for id in self.ids() {
             self.up(id)?;
@@ -145,7 +145,7 @@ impl Cluster {
     /// Creates a group's node on a process, if it does not exist.
     pub(super) fn join(&mut self, id: u64, group: u64) -> Checked {
         let members = self.groups[&group].clone();
-        // One that was created on a log that failed exists only in memory.
+        // A group that was created on a failed log exists only in memory.
         let ill = self.ills.is_ill(id) || self.is_hung(id);
         let Some(process) = self.processes.get_mut(&id) else { return Ok(()) };
         if ill || process.running.as_ref().is_none_or(|r| r.replicas.contains_key(&group)) {
@@ -160,14 +160,14 @@ impl Cluster {
         }
     }
 
-    /// A node has started; its log is the truth from now on.
+    /// Checks a node that has just started, and takes its log as the new baseline.
     pub(super) fn see_start(&mut self, id: u64, group: u64) -> Checked {
         self.oracle.forget_log(id, group);
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
         let (storage, machine) = (replica.node.storage().clone(), replica.machine);
         let ailments = Arc::clone(&self.processes[&id].ailments);
         match ailments.without(|| self.oracle.look_at_log(id, &storage)) {
-            // This very look may have been one call too many.
+            // This read may itself have triggered the planned power failure.
             Err(_) if self.lost_power(id) => return Ok(()),
             looked => looked?,
         }
@@ -205,7 +205,7 @@ impl Cluster {
         };
         self.note(Event::Drove { node: id, waited: matches!(which, Drive::Wait(_)) });
         if self.lost_power(id) {
-            // Its output never left it.
+            // The output never left the process.
             return Ok(());
         }
         match self.see_nodes(id, which) {
@@ -215,14 +215,15 @@ impl Cluster {
         self.see_no_votes(id, &driven.outputs)?;
         self.see_outputs(id, &driven.outputs)?;
         for mut out in driven.outputs {
-            // One that cannot be read is lost.
+            // A snapshot that cannot be read counts as a lost message.
             drop(out.inline_snapshots());
             self.pass_on(id, out)?;
         }
         driven.failed.iter().try_for_each(|(_, e)| self.failed(id, e))
     }
 
-    /// Examines the driven nodes: only then do their logs match what raft has in memory.
+    /// Checks the nodes that were just driven. Only at this point do their logs match raft-rs's
+    /// in-memory state.
     fn see_nodes(&mut self, id: u64, which: Drive) -> Checked {
         let Some(process) = self.processes.get(&id) else { return Ok(()) };
         let Some(running) = &process.running else { return Ok(()) };
@@ -261,7 +262,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Records what is promised, and checks it before it is delivered.
+    /// Records the durability promises in `outputs`, and checks them before delivery.
     fn see_outputs(&mut self, id: u64, outputs: &[Output]) -> Checked {
         for out in outputs {
             let on_demand = self.processes.get(&id).is_some_and(|p| p.keeping == Keeping::OnDemand);
@@ -280,7 +281,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether the log could tell.
+    /// Compares the promises with the log's durable LSN. Returns whether the check was conclusive.
     fn compare_with_log(&mut self, id: u64) -> Checked<bool> {
         let mut told = true;
         let Some(running) = self.processes.get(&id).and_then(|p| p.running.as_ref()) else { return Ok(told) };
@@ -294,7 +295,7 @@ impl Cluster {
         Ok(told)
     }
 
-    /// If the power failed now and nothing unsynced survived, would everything promised be there?
+    /// Checks that every promise would survive a power failure that lost all unsynced data now.
     fn compare_with_disk(&self, id: u64) -> Checked {
         let process = &self.processes[&id];
         let wrong = |why: String| {
@@ -315,7 +316,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sends messages, queues what is to be applied, answers reads.
+    /// Sends the messages, queues the entries to apply, and answers the reads.
     fn pass_on(&mut self, id: u64, out: Output) -> Checked {
         let Output { group, messages, apply, reads, .. } = out;
         for message in messages {
@@ -351,7 +352,8 @@ impl Cluster {
             self.note(Event::Lost(Envoy::of(group, &message)));
         }
         if let Some(sender) = self.replica(from, group) {
-            // Both fail only for a peer that is no longer a member, and on a node that is about to be restarted.
+            // Both calls fail only if the peer is no longer a member or the node is about to be
+            // restarted.
             if is_snapshot {
                 drop(sender.node.report_snapshot(to, arrives));
             } else if !arrives && heard_of {
@@ -366,7 +368,7 @@ impl Cluster {
         let was_forgetful = replica.node.status().forgotten.is_some();
         let Err(e) = replica.node.step(message) else { return Ok(()) };
         let why = match &e {
-            // Only who has lost something may be told so.
+            // These errors are legitimate only on a node that really lost data.
             NodeError::LostEntries { .. } | NodeError::LostTerm { .. } if was_forgetful => {
                 self.tally.losses_proved += 1;
                 "lost entries"

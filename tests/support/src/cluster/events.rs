@@ -1,4 +1,5 @@
-//! Events: counted, hashed into a digest that compares two runs, and the latest kept for a report.
+//! The simulation's event log, violations and counters. Events are hashed into a digest for
+//! comparing runs, and the latest are kept for reports.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,7 +11,7 @@ use raft::eraftpb::Message;
 /// Number of events printed with a finding.
 const KEPT: usize = 80;
 
-/// The reported part of a message.
+/// The fields of a message that appear in the event log.
 #[derive(Clone, Debug, Hash)]
 pub struct Envoy {
     group: u64,
@@ -38,7 +39,8 @@ impl Envoy {
     }
 }
 
-/// One event. Values that differ from run to run for external reasons (contexts of entries, salts) are left out.
+/// One event. Values that differ from run to run for external reasons (contexts of entries, salts)
+/// are left out.
 #[derive(Clone, Debug, Hash)]
 pub enum Event {
     Tick { node: u64 },
@@ -99,23 +101,23 @@ impl Events {
 pub enum Kind {
     /// Two leaders in one term of a group.
     ElectionSafety,
-    /// Two entries with one index and term, or with different ones before them.
+    /// Two entries with the same index and term differ, or their predecessors do.
     LogMatching,
     /// A leader without an entry that was committed in a term before its own.
     LeaderCompleteness,
     /// Two nodes that disagree about a committed or applied entry.
     StateMachineSafety,
-    /// A message, or a leader's own match, claimed what was not on the disk.
+    /// A message, or a leader's own match index, claimed data that was not yet durable.
     SaidBeforeDurable,
-    /// After a restart something is missing that was promised before.
+    /// Data that was promised before a restart is missing after it.
     Forgotten,
-    /// A node that has forgotten what it acknowledged took part in an election.
+    /// A node that lost acknowledged data took part in an election.
     VotesForgetful,
     /// A read was answered with a state older than its request.
     StaleRead,
-    /// A proposal's outcome does not match its fate.
+    /// The outcome reported for a proposal differs from what happened to it.
     WrongOutcome,
-    /// What one group could not read ended another's node, or the log.
+    /// A read fault in one group stopped another group's node, or the log.
     TroubleSpreads,
     /// An error that no fault explains.
     Unexplained,
@@ -161,7 +163,7 @@ impl Kind {
     }
 }
 
-/// A promise that was broken.
+/// A violated guarantee.
 #[derive(Debug)]
 pub struct Violation {
     pub kind: Kind,
@@ -199,7 +201,7 @@ impl fmt::Display for Finding {
 
 macro_rules! tally {
     ($($(#[doc = $doc:expr])* $name:ident,)*) => {
-        /// What was seen.
+        /// Counters of what happened during a run.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
         pub struct Tally { $($(#[doc = $doc])* pub $name: u64,)* }
 
@@ -208,7 +210,7 @@ macro_rules! tally {
         }
 
         impl Tally {
-            /// Each figure with its name.
+            /// Each counter with its name.
             pub fn lines(&self) -> Vec<(&'static str, u64)> { vec![$((stringify!($name), self.$name),)*] }
         }
     };
@@ -228,25 +230,26 @@ tally! {
     crashes_in_recovery,
     kills,
     clean_stops,
-    /// Logs ended by a failed write or sync.
+    /// Logs poisoned by a failed write or sync.
     poisonings,
     /// Other failures: a full disk, a snapshot file that cannot be written.
     failures,
-    /// Disks that did not answer for a while.
+    /// Temporary disk stalls.
     hangs,
     /// Ticks of leaders whose log was stuck.
     stuck_leaders,
     /// Entries and snapshots that could not be read for a while.
     ailments,
-    /// Nodes that this ended, and that were started again beside the others.
+    /// Nodes that a read fault stopped, and that were restarted while the others kept running.
     nodes_replaced,
-    /// Disks that were emptied.
+    /// Disks that were wiped.
     wipes,
-    /// Messages that told a node that it had lost something.
+    /// Messages that proved to a node that it had lost data.
     losses_proved,
-    /// Syncs of state machines that are durable by themselves.
+    /// Syncs of durable state machines.
     databases_synced,
-    /// Snapshots that such a state machine had before a crash, and the log has since the start after it.
+    /// Snapshot installations that a durable state machine finished before a crash, and that the
+    /// log completed at the next start.
     installations_completed,
     snapshots_saved,
     snapshots_sent,

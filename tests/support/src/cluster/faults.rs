@@ -1,7 +1,8 @@
-//! Faults of a process: a power failure, a kill, a disk that refuses or fails; and its restart.
+//! Process faults and restarts: power failures, kills, and disk errors.
 //!
-//! A process whose disk has failed is *ill*: its nodes report it at their next write, and it must be restarted. Until
-//! then it may still be asked for things, but must report nothing as durable that is not.
+//! A process whose disk has failed is *faulty*: its nodes report the error at their next write, and
+//! it must be restarted. Until then it may still receive requests, but must never report data as
+//! durable that is not.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -20,23 +21,23 @@ use super::events::{Checked, Event, Kind, Violation};
 pub enum End {
     /// The power fails.
     Crash(CrashStyle),
-    /// It is killed: what it wrote is in the page cache, synced or not.
+    /// The process is killed. Its writes survive in the page cache, synced or not.
     Kill,
-    /// It closes its log.
+    /// The process closes its log cleanly.
     Stop,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Ill {
-    /// A fault is planned that makes calls fail.
+    /// Whether a fault that makes calls fail is planned.
     armed: bool,
-    /// The plan cuts the power.
+    /// Whether the planned fault is a power failure.
     power: bool,
     /// A node has failed.
     broken: bool,
 }
 
-/// The ill processes, and the state of each disk when its process started.
+/// The faulty processes, and the state of each disk when its process started.
 #[derive(Debug, Default)]
 pub struct Ills {
     ill: BTreeMap<u64, Ill>,
@@ -74,7 +75,7 @@ pub fn style(rng: &mut Rng) -> CrashStyle {
     }
 }
 
-/// Faults about to happen, and whether the power fails.
+/// Chooses a trigger and a fault, and whether the fault cuts the power.
 fn plan(rng: &mut Rng) -> (Trigger, Fault, bool) {
     let n = rng.below(5);
     match rng.below(12) {
@@ -105,14 +106,14 @@ impl Cluster {
         self.note(Event::Armed { node: id, what: format!("{trigger:?} {fault:?}") });
     }
 
-    /// From now on this process's disk claims to sync but does not.
+    /// Makes this process's disk acknowledge syncs without performing them.
     pub(super) fn lie(&mut self, id: u64) {
         let lies = FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Lie);
         self.processes[&id].disk.plan(lies.with(Trigger::From(Call::SyncDir, 0), Fault::Lie));
     }
 
-    /// A call failed. If no fault was planned, that is a violation; if the node has failed for good, it must stay
-    /// failed.
+    /// Handles a failed call. It is a violation unless a fault was planned, and a node that failed
+    /// permanently must stay failed.
     pub(super) fn failed(&mut self, id: u64, error: &NodeError) -> Checked {
         if !self.ills.may_fail(id) {
             if self.is_ailment(id, error)? {
@@ -145,7 +146,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs something; a panic in it is a violation, whatever has failed.
+    /// Runs a closure. A panic is a violation, whatever faults were injected.
     pub(super) fn without_panic(&mut self, what: impl FnOnce(&mut Self) -> Checked) -> Checked {
         catch_unwind(AssertUnwindSafe(|| what(self))).unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
@@ -154,7 +155,7 @@ impl Cluster {
         })
     }
 
-    /// Whether the power of this process has failed; then only a crash may take it down.
+    /// Whether this process has lost power. If so, it can end only by a crash.
     pub(super) fn lost_power(&mut self, id: u64) -> bool {
         let off = self.processes[&id].disk.list().is_err();
         if off {
@@ -165,7 +166,7 @@ impl Cluster {
 
     /// Ends a process. Its memory is gone; its disk keeps as much as `end` allows.
     pub(super) fn down(&mut self, id: u64, end: End) {
-        // A log on a disk that hangs cannot be closed.
+        // A log on a stalled disk cannot be closed.
         let end = if self.is_hung(id) && matches!(end, End::Stop) { End::Kill } else { end };
         let end = if self.ills.is_powerless(id) { End::Crash(style(&mut self.rng)) } else { end };
         let Some(process) = self.processes.get_mut(&id) else { return };
@@ -178,7 +179,7 @@ impl Cluster {
             End::Crash(style) => process.disk.crash(style),
             End::Kill => process.disk.kill(),
             End::Stop => {
-                // On a disk that fails it ends like a kill.
+                // On a failing disk, a close has the same effect as a kill.
                 drop(running.as_ref().map(|r| r.log.close()));
                 process.disk.kill()
             }
@@ -198,7 +199,7 @@ impl Cluster {
         self.note(Event::Down { node: id, how: format!("{end:?}"), calls });
     }
 
-    /// Starts a process from its disk, which may fail again meanwhile.
+    /// Starts a process from its disk, which may fail again during recovery.
     pub(super) fn up(&mut self, id: u64) -> Checked {
         while self.now > 0 && self.weights.faults && self.rng.below(4) == 0 {
             self.arm(id);
@@ -224,7 +225,7 @@ impl Cluster {
         self.processes.get_mut(&id).unwrap().start(&mut self.rng)
     }
 
-    /// Everything ever promised is still there.
+    /// Checks that a restarted process still has everything it ever promised.
     fn see_process(&mut self, id: u64) -> Checked {
         self.note(Event::Up { node: id });
         // A group whose creation was never acknowledged may exist anyway.
@@ -241,7 +242,8 @@ impl Cluster {
                     let what = format!("node {id}, group {group}, after a restart: {why}");
                     return Err(Violation::new(Kind::Forgotten, what));
                 }
-                // Only sabotage gets here with an error: Raft's checks must find it.
+                // Only a negative control gets here with an error, and the Raft checks must detect
+                // it.
                 _ => self.see_start(id, group)?,
             }
         }

@@ -1,12 +1,14 @@
-//! Disks that hang, and disks that are emptied.
+//! Disk stalls and disk wipes.
 //!
-//! A *hang*: nothing that a process writes becomes durable for a while, and nothing fails. Logs without threads become durable
-//! only when somebody waits, so nobody does.
+//! In a *stall*, none of a process's writes become durable for a while, but nothing fails. A log
+//! without threads syncs only when a caller waits, so the simulation stalls it by not waiting.
 //!
-//! A *wipe*: a process loses its disk and its state machines, and starts again under its id, which it declares. Raft
-//! allows for no such loss, so it is chosen so that what a node under W16 does is enough: one process at a time, no leader,
-//! while a leader of the highest term known to anyone serves each of its groups with at least three voters; what is under way
-//! to and from it is lost. (Its votes in higher terms, and messages of deposed leaders, could harm even then.)
+//! In a *wipe*, a process loses its disk and its state machines, restarts under the same id, and
+//! declares the loss. Raft does not tolerate this in general, so wipes are limited to cases in
+//! which W16 is sufficient: one process at a time, never a leader, and only while each of its
+//! groups has at least three voters and a leader in the highest term that any node knows. Messages
+//! in flight to and from the process are dropped. (Otherwise its votes in higher terms, or messages
+//! from deposed leaders, could still break safety.)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,7 @@ use super::cluster::Cluster;
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::End;
 
-/// Whether its log has a change of the members that is not applied.
+/// Whether the node's log holds a configuration change that is not applied yet.
 fn has_changes_to_come(node: &Node) -> bool {
     let status = node.status();
     let from = status.first.max(status.applied + 1);
@@ -28,7 +30,7 @@ fn has_changes_to_come(node: &Node) -> bool {
     entries.map_or(true, |all| all.iter().any(|e| e.get_entry_type() != EntryType::EntryNormal))
 }
 
-/// The processes whose disks hang, and until when.
+/// The processes whose disks are stalled, and the step at which each stall ends.
 #[derive(Debug, Default)]
 pub struct Hangs(BTreeMap<u64, u64>);
 
@@ -57,17 +59,17 @@ impl Cluster {
         self.note(Event::Hangs { node: id, until });
     }
 
-    /// Whether somebody in this group has forgotten something.
+    /// Whether any member of this group has lost acknowledged data.
     pub(super) fn is_anyone_forgetful(&self, group: u64) -> bool {
         let running = self.processes.values().filter_map(|p| p.running.as_ref());
         let mut replicas = running.filter_map(|r| r.replicas.get(&group));
         replicas.any(|r| r.node.status().forgotten.is_some())
             || self.processes.values().any(|p| p.to_declare.contains(&group))
-            // What is on the disk of one that does not run is not known here.
+            // The disk of a stopped process is not inspected here, so assume the worst.
             || self.processes.values().any(|p| p.running.is_none() && p.was_wiped.contains(&group))
     }
 
-    /// Empties the disk of a process, if that is fair.
+    /// Wipes a process's disk, if the conditions in the module documentation hold.
     pub(super) fn wipe(&mut self, id: u64) -> Checked {
         let groups: BTreeSet<u64> =
             self.promises.range((id, 0)..=(id, u64::MAX)).map(|((_, group), _)| *group).collect();
@@ -109,7 +111,7 @@ impl Cluster {
             && nodes.iter().all(|n| n.conf_state() == members)
     }
 
-    /// A node under W16 sends nothing that is a vote.
+    /// Checks that a node that lost acknowledged data sends no votes (W16).
     pub(super) fn see_no_votes(&mut self, id: u64, outputs: &[Output]) -> Checked {
         for out in outputs {
             let Some(replica) = self.replica(id, out.group) else { continue };

@@ -1,12 +1,12 @@
-//! The state machine: a hash chain over everything applied. Two of them agree at an index only if they applied the
-//! same entries up to there.
+//! The simulated state machine: a hash chain over all applied entries. Two replicas agree at an
+//! index only if they applied the same entries up to it.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use raft::eraftpb::Entry;
 use seawall::io::sim::Rng;
 
-/// A number that identifies an entry. Equal entries have equal numbers everywhere.
+/// A hash of an entry. Equal entries have equal hashes on every node.
 pub fn digest(e: &Entry) -> u64 {
     let mut hasher = DefaultHasher::new();
     (e.index, e.term, e.get_entry_type() as i32, &e.data[..], &e.context[..]).hash(&mut hasher);
@@ -41,7 +41,7 @@ impl Machine {
         bytes
     }
 
-    /// The state in a snapshot's data; `None` if they are not a result of [`Machine::encode`] at its position.
+    /// Decodes a snapshot; `None` if [`Machine::encode`] did not produce `data` at position `at`.
     pub fn restored(at: (u64, u64), data: &[u8]) -> Option<Machine> {
         let number = |at: usize| data.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes);
         let machine = Machine { index: number(0)?, term: number(8)?, hash: number(16)? };

@@ -1,5 +1,6 @@
-//! A cluster under faults: several processes, each with one log and several groups on its own disk, and a network
-//! between them. Every step follows from one seed, and every guarantee is checked at each step.
+//! A deterministic simulation of a Raft cluster under faults. Each of several processes has its own
+//! disk with one log and several groups, and a simulated network connects them. One seed determines
+//! every step, and every guarantee is checked at each step.
 //!
 //! ```text
 //!   schedule ── picks a step ──> cluster ──> process (disk, log, nodes, state machines)
@@ -8,8 +9,9 @@
 //!                                network          promises: was it durable?   oracle: is it still Raft?
 //! ```
 //!
-//! An *episode* is one cluster: some thousands of steps with faults, then none, after which all groups must make
-//! progress. It runs on one thread and its logs have no threads, so a seed determines a run.
+//! An *episode* is the life of one cluster: a few thousand steps with faults, then a fault-free
+//! phase in which all groups must make progress. It runs on one thread and its logs have no
+//! background threads, so the seed determines the run.
 mod ailments;
 mod cluster;
 mod events;
@@ -27,16 +29,17 @@ mod settle;
 pub use cluster::Cluster;
 pub use events::{Finding, Kind, Tally};
 
-/// Which durability checks are made; those of Raft always are.
+/// Selects the durability checks. The Raft safety checks always run.
 #[derive(Clone, Copy, Debug)]
 pub struct Checks {
-    /// Promises are below the log's durable address.
+    /// Check that promised data is below the log's durable LSN.
     pub by_log: bool,
     /// One in this many outputs is compared with the disk after a crash; 0 for none.
     pub by_crash: u64,
-    /// What was promised before a restart is there after it.
+    /// Check that data promised before a restart is present after it.
     pub at_restart: bool,
-    /// A node that detects that it lost entries, or a message that no correct peer sends, is a violation.
+    /// A node that detects that it lost entries, or a message that no correct peer sends, is a
+    /// violation.
     pub by_nodes: bool,
 }
 
@@ -50,13 +53,14 @@ impl Checks {
     }
 }
 
-/// What is broken on purpose, as a negative control of the checks.
+/// A deliberate bug, used as a negative control for the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sabotage {
     None,
     /// Disks claim to sync but do not: everything is promised before it is durable.
     Lies,
-    /// A crash resets a disk to its state when its process started: votes and acknowledged entries are forgotten.
+    /// A crash rolls the disk back to its state at process start, losing votes and acknowledged
+    /// entries.
     Rollback,
 }
 

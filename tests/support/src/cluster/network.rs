@@ -1,5 +1,5 @@
-//! The network: every message is delayed, lost or duplicated. Delays differ, so messages overtake each other; some
-//! are held back so long that they arrive in another term.
+//! The simulated network, which delays, drops and duplicates messages. Different delays reorder
+//! messages, and some are held long enough to arrive in a later term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,9 +35,9 @@ const ROOM: usize = 600;
 #[derive(Debug)]
 pub struct Network {
     pub weather: Weather,
-    /// Nothing gets from the first to the second.
+    /// Blocked links, as (sender, receiver).
     cut: BTreeSet<(u64, u64)>,
-    /// By the step at which they may arrive, then in the order of sending.
+    /// Messages in transit, ordered by earliest delivery step and then by send order.
     waiting: BTreeMap<(u64, u64), Envelope>,
     sent: u64,
     pub delivered: u64,
@@ -51,7 +51,7 @@ impl Network {
         Network { weather, cut, waiting, sent: 0, delivered: 0, lost: 0, duplicated: 0 }
     }
 
-    /// Takes a message on.
+    /// Queues a message for delivery.
     pub fn send(&mut self, now: u64, envelope: Envelope, rng: &mut Rng) {
         if self.waiting.len() >= ROOM {
             self.waiting.pop_first();
@@ -81,7 +81,7 @@ impl Network {
         Some((envelope, arrives))
     }
 
-    /// Cuts some of `nodes` off from the others, in both directions or one.
+    /// Partitions some of the nodes from the others, in one direction or both.
     pub fn part(&mut self, nodes: u64, rng: &mut Rng) {
         let side = rng.draw();
         let of = |id: u64| side >> id & 1;
@@ -101,7 +101,7 @@ impl Network {
         self.cut.clear();
     }
 
-    /// Everything in transit may arrive at once.
+    /// Makes every message in transit deliverable at once.
     pub fn calm_down(&mut self) {
         self.weather = Weather::CALM;
         self.heal();

@@ -8,9 +8,9 @@
 //!   every configuration                  applied index -> members                     they follow from the log, too
 //! ```
 //!
-//! Log matching is checked entry by entry: where index and term agree, the entry and the term before it must agree,
-//! and by induction everything before. So each entry of each log is checked once, when it appears there, and all of
-//! them when a log is opened.
+//! Log matching is checked entry by entry: if index and term agree, the entry and the preceding
+//! term must agree, and by induction so does the whole prefix. Each entry is therefore checked
+//! once, when it appears in a log, and all entries are rechecked when a log is opened.
 
 use std::collections::hash_map::{Entry as Slot, HashMap};
 use std::collections::{BTreeMap, VecDeque};
@@ -27,24 +27,25 @@ use super::machine::{Machine, chain, digest};
 pub struct Committed {
     pub term: u64,
     pub digest: u64,
-    /// The state after it.
+    /// The state machine's hash after this entry.
     pub hash: u64,
-    /// The term of the first node seen to know of it; at least the one it was committed in.
+    /// The term of the first node seen to know that the entry is committed. It is at least the term
+    /// in which the entry was committed.
     seen_in: u64,
 }
 
-/// What is known about one group.
+/// The oracle's record of one group.
 #[derive(Debug, Default)]
 pub struct Facts {
     entries: HashMap<(u64, u64), (u64, u64)>,
     leaders: BTreeMap<u64, u64>,
-    /// From index 1 on.
+    /// The committed entries, starting at index 1.
     committed: Vec<Committed>,
-    /// The members, according to nodes that had applied this much.
+    /// The configuration that nodes reported at each applied index.
     configurations: HashMap<u64, Members>,
 }
 
-/// Voters, learners, outgoing voters and learners to be, each sorted.
+/// Voters, learners, outgoing voters and next learners, each sorted.
 type Members = [Vec<u64>; 4];
 
 fn members(conf: &ConfState) -> Members {
@@ -135,7 +136,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Examines a node between two calls: is it a leader, may it be one, what does it consider committed.
+    /// Checks a node between two calls: whether it leads, whether it is allowed to, and which
+    /// entries it considers committed.
     pub fn look_at_node(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked<News> {
         let facts = self.groups.entry(status.group).or_default();
         let mut news = News::default();
@@ -149,7 +151,7 @@ impl Oracle {
         Ok(news)
     }
 
-    /// A leader from before the newest entry was committed must also have it, if its term is later.
+    /// Rechecks an existing leader: it must also have newly committed entries from earlier terms.
     pub fn look_at_old_leader(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked {
         self.groups.entry(status.group).or_default().is_complete(status, storage)
     }
@@ -164,7 +166,7 @@ impl Facts {
         self.committed.get(usize::try_from(index.checked_sub(1)?).ok()?)
     }
 
-    /// Entries in a node's log, the first of them after one of term `before`.
+    /// Records entries of a node's log. `before` is the term of the entry that precedes them.
     pub fn add(&mut self, node: u64, mut before: u64, entries: &[Entry]) -> Checked {
         for e in entries {
             let is = (digest(e), before);
@@ -199,7 +201,7 @@ impl Facts {
     }
 
     fn is_complete(&self, status: &NodeStatus, storage: &GroupStorage) -> Checked {
-        // Of what was committed in earlier terms the last entry is enough, because the logs match.
+        // By log matching, it is enough to check the last entry committed in an earlier term.
         let earlier = self.committed.iter().rposition(|c| c.seen_in < status.term);
         let Some(at) = earlier else { return Ok(()) };
         let index = at as u64 + 1;
@@ -220,7 +222,7 @@ impl Facts {
 
     /// Records a node's commit index; returns how many commits are new.
     fn commits(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked<u64> {
-        // Its log has nothing to show yet.
+        // A node that is installing a snapshot has no entries to check yet.
         if status.installing.is_some() {
             return Ok(0);
         }
@@ -246,7 +248,8 @@ impl Facts {
         Ok(self.committed() - known)
     }
 
-    /// Records the next committed entry according to a node in this term; `false` if no log held it.
+    /// Records the next committed entry, as seen by a node in term `seen_in`. Returns `false` if no
+    /// log ever held it.
     pub fn commit(&mut self, at: (u64, u64), seen_in: u64) -> bool {
         let Some((digest, _)) = self.entries.get(&at).copied() else { return false };
         let before = self.committed.last().map_or(0, |c| c.hash);
@@ -254,10 +257,11 @@ impl Facts {
         true
     }
 
-    /// Nodes that have applied the same have the same members.
+    /// Checks that nodes with the same applied index have the same configuration.
     pub fn configured(&mut self, node: &Node) -> Checked {
         let (status, stored) = (node.status(), node.storage().recovered());
-        // A snapshot, or an earlier run, may be ahead of what is applied.
+        // After a snapshot or a restart, the stored configuration may be ahead of the applied
+        // index.
         if status.failed || status.first > status.applied + 1 || stored.conf_state_index > status.applied {
             return Ok(());
         }

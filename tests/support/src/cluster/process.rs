@@ -1,5 +1,5 @@
-//! One process: a disk, one log on it, and a node with its state machine for each group. It is started from its disk
-//! through the public API, as a program would do it.
+//! A simulated process: one disk, one log, and a node and state machine per group. It starts from
+//! its disk through the public API, as an application would.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,20 +16,21 @@ use seawall::raft::{
 use super::ailments::{AilingDisk, Ailments};
 use super::machine::Machine;
 
-/// What happens to a state machine when its process ends.
+/// How much of a state machine survives the end of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keeping {
     /// It is in memory: it starts from the newest snapshot.
     Nothing,
-    /// It is as durable as it claims.
+    /// It is fully durable, including its applied index.
     All,
-    /// The same, but it relies on the log for its position, and receives some entries again.
+    /// It is fully durable, but relies on the log for its applied index, so it receives some
+    /// entries twice.
     AllAndForgetsHowFar,
-    /// It is durable by itself, as of its last sync, and makes snapshots on demand.
+    /// It is durable as of its last sync, and builds snapshots on demand.
     OnDemand,
 }
 
-/// What a state machine that is durable by itself has for good.
+/// The synced state of a durable state machine.
 #[derive(Clone, Debug, Default)]
 pub struct Database {
     pub machine: Machine,
@@ -39,7 +40,7 @@ pub struct Database {
 /// The databases of a process, by group.
 type Databases = Arc<Mutex<BTreeMap<u64, Database>>>;
 
-/// Makes a snapshot when it was asked often enough.
+/// Builds a snapshot on demand, after several requests.
 struct Maker {
     databases: Databases,
     asked: Mutex<u64>,
@@ -107,10 +108,10 @@ impl Setup {
 /// A node and what belongs to it.
 pub struct Replica {
     pub node: Node,
-    /// Handed out and not applied.
+    /// Work that the node handed out and that is not applied yet.
     pub waiting: VecDeque<Apply>,
     pub machine: Machine,
-    /// A snapshot being saved elsewhere.
+    /// A snapshot that is being saved in the background.
     pub writer: Option<(SnapshotWriter, Vec<u8>)>,
     /// A snapshot that the database has installed, which was not reported yet.
     pub unreported: Option<u64>,
@@ -130,20 +131,20 @@ impl Running {
 pub struct Process {
     pub id: u64,
     pub disk: SimDisk,
-    /// What the running process cannot read.
+    /// The read faults of the running process.
     pub ailments: Arc<Ailments>,
     pub setup: Setup,
     pub keeping: Keeping,
     pub running: Option<Running>,
     /// State machines that outlive the process.
     kept: BTreeMap<u64, Machine>,
-    /// Those that are durable by themselves.
+    /// The durable state machines that build snapshots on demand.
     databases: Databases,
     /// Installations of snapshots that were completed at a start.
     pub completed: u64,
-    /// Groups that it lost and has not declared as restored yet.
+    /// Groups that this process lost in a wipe and has not yet declared as restored.
     pub to_declare: BTreeSet<u64>,
-    /// Groups that it ever lost.
+    /// Groups that this process has ever lost in a wipe.
     pub was_wiped: BTreeSet<u64>,
 }
 
@@ -164,7 +165,7 @@ impl Process {
         }
     }
 
-    /// Opens what is on the disk and starts a node for each group there.
+    /// Opens the log and starts a node for each group in it.
     pub fn start(&mut self, rng: &mut Rng) -> Result<(), NodeError> {
         let mut options = self.setup.options(self.id);
         if self.keeping == Keeping::OnDemand {
@@ -195,7 +196,7 @@ impl Process {
         {
             machine = restored;
         }
-        // Of two members with the same timeout neither might ever win.
+        // Give each member a different timeout, or elections could split forever.
         let place = (self.id + group + self.setup.turn) % 5;
         let mut config = self.setup.node(self.id, 10 + (2 * place + rng.below(2)) as usize);
         match self.keeping {
@@ -212,7 +213,7 @@ impl Process {
             config = config.restored_from_backup();
         }
         let node = Node::new(config, storage)?;
-        // It is durable now.
+        // The declaration is durable now.
         self.to_declare.remove(&group);
         self.completed += u64::from(behind);
         Ok(Replica { node, waiting: VecDeque::new(), machine, writer: None, unreported: None })
@@ -232,7 +233,7 @@ impl Process {
         made
     }
 
-    /// Starts a group's node again, on the log as it is.
+    /// Restarts one group's node without reopening the log.
     pub fn replace(&mut self, group: u64, rng: &mut Rng) -> Result<(), NodeError> {
         let Some(mut running) = self.running.take() else { return Ok(()) };
         running.replicas.remove(&group);
@@ -243,7 +244,7 @@ impl Process {
         made
     }
 
-    /// It has lost its disk, and its state machines.
+    /// Replaces the process's disk with an empty one and discards its state machines.
     pub fn wiped(&mut self, disk: SimDisk, groups: BTreeSet<u64>) {
         self.disk = disk;
         self.kept.clear();
@@ -252,18 +253,19 @@ impl Process {
         self.to_declare.extend(groups);
     }
 
-    /// From its next start on it is configured to make progress.
+    /// Switches to a configuration that guarantees progress, effective from the next start.
     pub fn reasonable(&mut self) {
-        // Timeouts are fixed here, so a node that cannot win would otherwise disturb the one that can forever.
+        // Timeouts are fixed here, so a node that cannot win would otherwise disturb the one that
+        // can forever.
         self.setup.pre_vote = true;
-        // A state machine that is ahead of its node's knowledge can save no snapshot. With one from before a member
-        // was added, which that member would refuse, a group may wait for that member forever.
+        // A state machine that is ahead of its node's applied index cannot save a snapshot. A newly
+        // added member refuses an older snapshot, so the group could wait for that member forever.
         if self.keeping == Keeping::AllAndForgetsHowFar {
             self.keeping = Keeping::All;
         }
     }
 
-    /// The state machine has got this far, and may report it to a node that remembers.
+    /// Saves the state machine's progress so that it survives a restart.
     pub fn keep(&mut self, group: u64, machine: Machine) {
         if matches!(self.keeping, Keeping::All | Keeping::AllAndForgetsHowFar) {
             self.kept.insert(group, machine);

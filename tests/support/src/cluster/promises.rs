@@ -1,12 +1,13 @@
 //! Checks that everything a node has promised is on its disk.
 //!
-//! A vote, a request for votes, an accepted append, a leader's own match, a committed entry handed to the state
-//! machine, a saved snapshot: each implies that something is durable. It is compared
+//! Each of these implies that some data is durable: a vote, a vote request, an accepted append, a
+//! leader's own match index, a committed entry handed to the state machine, and a saved snapshot.
+//! These promises are compared
 //!
-//! * at each output with what the log reports as durable, by the addresses at which the states were submitted;
-//! * at some or all outputs with what is found if the disk crashes at this moment, loses everything that was not
-//!   synced, and is opened;
-//! * at each restart with what the restart found.
+//! * at each output, with the log's durable LSN, using the LSNs at which the states were submitted;
+//! * at some or all outputs, with a copy of the disk that is crashed at that instant, loses all
+//!   unsynced data, and is reopened;
+//! * at each restart, with the recovered state.
 
 use std::collections::VecDeque;
 
@@ -15,14 +16,15 @@ use raft::eraftpb::{Message, MessageType};
 use seawall::Lsn;
 use seawall::raft::{Apply, GroupStorage, NodeStatus, Output, Role};
 
-/// What one node has promised in one group.
+/// The promises of one node in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promises {
     /// The highest term that it used.
     term: u64,
     /// Its vote in that term, for itself included; 0 if it promised none.
     vote: u64,
-    /// The highest index that it acknowledged in that term, or counts itself for as leader.
+    /// The highest index that the node acknowledged in that term or, as leader, counted as its own
+    /// match index.
     acked: u64,
     /// The highest entry, and its term, handed to the state machine.
     applied: (u64, u64),
@@ -58,8 +60,8 @@ impl Promises {
         }
     }
 
-    /// Records the output of a call, and the node's own match after it. A snapshot for a state machine that is durable by
-    /// itself says nothing about the log.
+    /// Records the output of a call, and the node's own match index after it. A snapshot handed to
+    /// a durable state machine promises nothing about the log.
     pub fn gave(&mut self, out: &Output, on_demand: bool) {
         out.messages.iter().for_each(|m| self.said(m));
         let says_something = |apply: &&Apply| !(on_demand && matches!(apply, Apply::Snapshot(_)));
@@ -83,7 +85,7 @@ impl Promises {
         self.snapshot = self.snapshot.max(index);
     }
 
-    /// Whether a log holds what was promised; if not, what is missing.
+    /// Checks that a log holds everything promised. The error describes the missing data.
     pub fn kept_by(&self, found: &GroupStorage) -> Result<(), String> {
         let r = found.recovered();
         self.term_and_vote(r.term, r.vote)?;
@@ -112,12 +114,12 @@ impl Promises {
     }
 }
 
-/// Which term and vote were in the log up to which address: the newest of those below the durable one is durable.
+/// The term and vote submitted up to each LSN. The newest pair below the durable LSN is durable.
 #[derive(Clone, Debug, Default)]
 pub struct Submitted(VecDeque<(Lsn, u64, u64)>);
 
 impl Submitted {
-    /// After a call: everything now in memory was submitted below `end`.
+    /// Records, after a call, that the current in-memory state was submitted below `end`.
     pub fn note(&mut self, end: Lsn, storage: &GroupStorage) {
         let hs = storage.hard_state();
         if self.0.back().is_none_or(|(_, term, vote)| (*term, *vote) != (hs.term, hs.vote)) {
@@ -125,8 +127,8 @@ impl Submitted {
         }
     }
 
-    /// Whether what was promised is below the log's own durable address. `false` if the log does not know, because a
-    /// snapshot that is not durable yet has replaced it.
+    /// Checks that everything promised is below the log's durable LSN. Returns `false` if that
+    /// cannot be determined, because a snapshot that is not yet durable has replaced the entries.
     pub fn covers(&mut self, promises: &Promises, storage: &GroupStorage) -> Result<bool, String> {
         let durable = storage.log().wal().durable_lsn();
         while self.0.get(1).is_some_and(|(end, ..)| *end <= durable) {

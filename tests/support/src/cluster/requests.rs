@@ -1,4 +1,4 @@
-//! Requests of clients and the answers they got.
+//! Tracks client requests and checks their answers.
 
 use seawall::raft::{Proposal, ProposalError, ReadId};
 
@@ -20,7 +20,7 @@ struct Read {
     committed: u64,
 }
 
-/// Pending reads: their messages may be lost.
+/// The limit on pending reads, which accumulate when their messages are lost.
 const READS: usize = 40;
 
 #[derive(Default)]
@@ -56,7 +56,8 @@ impl Requests {
         Ok(true)
     }
 
-    /// Checks the outcomes of proposals made at this node; returns the configuration changes that took effect.
+    /// Checks the outcomes of proposals made at this node; returns the configuration changes that
+    /// took effect.
     pub fn look(&mut self, node: u64, group: u64, facts: &Facts) -> Checked<u64> {
         let (mut changes, mut wrong) = (0, None);
         self.open.retain(|open| {
@@ -85,7 +86,7 @@ impl Requests {
         }
     }
 
-    /// The process has ended, and its answers are no longer awaited.
+    /// Forgets the pending requests of a process that has ended.
     pub fn gone(&mut self, node: u64) {
         self.open.retain(|open| open.node != node);
         self.reads.retain(|read| read.node != node);

@@ -1,4 +1,4 @@
-//! The schedule: what happens next.
+//! The scheduler, which picks the next simulation step at random.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::faults::{End, style};
 use super::machine::{Machine, digest};
 use super::process::{Database, Keeping};
 
-/// No proposal ends by the clock, which would make two runs differ.
+/// Proposals never time out, because a wall-clock timeout would make runs nondeterministic.
 const NEVER: Duration = Duration::from_secs(1 << 30);
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,8 @@ pub struct Weights {
 }
 
 impl Weights {
-    /// Some episodes are calm and get far; in others hardly anything stays up for long.
+    /// Draws random weights. Some episodes have few faults and make much progress; in others,
+    /// hardly any process stays up for long.
     pub fn of(rng: &mut Rng) -> Self {
         let storm = [1, 2, 4, 10][rng.below(4) as usize];
         let of = vec![
@@ -188,14 +189,15 @@ impl Cluster {
         ticks.into_iter().filter_map(Result::err).try_for_each(|e| self.failed(id, &e))
     }
 
-    /// Asks a node for something that it may have reasons to refuse.
+    /// Makes a request that the node may legitimately refuse.
     fn ask(&mut self, id: u64, group: u64, what: impl FnOnce(&mut Node) -> NodeResult<()>) -> Checked {
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
         let done = what(&mut replica.node);
         self.asked(id, done).map(|_| ())
     }
 
-    /// The result of asking: nothing if the node had a reason; a violation if it failed without one.
+    /// Classifies the result of a request: `None` for a legitimate refusal, and a violation for an
+    /// unexplained failure.
     fn asked<T>(&mut self, id: u64, done: NodeResult<T>) -> Checked<Option<T>> {
         match done {
             Ok(done) => Ok(Some(done)),
@@ -239,7 +241,7 @@ impl Cluster {
         Ok(Some(position))
     }
 
-    /// Lets a state machine apply at most `most` things that it was given.
+    /// Lets a state machine apply at most `most` queued items.
     pub(super) fn apply(&mut self, id: u64, group: u64, most: u64) -> Checked {
         self.report_installed(id, group)?;
         for _ in 0..most {
@@ -307,10 +309,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Syncs a state machine that is durable by itself, and reports it.
+    /// Syncs a durable state machine and reports that to its node.
     fn sync(&mut self, id: u64, group: u64) -> Checked {
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
-        // The members are those at what is applied; while a snapshot is coming in, raft has the later ones.
+        // The sync needs the configuration at the applied index, but raft-rs already has a later
+        // one while a snapshot is being installed.
         if replica.unreported.is_some()
             || !replica.waiting.is_empty()
             || replica.node.status().applied < replica.machine.index
@@ -342,7 +345,7 @@ impl Cluster {
             machine.apply(e);
             return facts.applies(id, machine);
         }
-        // Given again after a restart: it must be the same.
+        // An entry that is redelivered after a restart must be unchanged.
         if facts.committed_at(e.index).map(|c| c.digest) != Some(digest(e)) {
             let what = format!("node {id}, group {group}: another entry {} than before", e.index);
             return Err(Violation::new(Kind::StateMachineSafety, what));
@@ -437,10 +440,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds, promotes, demotes or removes a member, or two at once through a joint state. A removed member keeps its
-    /// disk: with an empty one it might vote twice.
+    /// Adds, promotes, demotes or removes a member, or two at once through a joint state. A removed
+    /// member keeps its disk: with an empty one it might vote twice.
     fn change_conf(&mut self, group: u64) -> Checked {
-        // Without its vote, a group of two could not go on.
+        // A member that lost data does not vote, so a group of two could not make progress.
         if self.is_anyone_forgetful(group) {
             return Ok(());
         }
@@ -452,7 +455,7 @@ impl Cluster {
         for _ in 0..1 + self.rng.below(2) {
             let node = 1 + self.rng.below(self.processes.len() as u64);
             let kinds = match (conf.get_voters().contains(&node), conf.get_learners().contains(&node)) {
-                // At least two voters: with one, everything would depend on it.
+                // Keep at least two voters, so that no single node decides everything.
                 (true, _) if voters < 3 || node == id => continue,
                 (true, _) => [ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode],
                 (_, true) => [ConfChangeType::AddNode, ConfChangeType::RemoveNode],
@@ -486,7 +489,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts one that is down, or takes one down that is ill.
+    /// Starts a process that is down, or stops a faulty one.
     fn restart(&mut self) -> Checked {
         if let Some(id) = self.ills.broken() {
             let end = if self.rng.below(2) == 0 { End::Kill } else { End::Crash(style(&mut self.rng)) };

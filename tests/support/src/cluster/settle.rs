@@ -1,10 +1,11 @@
-//! The end of an episode: without further faults, every group must elect a leader, commit and agree.
+//! The end of an episode: without further faults, every group must elect a leader, commit and
+//! agree.
 
 use super::cluster::{Cluster, Drive};
 use super::events::{Checked, Kind, Violation};
 use super::faults::End;
 
-/// This many ticks are enough: an election takes at most 20, and some must be lost before one is won.
+/// Enough ticks for several elections, each of which takes at most 20.
 const TICKS: u64 = 400;
 
 impl Cluster {
@@ -30,7 +31,7 @@ impl Cluster {
                 self.save_everywhere(&groups)?;
             }
             for (group, target) in groups.iter().zip(&mut targets) {
-                // What was proposed to a leader that lost leadership may be gone.
+                // A proposal may be lost if its leader was deposed, so retry periodically.
                 if target.is_none() || tick % 50 == 49 {
                     *target = self.propose(*group)?.map(|(index, _)| index).or(*target);
                 }
@@ -75,8 +76,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether all members have applied the entry at `target` and are in the same configuration. That they applied
-    /// the same is checked with each entry.
+    /// Whether all members have applied the entry at `target` and have the same configuration. The
+    /// entries themselves are compared as they are applied.
     fn agree(&mut self, group: u64, target: u64) -> bool {
         let Some(leader) = self.a_leader(group) else { return false };
         let Some(conf) = self.replica(leader, group).map(|r| r.node.conf_state()) else { return false };

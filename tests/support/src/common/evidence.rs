@@ -1,4 +1,4 @@
-//! What the files of a log prove, determined independently of the engine.
+//! Computes the durability evidence in a log's files, independently of the engine.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use seawall::format::superblock::{FILE_NAME, Superblock};
 use seawall::format::{DATA_START, PAGE};
 use seawall::{Lsn, SegmentId};
 
-/// The name of a file without that of its directory: a log may have two.
+/// Strips the directory from a file name, since a log may span two directories.
 fn plain(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
@@ -22,7 +22,7 @@ pub fn superblock(files: &BTreeMap<String, Vec<u8>>) -> Option<Superblock> {
     slots.filter_map(|slot| Superblock::decode(slot.first_chunk::<PAGE>()?).ok()).max_by_key(|sb| sb.sequence)
 }
 
-/// The highest address that anything in these files proves durable.
+/// The highest LSN that any evidence in these files proves durable.
 pub fn proven(files: &BTreeMap<String, Vec<u8>>) -> Lsn {
     let Some(sb) = superblock(files) else { return Lsn::ZERO };
     let mut best = sb.durable;

@@ -1,11 +1,13 @@
-//! A disk that suppresses one kind of sync, as if the program had forgotten it: the negative control of every test
-//! that crashes a simulated disk.
+//! A disk wrapper that skips one kind of sync, as if the engine had omitted it. It is the negative
+//! control for every test that crashes a simulated disk.
 //!
-//! Which sync is meant is determined from outside: by the file's name, by what was done to the file before, and by
-//! the names that have changed since the directory was last synced. Everything else is passed on.
+//! The wrapper identifies the sync from outside the engine: by the file name, the previous
+//! operation on the file, and the directory entries changed since the last directory sync. All
+//! other calls pass through.
 //!
-//! In a test that makes its disk with [`disk`], the environment variable `SEAWALL_MUTATION` chooses what is
-//! suppressed; `cargo run -p seawall-checks --bin mutations` sets it to each value in turn.
+//! In a test that creates its disk with [`disk`], the environment variable `SEAWALL_MUTATION`
+//! selects the sync to skip. `cargo run -p seawall-checks --bin mutations` tries each value in
+//! turn.
 
 use std::io;
 use std::path::Path;
@@ -15,34 +17,34 @@ use seawall::format::superblock;
 use seawall::io::sim::SimDisk;
 use seawall::io::{Access, Allocated, Disk, File, Lock};
 
-/// What is suppressed.
+/// The sync to skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forgotten {
     /// `fdatasync` of a segment to which a block was written.
     BlockSync,
     /// `fsync` of a new segment.
     SegmentSync,
-    /// The directory's sync after a segment got its name.
+    /// The directory sync after a segment is renamed into place.
     SegmentName,
     /// `fdatasync` of the superblock.
     SuperblockSync,
-    /// The directory's sync after the superblock was made.
+    /// The directory sync after the superblock is created.
     SuperblockName,
-    /// `fsync` of a segment whose footer's body was written and whose footer's head was not.
+    /// The `fsync` between writing a footer's body and writing its head.
     FooterBody,
-    /// The directory's sync at open, before anything is changed there.
+    /// The directory sync at open, before anything is modified.
     OpenNames,
-    /// `fsync` of the copy of an unproven tail.
+    /// `fsync` of the copy of an unconfirmed tail.
     RewriteSync,
-    /// The same `fsync` is made, but only when the copy has its name.
+    /// The same `fsync`, postponed until after the copy is renamed into place.
     RewriteOrder,
-    /// The directory's sync after the copy got its name.
+    /// The directory sync after the copy is renamed into place.
     RewriteName,
     /// `fsync` of a snapshot.
     SnapshotSync,
-    /// The directory's sync after a snapshot got its name.
+    /// The directory sync after a snapshot is renamed into place.
     SnapshotName,
-    /// No sync, but an error: a read that fails says that the file ends there.
+    /// Swallows an error instead of a sync: a failed read reports end of file.
     ReadError,
 }
 
@@ -66,7 +68,7 @@ impl Forgotten {
     ];
 }
 
-/// This disk, behind a forgetful one if `SEAWALL_MUTATION` names something to suppress.
+/// Returns `disk`, wrapped to skip a sync if `SEAWALL_MUTATION` names one.
 pub fn disk(disk: &SimDisk) -> Arc<dyn Disk> {
     let chosen = std::env::var("SEAWALL_MUTATION").ok();
     let forgets =
@@ -77,7 +79,7 @@ pub fn disk(disk: &SimDisk) -> Arc<dyn Disk> {
     }
 }
 
-/// A directory on a disk that suppresses something.
+/// A directory on a disk that skips one kind of sync.
 #[derive(Debug)]
 pub struct ForgetfulDisk {
     disk: Arc<dyn Disk>,
@@ -85,15 +87,15 @@ pub struct ForgetfulDisk {
     directory: Arc<Mutex<Directory>>,
 }
 
-/// What has happened in a directory since it was last synced.
+/// The changes to a directory since its last sync.
 #[derive(Debug, Default)]
 struct Directory {
     changes: Vec<Change>,
-    /// Files whose sync is postponed until then.
+    /// Files whose sync is postponed until the next directory sync.
     put_off: Vec<Arc<dyn File>>,
 }
 
-/// A change of names.
+/// A change to a directory entry.
 #[derive(Debug)]
 enum Change {
     Made { name: String },
@@ -125,12 +127,12 @@ fn is_segment(name: &str) -> bool {
     name.ends_with(".seg")
 }
 
-/// The copy of an unproven tail, until it is complete.
+/// Whether `name` is the temporary name of the copy of an unconfirmed tail.
 fn is_copy(name: &str) -> bool {
     name.ends_with(".seg.tmp")
 }
 
-/// Which of the above syncs a directory sync is, after these name changes.
+/// Classifies a directory sync by the entries changed before it.
 fn which(changes: &[Change]) -> Option<Forgotten> {
     if changes.is_empty() {
         return Some(F::OpenNames);
@@ -201,7 +203,7 @@ impl Disk for ForgetfulDisk {
     }
 }
 
-/// A file on a disk that suppresses something.
+/// A file on a disk that skips one kind of sync.
 #[derive(Debug)]
 struct ForgetfulFile {
     file: Arc<dyn File>,
@@ -267,7 +269,8 @@ impl File for ForgetfulFile {
     fn sync_all(&self) -> io::Result<()> {
         let which = match self.last() {
             Last::WroteFirstPage if is_segment(&self.name) => Some(F::SegmentSync),
-            // A footer's body is the last thing written to a segment, which is then truncated after it.
+            // A footer's body is the last thing written to a segment, which is then truncated after
+            // it.
             Last::Cut if is_segment(&self.name) => Some(F::FooterBody),
             _ if is_copy(&self.name) && self.forgets == F::RewriteOrder => {
                 self.directory.lock().unwrap().put_off.push(Arc::clone(&self.file));

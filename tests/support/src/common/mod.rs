@@ -10,7 +10,7 @@ use std::time::Duration;
 use seawall::io::sim::{Rng, SimDisk};
 use seawall::{Batch, Error, Lsn, Options, Record, Wal};
 
-/// A log in small pieces, on one thread.
+/// Options for a log with small segments and no background threads.
 pub fn options() -> Options {
     Options::new().segment_size(24 << 10).threads(false).idle_marker(Duration::from_secs(3600))
 }
@@ -19,14 +19,14 @@ pub fn open(options: &Options, disk: &SimDisk) -> Result<Wal, Error> {
     options.open_on(forgetful::disk(disk))
 }
 
-/// What was requested of a log, and what it promised.
+/// Tracks which batches were submitted to a log and which it acknowledged.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     /// Every batch that was submitted, in order.
     pub batches: Vec<Arc<Submitted>>,
-    /// Number of acknowledged batches; what an open exposed counts too.
+    /// The number of acknowledged batches. A batch that an open exposed counts as acknowledged.
     pub acknowledged: usize,
-    /// The address of each batch's first record, as far as known.
+    /// The LSN of each batch's first record, if known.
     pub lsns: Vec<Option<Lsn>>,
     /// Batches before this one may be gone.
     pub released: usize,
@@ -35,7 +35,7 @@ pub struct Oracle {
 /// A batch that was submitted.
 #[derive(Debug)]
 pub struct Submitted {
-    /// Distinguishes it from every other.
+    /// A unique id.
     pub id: u64,
     pub records: Vec<Vec<u8>>,
 }
@@ -45,11 +45,11 @@ pub struct Submitted {
 pub enum Wrong {
     /// W1: an acknowledged batch is not there.
     Lost { batch: usize },
-    /// W2: half a batch.
+    /// W2: a batch is only partly present.
     Torn { batch: usize },
-    /// W3: something that was never submitted, or at another place.
+    /// W3: a record was never submitted, or is at the wrong LSN.
     Phantom { lsn: Lsn },
-    /// W4: refused although nothing that is proven is damaged.
+    /// W4: the open failed although no provably durable data is corrupt.
     Refused(String),
 }
 
@@ -84,13 +84,13 @@ impl Oracle {
         Ok(())
     }
 
-    /// The newest batch was refused, and nothing of it was submitted.
+    /// Removes the newest batch, which the log rejected without submitting any of it.
     pub fn forget_last(&mut self) {
         self.batches.pop();
         self.lsns.pop();
     }
 
-    /// The newest batch was meant to have one record more.
+    /// Adds a record to the newest batch in the oracle only, so that the log's copy looks partial.
     pub fn lengthen_last(&mut self) {
         if let Some(last) = self.batches.last_mut() {
             let records = last.records.iter().cloned().chain([Vec::new()]).collect();
@@ -98,7 +98,7 @@ impl Oracle {
         }
     }
 
-    /// A number that distinguishes states of knowledge.
+    /// A hash of the oracle's state, for deduplication.
     pub fn key(&self) -> u64 {
         let counts = [self.batches.len(), self.acknowledged, self.released].map(|n| n as u64);
         let numbers = self.batches.iter().map(|b| b.id).chain(counts);
@@ -116,7 +116,7 @@ impl Oracle {
                     2 => rng.below(1000),
                     _ => rng.below(3500),
                 };
-                // Payloads full of zeros are as good as any.
+                // Include all-zero payloads, which the log must treat like any others.
                 let fill = rng.below(3);
                 let seed = rng.draw();
                 let mut inner = Rng::new(seed);
@@ -135,7 +135,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks the contents of a log after a reopen; from then on they are promised.
+    /// Checks the contents of a reopened log. From then on they count as acknowledged.
     pub fn check(&mut self, wal: &Wal) -> Result<(), Wrong> {
         let records: Vec<Record> =
             wal.iter().collect::<Result<_, _>>().map_err(|e| Wrong::Refused(e.to_string()))?;
@@ -172,21 +172,23 @@ impl Oracle {
         if batch < self.acknowledged {
             return Err(Wrong::Lost { batch });
         }
-        // What was exposed is promised; what was not recovered never was.
+        // Recovered batches now count as acknowledged. The rest never were, and are dropped.
         self.acknowledged = batch;
         self.batches.truncate(batch);
         self.lsns.truncate(batch);
         Ok(())
     }
 
-    /// The batch of the first record: no batch that must still exist is missing before it.
+    /// Finds the batch of the first record, and checks that no required batch is missing before it.
     fn find_start(&self, records: &[Record]) -> Option<usize> {
         match records.first() {
-            // The newest segment is never released. It has a batch, unless the log went on in another directory with a marker block.
+            // The newest segment is never released. It holds a batch, unless the log failed over
+            // and wrote only a marker block.
             None => (self.acknowledged <= self.released).then_some(self.acknowledged),
             Some(first) => {
                 let known = self.lsns.iter().position(|l| *l == Some(first.lsn()));
-                // Only the very first batch can be unknown and yet the first.
+                // The first record can have an unknown LSN only if it belongs to the very first
+                // batch.
                 let start = known.unwrap_or(0);
                 (start <= self.released).then_some(start)
             }

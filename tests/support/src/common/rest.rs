@@ -1,11 +1,11 @@
-//! When the threads of a log have nothing left to do.
+//! Waits for a log's background threads to become idle.
 
 use std::time::{Duration, Instant};
 
 use seawall::Wal;
 
-/// Waits until they have done what is due, so that the next disk calls are the caller's. A segment must have ended: its footer is the last that is
-/// written when the next one has begun.
+/// Waits until the background work is done, so that the next disk calls are the caller's. At least
+/// one segment must be sealed, because its footer is the last thing written after a rotation.
 pub fn until_at_rest(wal: &Wal) {
     assert!(wal.stats().rotations > 0, "no segment has ended");
     let begun = Instant::now();

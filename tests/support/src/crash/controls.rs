@@ -9,7 +9,7 @@ use super::core::{Core, Known};
 use super::{NotOpened, Step, Subject, Wrong};
 use crate::common::forgetful::{ForgetfulDisk, Forgotten};
 
-/// Another subject, without one of its syncs.
+/// Wraps a subject and skips one of its syncs.
 #[derive(Debug)]
 pub struct Forgetful<S>(pub S, pub Forgotten);
 
@@ -37,7 +37,7 @@ impl<S: Subject> Subject for Forgetful<S> {
     }
 }
 
-/// What a log that breaks a guarantee does.
+/// The way in which a deliberately broken log violates a guarantee.
 #[derive(Clone, Copy, Debug)]
 pub enum Breach {
     /// It holds a batch that was never submitted.
@@ -48,7 +48,7 @@ pub enum Breach {
     Panics,
 }
 
-/// The log, with a fault.
+/// The core log with a deliberate bug.
 #[derive(Debug)]
 pub struct Broken(pub Core, pub Breach);
 

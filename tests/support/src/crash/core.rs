@@ -1,4 +1,4 @@
-//! The log itself under the sweep.
+//! The core log as a subject of the crash sweep.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::common::{self, Oracle};
 #[derive(Debug)]
 pub struct Core {
     pub options: Options,
-    /// Some batches need not be durable at once.
+    /// Whether some batches are written without waiting for a sync.
     pub early: bool,
 }
 
@@ -27,7 +27,7 @@ impl Core {
     }
 }
 
-/// What a log is known to hold, and whether it may acknowledge anything.
+/// The expected contents of a log, and whether it may still acknowledge writes.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     pub oracle: Oracle,
@@ -47,7 +47,7 @@ impl From<common::Wrong> for Wrong {
 }
 
 impl Known {
-    /// Which error the failed step got.
+    /// Classifies the error of a failed step.
     fn failed(&mut self, error: &Error) -> Step {
         let first = matches!(error, Error::Poisoned { .. }) && !self.poisoned;
         self.poisoned |= first;

@@ -1,7 +1,7 @@
 //! Minimises a finding and describes it.
 //!
-//! Greedy: each way to simplify a case is tried and kept if the same kind of error remains, until nothing more can be
-//! left out. The result is a local minimum, not the smallest case there is.
+//! The search is greedy: each simplification is kept if the same kind of error remains, until none
+//! applies. The result is a local minimum, not necessarily the smallest case.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -10,7 +10,7 @@ use seawall::io::sim::{Fate, SimDisk};
 use super::sweep::{Finding, message};
 use super::{Case, End, Found, Kind, Run, Subject, Wrong, replay, replay_with};
 
-/// Maximum number of repetitions for a minimisation.
+/// The maximum number of replays in one minimisation.
 const MOST: usize = 20_000;
 
 struct Minimiser<'a, S: Subject> {
@@ -20,7 +20,7 @@ struct Minimiser<'a, S: Subject> {
     left: usize,
 }
 
-/// The smallest case found that is wrong in the same way; `None` if the finding cannot be reproduced.
+/// The smallest case found that fails in the same way; `None` if the finding does not reproduce.
 pub fn minimise<S: Subject>(subject: &S, finding: &Finding) -> Option<Case> {
     let mut m = Minimiser { subject, kind: finding.wrong.kind, best: finding.case.clone(), left: MOST };
     if !m.fails(&finding.case) {
@@ -38,7 +38,7 @@ pub fn minimise<S: Subject>(subject: &S, finding: &Finding) -> Option<Case> {
     }
 }
 
-/// The result of a case, a panic included.
+/// Replays a case and returns its violation. A panic counts as one.
 pub fn judge<S: Subject>(subject: &S, case: &Case) -> Option<Wrong> {
     catch_unwind(AssertUnwindSafe(|| replay(subject, case)))
         .unwrap_or_else(|panic| Some(Wrong::new(Kind::Panic, message(&*panic))))
@@ -50,7 +50,7 @@ impl<S: Subject> Minimiser<'_, S> {
         self.left > 0 && judge(self.subject, case).is_some_and(|w| w.kind == self.kind)
     }
 
-    /// Takes a change if the case is still wrong with it.
+    /// Keeps a change if the case still fails with it.
     fn attempt(&mut self, change: impl FnOnce(&mut Case)) -> bool {
         let mut case = self.best.clone();
         change(&mut case);
@@ -69,7 +69,7 @@ impl<S: Subject> Minimiser<'_, S> {
 
     fn drop_steps(&mut self) {
         for at in 0..self.best.runs.len() {
-            // From the end: later steps affect nothing before them.
+            // Work backwards, because later steps do not affect earlier ones.
             for step in (0..self.best.runs[at].steps.len()).rev() {
                 self.attempt(|c| {
                     c.runs[at].steps.remove(step);
@@ -83,7 +83,7 @@ impl<S: Subject> Minimiser<'_, S> {
             let End::PowerOff(call) = self.best.runs[at].end else { continue };
             let earlier = (0..call).find(|n| self.attempt(|c| c.runs[at].end = End::PowerOff(*n)));
             if earlier.is_none() {
-                // Simpler to understand, with the same result.
+                // Prefer the simplest ending that still fails.
                 self.attempt(|c| c.runs[at].end = End::After);
             }
         }
@@ -127,7 +127,7 @@ fn set_fate(run: &mut Run, at: usize, fate: Fate) {
     }
 }
 
-/// Seed, what is wrong, and the trace; then the same of the smallest case found that still fails.
+/// Formats the seed, the violation and the trace, followed by those of the minimised case.
 pub fn report<S: Subject>(subject: &S, finding: &Finding) -> String {
     let mut lines = vec![format!("seed {}: {:?}: {}", finding.seed, finding.wrong.kind, finding.wrong.what)];
     lines.extend(words(subject, &finding.case));
@@ -142,7 +142,7 @@ pub fn report<S: Subject>(subject: &S, finding: &Finding) -> String {
     lines.join("\n")
 }
 
-/// A case in words: the calls of each run, its end, and the fate of what was unsynced.
+/// Describes a case: the calls of each run, how it ended, and which unsynced writes survived.
 fn words<S: Subject>(subject: &S, case: &Case) -> Vec<String> {
     let (mut lines, mut number) = (Vec::new(), 0);
     let show = |run: &Run, disk: &SimDisk| {
@@ -180,8 +180,8 @@ fn fates(run: &Run, disk: &SimDisk) -> Vec<String> {
     std::iter::once("    crash; of what was not synced:".to_owned()).chain(each).collect()
 }
 
-/// For negative controls: what was found is a loss, and it becomes a case of one run with at most so many steps that is wrong in
-/// the same way.
+/// For negative controls: asserts that the finding is data loss, and that it minimises to a single
+/// run of at most `steps` steps that fails in the same way.
 pub fn assert_made_small<S: Subject>(subject: &S, finding: &Finding, steps: usize) {
     let kind = finding.wrong.kind;
     assert!(matches!(kind, Kind::Lost | Kind::Refused), "{:?}", finding.wrong);

@@ -1,7 +1,8 @@
-//! Crashes any program on a simulated disk in every possible way.
+//! The crash-state sweep, which crashes a workload on a simulated disk in every possible way.
 //!
-//! What a case does to a log is data: a sequence of runs, each with its operations, its end (a power failure at a
-//! call, or a failing call), and the state of the machine afterwards. So a case can be repeated and minimised.
+//! A test case is plain data, so it can be replayed and minimised. It is a sequence of runs, each
+//! with its operations, its end (a power failure at a call, or a failing call), and the machine's
+//! state afterwards.
 //!
 //! ```text
 //!  run 1: open, check, operations ... call c |power off| fates of what was not synced
@@ -10,7 +11,8 @@
 //!  at last: open, check
 //! ```
 //!
-//! One run serves for a crash at each of its calls: the disk remembers its state before every one of them.
+//! One run yields a crash state for each of its calls, because the disk records its state before
+//! every call.
 
 pub mod controls;
 pub mod core;
@@ -30,36 +32,36 @@ use seawall::io::sim::{Fate, Fault, FaultPlan, SimDisk, Trigger};
 
 use crate::common::{evidence, forgetful};
 
-/// A program under test, and the oracle that knows what it promised.
+/// A workload under test, with the oracle that tracks its acknowledged state.
 pub trait Subject: Sync {
     /// An open log.
     type Log;
-    /// What was requested of the log and what it promised.
+    /// Tracks which operations were submitted and which were acknowledged.
     type Oracle: Clone + Default + Send;
 
     /// Opens the log, or returns why not.
     fn open(&self, disk: Arc<dyn Disk>) -> Result<Self::Log, NotOpened>;
 
-    /// The log below.
+    /// The underlying `Wal`.
     fn wal<'a>(&self, log: &'a Self::Log) -> &'a Wal;
 
-    /// Takes the step that follows from `seed`.
+    /// Performs the step derived from `seed`.
     fn step(&self, log: &Self::Log, oracle: &mut Self::Oracle, seed: u64) -> Result<Step, Wrong>;
 
-    /// Checks what a log exposes after a reopen; from then on that is promised.
+    /// Checks the contents of a reopened log. From then on they count as acknowledged.
     fn check(&self, log: &Self::Log, oracle: &mut Self::Oracle) -> Result<(), Wrong>;
 
-    /// What is known while the step from `before` to `after` is under way.
+    /// The oracle for a crash in the middle of the step from `before` to `after`.
     fn during(&self, before: &Self::Oracle, after: &Self::Oracle) -> Self::Oracle;
 
-    /// A number that distinguishes oracles.
+    /// A hash of the oracle's state, for deduplication.
     fn key(&self, oracle: &Self::Oracle) -> u64;
 }
 
 /// Why a log could not be opened.
 #[derive(Debug)]
 pub struct NotOpened {
-    /// The system refused something; otherwise the log was refused.
+    /// Whether the cause was an I/O error, as opposed to the engine rejecting the files.
     pub io: bool,
     pub why: String,
 }
@@ -67,26 +69,26 @@ pub struct NotOpened {
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is acknowledged.
+    /// The step was acknowledged.
     Done,
-    /// It is an error, and nothing changed.
+    /// The step failed without any effect.
     Refused,
-    /// It may or may not have happened; the handle must acknowledge nothing more.
+    /// The step may or may not have taken effect. The handle must not acknowledge anything further.
     InDoubt,
 }
 
-/// The ways in which a log can be wrong: the columns of the summary.
+/// The kinds of violation, which are also the columns of the summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// W1: something acknowledged is missing.
     Lost,
-    /// W2: half a batch is there.
+    /// W2: a batch is only partly present.
     Half,
-    /// W3: something was never submitted, or is at another place.
+    /// W3: a record was never submitted, or is at the wrong LSN.
     Phantom,
-    /// W4: refused, although the incomplete part was merely torn.
+    /// W4: the open failed although the log had only a torn tail.
     Refused,
-    /// W4: cut, although evidence on the disk proves that what was cut was durable.
+    /// W4: recovery truncated data that evidence on the disk proves durable.
     CutThoughProven,
     /// W6: acknowledged after a failure.
     AckAfterFailure,
@@ -106,7 +108,7 @@ impl Kind {
     ];
 }
 
-/// What is wrong.
+/// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
     pub kind: Kind,
@@ -133,11 +135,11 @@ pub enum End {
 /// The state found after a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// A power failure with these fates for what was unsynced; the rest is lost.
+    /// A power failure, with the outcome of each unsynced write. Writes not listed are lost.
     Crashed(Vec<Fate>),
     /// Only the process is gone; the cache is unchanged.
     Killed,
-    /// Only the process is gone, and the system has dropped the clean pages of its cache.
+    /// The process is killed, and the OS has evicted the clean pages from its cache.
     Evicted,
 }
 
@@ -164,13 +166,13 @@ pub struct Run {
     pub found: Found,
 }
 
-/// What a run left at each of its calls.
+/// The recorded state of a run at each of its calls.
 #[derive(Debug)]
 pub struct RunRecord<O> {
     pub disk: SimDisk,
-    /// The last call of each part, and what was known meanwhile: first the opening, then each step.
+    /// The last call of each phase and the oracle during it: first the open, then each step.
     parts: Vec<(u64, O)>,
-    /// What is known at the end.
+    /// The oracle at the end of the run.
     pub oracle: O,
     /// Calls from this one to the next belong to the check.
     pub opened_at: u64,
@@ -178,7 +180,7 @@ pub struct RunRecord<O> {
 }
 
 impl<O: Clone> RunRecord<O> {
-    /// What is known when the power goes off at `call`.
+    /// The oracle for a power failure at `call`.
     pub fn oracle_at(&self, call: u64) -> O {
         self.parts.iter().find(|(until, _)| call < *until).map_or(&self.oracle, |(_, o)| o).clone()
     }
@@ -195,7 +197,7 @@ impl<O: Clone> RunRecord<O> {
     }
 }
 
-/// A log that was opened and judged, and continues.
+/// A log that was opened and checked, and can run further steps.
 pub struct Alive<'a, S: Subject> {
     subject: &'a S,
     /// `None` if an injected fault prevented the opening.
@@ -204,7 +206,7 @@ pub struct Alive<'a, S: Subject> {
 }
 
 impl<'a, S: Subject> Alive<'a, S> {
-    /// Opens the log on `disk` and judges what it exposes.
+    /// Opens the log on `disk` and checks its contents.
     pub fn begin(
         subject: &'a S,
         disk: &SimDisk,
@@ -256,7 +258,7 @@ impl<'a, S: Subject> Alive<'a, S> {
     }
 }
 
-/// Nothing is cut off below what the disk proves.
+/// Checks that recovery truncated nothing that the disk proves durable.
 fn check_cuts(wal: &Wal, before: &SimDisk) -> Result<(), Wrong> {
     let Some(cut) = wal.recovery().cut.iter().min_by_key(|c| c.lsns.start) else { return Ok(()) };
     let files =
@@ -268,7 +270,7 @@ fn check_cuts(wal: &Wal, before: &SimDisk) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Runs that lead to an error.
+/// A sequence of runs that leads to a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
     pub runs: Vec<Run>,
@@ -279,7 +281,7 @@ pub fn replay<S: Subject>(subject: &S, case: &Case) -> Option<Wrong> {
     replay_with(subject, case, |_, _| {})
 }
 
-/// The same, showing each run's disk at its end and what it is.
+/// Like [`replay`], but shows each run and its final disk state to a callback.
 pub fn replay_with<S: Subject>(
     subject: &S,
     case: &Case,

@@ -1,7 +1,7 @@
-//! Several Raft groups in one log under the sweep.
+//! Several Raft groups in one log as a subject of the crash sweep.
 //!
-//! The oracle knows the expected state of the groups: as the last acknowledged operation left them or, while one is
-//! under way, as that one leaves them, and nothing in between.
+//! The oracle accepts the state after the last acknowledged operation or, while an operation is in
+//! flight, the state after that one. It accepts nothing in between.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,14 +33,14 @@ impl Groups {
     }
 }
 
-/// What is known about the groups.
+/// The expected state of the groups.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     pub acknowledged: Models,
-    /// Alternative states: an operation is under way or in doubt.
+    /// The alternative state while an operation is in flight or in doubt.
     pub pending: Option<Models>,
     poisoned: bool,
-    /// Tells what led here.
+    /// A hash of the steps that led to this state.
     trail: u64,
 }
 
@@ -58,7 +58,8 @@ impl Known {
     }
 }
 
-/// Takes the step that follows from the seed; `after` is the resulting state, whatever the outcome.
+/// Performs a random step. `after` receives the state that success would produce, even if the step
+/// fails.
 fn operate(log: &RaftLog, after: &mut Models, rng: &mut Rng) -> Result<()> {
     let id = 1 + rng.below(GROUPS);
     let known = after.contains_key(&id);
@@ -113,7 +114,7 @@ fn batch(log: &RaftLog, after: &mut Models, rng: &mut Rng) -> Result<()> {
     log.commit(batch).map(|_| ())
 }
 
-/// Something that a poisoned log must refuse.
+/// Attempts a write, which a poisoned log must reject.
 fn probe(log: &RaftLog, rng: &mut Rng) -> Result<()> {
     log.create_group(100 + rng.below(1 << 40), conf(&[1])).map(|_| ())
 }
@@ -122,7 +123,7 @@ fn brief(models: &Models) -> String {
     models.iter().map(|(id, m)| format!("\n    group {id}: {}", m.brief())).collect()
 }
 
-/// Something is missing: fewer groups, a shorter log, an older HardState.
+/// Whether acknowledged state is missing: fewer groups, a shorter log, or an older HardState.
 fn lacks(seen: &Models, promised: &Models) -> bool {
     let shorter = |seen: &Model, m: &Model| seen.last().0 < m.last().0 || seen.hard.2 < m.hard.2;
     promised.iter().any(|(id, m)| seen.get(id).is_none_or(|seen| shorter(seen, m)))
@@ -192,7 +193,8 @@ impl Subject for Groups {
     }
 
     fn key(&self, known: &Known) -> u64 {
-        // What is acknowledged follows from the trail; whether its last step is depends on the pending one.
+        // The trail determines the acknowledged state, except for the last step, which depends on
+        // whether an operation is pending.
         Rng::new(known.trail ^ u64::from(known.pending.is_some())).draw()
     }
 }

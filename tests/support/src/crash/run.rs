@@ -1,4 +1,4 @@
-//! Many seeds, on all cores.
+//! Runs the crash sweep over many seeds, on all cores.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use super::Subject;
 use super::sweep::{Finding, Form, Tally, sweep_seed};
 
-/// Sweeps seeds from `first` on until `enough` accepts the number of states; the first finding ends the run.
+/// Sweeps seeds from `first` on until `enough` accepts the number of states; the first finding ends
+/// the run.
 ///
 /// Seeds are handed out one by one, and a started seed is finished.
 pub fn run<S: Subject>(

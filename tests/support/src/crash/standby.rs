@@ -1,12 +1,14 @@
-//! A log with a standby under the sweep: two directories, whose disks hang, fail and fill up by themselves.
+//! A log with a standby as a subject of the crash sweep: two directories whose disks stall, fail
+//! and fill up independently.
 //!
-//! Both are directories of one simulated machine, so a power failure finds both at one moment, and of each any subset of what was not synced.
+//! Both directories are on one simulated machine, so a power failure hits both at the same instant,
+//! and each keeps any subset of its unsynced writes.
 //!
 //! ```text
 //!  calls of one disk   ok ok ok ok |hang ....... takes effect or not, late| all fail | ok ok ok ok
 //! ```
 //!
-//! Some opens find a disk that fails. The log is opened again when both are well.
+//! Some opens hit a failing disk. The log is then reopened with both disks healthy.
 
 use std::io;
 use std::path::Path;
@@ -18,16 +20,16 @@ use seawall::io::{Access, Allocated, Disk, Failover, File, Lock, Pair};
 
 use super::{NotOpened, Step, Subject, Wrong};
 
-/// See the module's documentation.
+/// Runs a subject on a primary and a standby that both inject faults.
 #[derive(Debug)]
 pub struct OnTwoDisks<S>(pub S);
 
-/// The two directories on this machine, as one.
+/// Combines this machine's two directories into one disk with a standby.
 fn pair(disk: &dyn Disk) -> io::Result<(Arc<dyn Disk>, Arc<Health>)> {
     let [first, second] = [disk.subdir("first")?, disk.subdir("second")?];
     let mut names: Vec<String> = first.list()?.into_iter().chain(second.list()?).collect();
     names.sort();
-    // What happens follows from what is there, so a run can be repeated.
+    // Derive the faults from the disk's contents, so that a run can be replayed.
     let seed = names.iter().flat_map(|n| n.bytes()).fold(7, |sum, b| Rng::new(sum ^ u64::from(b)).draw());
     let health =
         Arc::new(Health { phase: Mutex::new(Phase::Opening), disks: [0, 1].map(|n| Ailing::of(seed ^ n)) });
@@ -37,7 +39,7 @@ fn pair(disk: &dyn Disk) -> io::Result<(Arc<dyn Disk>, Arc<Health>)> {
     Ok((Arc::new(Pair::new(first, second, Failover::NEVER)), health))
 }
 
-/// What ails the two disks.
+/// The fault state of the two disks.
 #[derive(Debug)]
 pub struct Health {
     phase: Mutex<Phase>,
@@ -46,9 +48,9 @@ pub struct Health {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// A call that hangs is waited for: nothing can go on without it.
+    /// During an open, a stalled call is awaited, because the open cannot proceed without it.
     Opening,
-    /// The log is opened again, and both disks are well.
+    /// The log is being reopened, with both disks healthy.
     OpeningAgain,
     Open,
 }
@@ -68,10 +70,10 @@ enum Ailment {
     IsFull,
 }
 
-/// What becomes of a call.
+/// The outcome of a call.
 enum Fate {
     Made,
-    /// It takes effect, and nobody learns of it.
+    /// The call takes effect, but the caller sees an error.
     Late(io::Error),
     Refused(io::Error),
 }
@@ -228,7 +230,7 @@ impl<S: Subject> Subject for OnTwoDisks<S> {
             Err(refused) if !refused.io => return Err(refused),
             Err(_) => {}
         }
-        // As another process would.
+        // Start from scratch, as a new process would.
         let (both, health) = two()?;
         health.begin(Phase::OpeningAgain);
         let log = self.0.open(both)?;

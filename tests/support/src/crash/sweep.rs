@@ -1,7 +1,7 @@
-//! The sweep: from one seed, a run, a crash at each of its calls, recovery crashed at each of its calls, another run
-//! and another crash; every resulting state is opened and judged.
+//! The crash sweep for one seed. It performs a run and crashes it at each call, crashes recovery at
+//! each call, then runs and crashes again. Every resulting state is opened and checked.
 //!
-//! A state that was already judged, with the same disk and the same guarantees, is not opened again.
+//! A state with the same disk contents and the same oracle as an earlier one is skipped.
 
 use std::collections::HashSet;
 use std::ops::AddAssign;
@@ -11,31 +11,32 @@ use seawall::io::sim::{CrashStyle, Fate, Fault, Rng, SimDisk, SyncFailure, Unsyn
 
 use super::{Alive, Case, End, Found, Kind, Run, RunRecord, Subject, Wrong};
 
-/// How much of everything that could happen is tried.
+/// How thoroughly the sweep explores the possible states.
 #[derive(Clone, Copy, Debug)]
 pub struct Form {
     /// Steps of the first run.
     pub steps: u64,
-    /// All subsets if at most this many sectors are unsynced.
+    /// Try every subset of the unsynced sectors if there are at most this many.
     pub exhaustive: u32,
-    /// Subsets drawn from the seed where there are more.
+    /// The number of random subsets to try when there are more sectors.
     pub sampled: u64,
-    /// At each call, random states: torn, zeroed, garbage.
+    /// The number of random states per call with torn, zeroed or garbage sectors.
     pub chaos: u64,
     /// One in this many recoveries is crashed at every call.
     pub recoveries: u64,
-    /// One in this many states is written on and crashed again.
+    /// One in this many states gets further writes and another crash.
     pub further: u64,
-    /// Calls of a continued run at which it is crashed.
+    /// The number of crash points in such a follow-up run.
     pub further_cuts: usize,
-    /// At one in this many calls of the first run, the call fails instead of the power.
+    /// One in this many calls of the first run is also tested with an I/O error.
     pub faults: u64,
-    /// A sector being written may become zeros or garbage. Where blocks share sectors, no log can survive that: it
-    /// needs a device that damages only the 512 bytes being written.
+    /// Whether a sector being written may turn into zeros or garbage. A log whose blocks share
+    /// sectors cannot survive that; it needs a device that corrupts only the 512 bytes being
+    /// written.
     pub wipes: bool,
 }
 
-/// On average this many of one call's states are followed further, if the subsets are more.
+/// The average number of states per call that are explored further, when a call has more.
 const FOLLOWED: u64 = 32;
 
 impl Form {
@@ -51,7 +52,7 @@ impl Form {
         faults: 2,
         wipes: true,
     };
-    /// For the example.
+    /// For the `crash_sweep` program.
     pub const LONG: Form = Form {
         steps: 12,
         exhaustive: 14,
@@ -68,30 +69,30 @@ impl Form {
 /// Totals of a sweep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// States found after a crash and opened, all different within their scenario.
+    /// Crash states that were opened, each distinct within its scenario.
     pub states: u64,
-    /// Those left by a crash during recovery.
+    /// States left by a crash during recovery.
     pub double_crashes: u64,
-    /// Those left by a crash in a run that followed a crash.
+    /// States left by a crash in a run that followed a crash.
     pub written_on: u64,
-    /// Those found after a failed call.
+    /// States left by a failed call.
     pub failures: u64,
-    /// States not opened because the same one had been.
+    /// States skipped as duplicates.
     pub repeated: u64,
     /// Calls at which all subsets of the unsynced sectors were tried.
     pub exhausted: u64,
-    /// Calls with too many subsets, at which some were drawn.
+    /// Calls with too many subsets, at which a random sample was tried.
     pub sampled: u64,
-    /// States whose newest block was cut off because nothing proved it durable.
+    /// States whose newest block was truncated because nothing proved it durable.
     pub cut: u64,
-    /// States in which unproven blocks were rewritten.
+    /// States in which unconfirmed blocks were rewritten.
     pub rewritten: u64,
-    /// Where something was wrong, by kind.
+    /// The number of violations of each kind.
     pub wrong: [u64; Kind::ALL.len()],
 }
 
 impl Tally {
-    /// Whether nothing was wrong.
+    /// Whether there were no violations.
     pub fn clean(&self) -> bool {
         self.wrong.iter().all(|n| *n == 0)
     }
@@ -112,7 +113,7 @@ impl AddAssign for Tally {
     }
 }
 
-/// An error, and everything needed to reproduce it.
+/// A violation, and everything needed to reproduce it.
 #[derive(Clone, Debug)]
 pub struct Finding {
     pub seed: u64,
@@ -137,7 +138,7 @@ pub struct Sweep<'a, S: Subject> {
     seen: HashSet<u64>,
     /// The runs that lead to the present state.
     path: Vec<Run>,
-    /// Of the many states at the present call, one in this many is followed further.
+    /// One in this many of the current call's states is explored further.
     thin: u64,
     pub tally: Tally,
 }
@@ -217,7 +218,8 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(alive.recorded)
     }
 
-    /// A call fails instead of the power; the program continues, and nothing false is acknowledged.
+    /// Injects I/O errors instead of power failures. The workload continues and must get no false
+    /// acknowledgement.
     fn fail_calls(&mut self, whole: &RunRecord<S::Oracle>, steps: &[u64]) -> Result<(), Wrong> {
         for call in 0..whole.disk.calls() {
             let checking = (whole.opened_at..whole.checked_at).contains(&call);
@@ -234,7 +236,7 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(())
     }
 
-    /// Opens and judges the state after a run, and its possible continuations.
+    /// Opens and checks the state after a run, and explores its continuations.
     fn found(
         &mut self,
         recorded: &RunRecord<S::Oracle>,
@@ -279,7 +281,7 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(())
     }
 
-    /// Recovery is crashed at every call.
+    /// Crashes recovery at every call.
     fn crash_recovery(&mut self, recorded: &RunRecord<S::Oracle>, depth: u32) -> Result<(), Wrong> {
         for call in recorded.disk.history().into_iter().filter(|call| *call < recorded.opened_at) {
             let end = End::PowerOff(call);
@@ -291,8 +293,8 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(())
     }
 
-    /// Everything exposed must survive the loss of everything unsynced; later writes go where a stale tail could
-    /// reappear.
+    /// Checks that the recovered data survives the loss of all unsynced writes, then appends where
+    /// a stale tail could reappear.
     fn write_on(&mut self, alive: &mut Alive<'_, S>, depth: u32) -> Result<(), Wrong> {
         self.found(
             &alive.recorded,
@@ -323,7 +325,7 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(())
     }
 
-    /// Everything lost, everything kept, and one random state.
+    /// Three crash states: all unsynced writes lost, all kept, and a random mix.
     fn few_fates(&mut self, disk: &SimDisk) -> Vec<Vec<Fate>> {
         vec![Vec::new(), disk.fates(CrashStyle::KeepAll), self.any_fates(disk)]
     }
@@ -359,8 +361,8 @@ impl<S: Subject> Sweep<'_, S> {
         all
     }
 
-    /// Every subset of the sectors if they are few, with random fates for the rest; else as many states as
-    /// configured.
+    /// Every subset of the sectors if there are few, with random outcomes for the other unsynced
+    /// changes. Otherwise, the configured number of random states.
     fn sampled_fates(&mut self, choices: &[Vec<Fate>], sectors: usize) -> Vec<Vec<Fate>> {
         let any = |c: &Vec<Fate>, rng: &mut Rng| c[usize::try_from(rng.below(c.len() as u64)).unwrap()];
         let mut all = vec![vec![Fate::Lost; choices.len()], vec![Fate::Kept; choices.len()]];
@@ -380,7 +382,7 @@ impl<S: Subject> Sweep<'_, S> {
     }
 }
 
-/// The possible fates of a thing that is neither torn nor overwritten by something else.
+/// The possible outcomes of an unsynced change, excluding torn and garbage writes.
 fn plain_fates(unsynced: &Unsynced) -> Vec<Fate> {
     let mut fates = vec![Fate::Lost];
     if !unsynced.same() {

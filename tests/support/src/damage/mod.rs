@@ -1,4 +1,4 @@
-//! Small logs, ways to damage them, and the results.
+//! The corruption sweep: builds small logs, corrupts them, and classifies the results.
 
 pub mod ways;
 
@@ -33,16 +33,16 @@ pub fn segments(files: &Files) -> Vec<String> {
     files.keys().filter(|n| n.ends_with(".seg")).cloned().collect()
 }
 
-/// How the log was left.
+/// How the log was shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// Closed: all of it is proven.
+    /// Closed cleanly, so all of it is provably durable.
     Closed,
-    /// Killed: nothing proves its newest block.
+    /// Killed, so nothing proves that its newest block was durable.
     Killed,
 }
 
-/// A log, and what is known about it.
+/// A sample log and its expected contents.
 pub struct Sample {
     pub left: Left,
     pub files: Files,
@@ -53,13 +53,13 @@ pub struct Sample {
     pub other: Files,
 }
 
-/// Blocks as dense as possible, in the smallest segments.
+/// Options for densely packed blocks in the smallest segments.
 pub fn tight() -> Options {
     common::options().segment_size(16 << 10).block_align(8)
 }
 
 impl Sample {
-    /// A log that was opened four times, and so of four segments with a few small blocks each.
+    /// Builds a log that was opened four times, giving four segments of a few small blocks each.
     pub fn new(left: Left) -> Self {
         let (files, records, older) = build(left);
         Sample { left, files, records, older, other: build(left).0 }
@@ -99,18 +99,18 @@ fn push(wal: &Wal, n: u64, records: &mut Records) {
     records.extend(pushed.into_iter().map(|(o, p)| (o.from_first(first), p)));
 }
 
-/// The result for a damaged log.
+/// The outcome of opening a corrupted log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// None of the content is affected.
     Whole,
-    /// Refused at open, and nothing changed.
+    /// The open failed and modified nothing.
     Refused,
     /// Opened; a read of an affected record returns an error, and so does `verify`.
     Found,
-    /// Opened without its newest blocks, which nothing proves durable, and reported.
+    /// The open truncated the newest blocks, which nothing proves durable, and reported it.
     Cut,
-    /// The same, but nothing shows that anything was ever written there.
+    /// The newest blocks are gone, and no trace shows that they were ever written.
     Unseen,
 }
 
@@ -133,13 +133,14 @@ impl Damage {
     }
 }
 
-/// One in this many of the damages that differ only in their place is tried, so that each byte has its turn; with `SEAWALL_DAMAGE=all`, each.
+/// The sampling rate for corruptions that differ only in their offset, chosen so that every byte is
+/// still hit. `SEAWALL_DAMAGE=all` tries all of them.
 pub fn one_in() -> usize {
     if std::env::var("SEAWALL_DAMAGE").is_ok_and(|which| which == "all") { 1 } else { 5 }
 }
 
-/// Opens a damaged log and classifies the result; an error if that breaks a guarantee, or if `verify` disagrees with
-/// the open and the readers.
+/// Opens a corrupted log and classifies the outcome. Fails if a guarantee is broken, or if `verify`
+/// disagrees with the open and the readers.
 pub fn examine(options: &Options, disk: &SimDisk, records: &Records) -> Result<Outcome, String> {
     let damaged = disk.kill();
     let outcome = opened(options, disk, records)?;
@@ -147,8 +148,8 @@ pub fn examine(options: &Options, disk: &SimDisk, records: &Records) -> Result<O
     Ok(outcome)
 }
 
-/// What a verification must report about a log with this result. It is stricter than an open in one respect: it reads
-/// what nothing else reads, the padding of blocks and the summaries in footers.
+/// Checks that `verify` agrees with this outcome. It is stricter than an open in one respect: it
+/// also reads block padding and footer summaries.
 fn agrees(damaged: &SimDisk, outcome: Outcome) -> Result<(), String> {
     let report = match verify_on(&(Arc::new(damaged.kill()) as Arc<dyn Disk>)) {
         Ok(report) => report,
@@ -160,7 +161,7 @@ fn agrees(damaged: &SimDisk, outcome: Outcome) -> Result<(), String> {
     let unread = |c: &Corruption| matches!(c.reason, CorruptionReason::Padding | CorruptionReason::Footer);
     let agrees = match (outcome, report.verdict()) {
         (Outcome::Whole | Outcome::Unseen, Verdict::Whole) | (Outcome::Cut, Verdict::Cuts) => true,
-        // What was cut held no record.
+        // The truncated blocks held no record.
         (Outcome::Whole, Verdict::Cuts) => cuts(damaged),
         (Outcome::Refused | Outcome::Found, verdict) => verdict == Verdict::Damaged,
         (_, Verdict::Damaged) => report.problems.iter().all(unread),
@@ -228,7 +229,7 @@ fn refused(e: &Error, damaged: &SimDisk, disk: &SimDisk) -> Result<Outcome, Stri
     }
 }
 
-/// An error names an existing file, or the superblock, or the file of a removed segment.
+/// Whether an error names an existing file, the superblock, or the file of a removed segment.
 fn named(file: &std::path::Path, damaged: &SimDisk) -> Result<bool, String> {
     let name = file.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     let should_be = name == "superblock" || parse_file_name(&name).is_some();
@@ -236,7 +237,8 @@ fn named(file: &std::path::Path, damaged: &SimDisk) -> Result<bool, String> {
     if known { Ok(true) } else { Err(format!("it names {}", file.display())) }
 }
 
-/// What is missing was reported, is no more than an unproven tail, and the other policy would have refused.
+/// Checks that the missing records were reported, that they are only an unconfirmed tail, and that
+/// the strict policy would have refused to open the log.
 fn cut(options: &Options, wal: &Wal, damaged: &SimDisk, missing: &[Lsn]) -> Result<Outcome, String> {
     let proven = evidence::proven(&files_of(damaged));
     let Some(cut) = wal.recovery().cut.first() else {
@@ -254,7 +256,7 @@ fn cut(options: &Options, wal: &Wal, damaged: &SimDisk, missing: &[Lsn]) -> Resu
     }
 }
 
-/// How often a kind of damage had each outcome.
+/// How often a kind of corruption had each outcome.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub whole: u64,
@@ -290,7 +292,7 @@ impl Counts {
     }
 }
 
-/// Inflicts every damage on a log, on all cores. The first violation ends it.
+/// Applies every corruption to a log, on all cores. Stops at the first violation.
 pub fn tally(
     base: &SimDisk,
     damages: &[Damage],
@@ -305,7 +307,8 @@ pub fn tally(
         }
         counts
     };
-    // More than there are cores: a verification waits a little where it may be reading a block that is being written.
+    // Use more threads than cores, because `verify` sleeps briefly whenever a block could be in the
+    // middle of being written.
     let threads = 8 * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     std::thread::scope(|scope| {
         let parts: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();

@@ -1,4 +1,4 @@
-//! The ways in which a log is damaged.
+//! Generators for each kind of corruption.
 
 use std::ops::Range;
 
@@ -21,8 +21,8 @@ fn changed(files: &Files, name: &str, what: String, change: impl FnOnce(&mut Vec
     damage(format!("{name}: {what}"), [(name.to_owned(), Some(bytes))])
 }
 
-/// Where a file's bytes have meaning, and so where every bit is flipped: up to the last non-zero byte, without the
-/// zeros that fill up a page.
+/// The significant byte ranges of a file, in which every bit is flipped: up to the last non-zero
+/// byte, excluding page padding.
 fn meaning(name: &str, bytes: &[u8]) -> Vec<Range<usize>> {
     let used = bytes.iter().rposition(|b| *b != 0).map_or(0, |at| at + 9).min(bytes.len());
     match name.ends_with(".seg") {
@@ -31,7 +31,7 @@ fn meaning(name: &str, bytes: &[u8]) -> Vec<Range<usize>> {
     }
 }
 
-/// The bits that have meaning, and a sample of those that do not.
+/// Flips each significant bit, and a sample of the others.
 pub fn bits(sample: &Sample) -> Vec<Damage> {
     let mut rng = Rng::new(1);
     let mut all = Vec::new();
@@ -82,7 +82,8 @@ pub fn truncations(sample: &Sample) -> Vec<Damage> {
     all
 }
 
-/// Each sector of 512 bytes and of 4 KiB zeroed, filled, made garbage, swapped with others, and copied over another.
+/// Each sector of 512 bytes and of 4 KiB zeroed, filled, made garbage, swapped with others, and
+/// copied over another.
 pub fn sectors(sample: &Sample) -> Vec<Damage> {
     let files = &sample.files;
     let mut all = Vec::new();
@@ -111,7 +112,7 @@ pub fn sectors(sample: &Sample) -> Vec<Damage> {
             }
         }
     }
-    // Where nothing was written, copying nothing changes nothing.
+    // Drop the cases that change nothing, such as copying zeros over zeros.
     all.retain(|d| d.changes.iter().any(|(n, b)| b.as_ref() != files.get(n)));
     all
 }
@@ -128,7 +129,7 @@ fn one_sector(files: &Files, name: &str, size: usize, s: usize, all: &mut Vec<Da
     }));
 }
 
-/// The sector at the same place of each other file.
+/// Replaces a sector with the sector at the same offset in each other file.
 fn foreign_sector(files: &Files, name: &str, size: usize, s: usize, all: &mut Vec<Damage>) {
     let range = s * size..(s + 1) * size;
     for (other, theirs) in files.iter().filter(|(n, _)| *n != name) {
@@ -139,7 +140,7 @@ fn foreign_sector(files: &Files, name: &str, size: usize, s: usize, all: &mut Ve
     }
 }
 
-/// Valid blocks swapped, doubled, and brought from another log.
+/// Valid blocks swapped, duplicated, or taken from another log.
 pub fn moved_blocks(sample: &Sample) -> Vec<Damage> {
     let files = &sample.files;
     let places: Vec<(String, Range<usize>)> = segments(files)
@@ -185,7 +186,7 @@ fn swapped_blocks(
     Some(damage(what, [(name.clone(), Some(first)), (other.clone(), Some(second))]))
 }
 
-/// Segments deleted one by one, in every combination, swapped, renamed, brought from another log.
+/// Segments deleted singly and in every combination, swapped, renamed, or taken from another log.
 pub fn moved_segments(sample: &Sample) -> Vec<Damage> {
     let files = &sample.files;
     let names = segments(files);
@@ -219,7 +220,7 @@ pub fn moved_segments(sample: &Sample) -> Vec<Damage> {
     all
 }
 
-/// Each file as it was at each earlier time, one at a time.
+/// Each file rolled back to each earlier version, one at a time.
 pub fn rolled_back(sample: &Sample) -> Vec<Damage> {
     let mut all = Vec::new();
     for (n, older) in sample.older.iter().enumerate() {
@@ -230,7 +231,8 @@ pub fn rolled_back(sample: &Sample) -> Vec<Damage> {
     all
 }
 
-/// The superblock's slots, singly and together: zeros, garbage, another log's, an older one; the file gone and short.
+/// The superblock's slots, singly and together, replaced by zeros, garbage, another log's slot or
+/// an older one; also the file deleted or truncated.
 pub fn superblocks(sample: &Sample) -> Vec<Damage> {
     const NAME: &str = "superblock";
     let files = &sample.files;

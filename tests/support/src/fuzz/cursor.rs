@@ -1,4 +1,5 @@
-//! Reads decisions from an input. After its end every decision is 0, which the bodies take as the plain choice.
+//! A cursor that reads decisions from fuzz input. Past the end, every decision is 0, which the
+//! targets treat as the default choice.
 
 /// The rest of an input.
 #[derive(Clone, Debug)]
@@ -56,12 +57,12 @@ impl<'a> Cursor<'a> {
         self.u8() % n.max(1)
     }
 
-    /// A place among `n`.
+    /// An index below `n`.
     pub fn index(&mut self, n: usize) -> usize {
         self.u32() as usize % n.max(1)
     }
 
-    /// `true` in 1 of 32 inputs, and never at the end.
+    /// `true` for 1 in 32 inputs, and never past the end.
     pub fn seldom(&mut self) -> bool {
         self.u8() >= 248
     }
@@ -71,7 +72,7 @@ impl<'a> Cursor<'a> {
         if self.seldom() { any(self) } else { plain }
     }
 
-    /// Some bytes, up to 64 KiB, of which only the first are the input's.
+    /// Up to 64 KiB of bytes, of which only a prefix comes from the input.
     pub fn blob(&mut self) -> Vec<u8> {
         let len = self.u16() as usize;
         let zeros = self.below(64) as usize * 256;

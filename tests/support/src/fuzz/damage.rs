@@ -1,10 +1,11 @@
-//! Damage to a real log, chosen by the input.
+//! Corrupts a real log in ways chosen by the fuzz input.
 
 use super::cursor::Cursor;
 use super::directory::Files;
 use super::real_log::RealLog;
 
-/// Damages `files`, a version of `log`, until the input ends, at most eight times; returns what was done.
+/// Corrupts `files`, a version of `log`, up to eight times or until the input ends. Returns a
+/// description of each change.
 pub fn damage(input: &mut Cursor<'_>, log: &RealLog, files: &mut Files) -> Vec<String> {
     let mut done = Vec::new();
     while !input.is_empty() && done.len() < 8 {
@@ -25,7 +26,7 @@ pub fn damage(input: &mut Cursor<'_>, log: &RealLog, files: &mut Files) -> Vec<S
     done
 }
 
-/// A place in a file: anywhere, or the start of a sector.
+/// An offset in a file: either arbitrary or sector-aligned.
 fn place(input: &mut Cursor<'_>, len: usize) -> usize {
     let unit = match input.below(4) {
         0 => 1,
@@ -65,7 +66,7 @@ fn hit_bytes(input: &mut Cursor<'_>, kind: u8, bytes: &mut Vec<u8>) {
     }
 }
 
-/// One file as it was.
+/// Rolls one file back to an earlier version.
 fn roll_back(input: &mut Cursor<'_>, log: &RealLog, name: &str, files: &mut Files) {
     let older = &log.versions[input.index(log.versions.len())];
     // A file that no longer exists comes back under its old name.
@@ -79,12 +80,12 @@ fn roll_back(input: &mut Cursor<'_>, log: &RealLog, name: &str, files: &mut File
     }
 }
 
-/// The whole directory as it was.
+/// Rolls the whole directory back to an earlier version.
 fn roll_back_all(input: &mut Cursor<'_>, log: &RealLog, files: &mut Files) {
     files.clone_from(&log.versions[input.index(log.versions.len())]);
 }
 
-/// A file of the twin, or a sector of it.
+/// Copies a file, or one sector of it, from the twin log.
 fn from_twin(input: &mut Cursor<'_>, log: &RealLog, name: &str, files: &mut Files) {
     let (Some(theirs), Some(ours)) = (log.twin.get(name), files.get_mut(name)) else { return };
     if input.below(4) == 0 {

@@ -1,6 +1,7 @@
-//! Each decoder of `seawall::format`, on raw bytes and on bytes with a correct checksum.
+//! Fuzzes each decoder of `seawall::format`, with raw bytes and with correctly checksummed bytes.
 //!
-//! Whatever decodes must encode to the same bytes: there is only one encoding, and no bit is ignored.
+//! Any input that decodes must re-encode to the same bytes: the encoding is canonical and no bit is
+//! ignored.
 
 use seawall::error::LogUuid;
 use seawall::format::block::{BLOCK_HEADER, BlockHeader};
@@ -63,7 +64,7 @@ fn block(input: &mut Cursor<'_>, signed: bool) {
     }
 }
 
-/// A record is encoded and read back; and any bytes are read as one.
+/// Round-trips a record, and decodes arbitrary bytes as one.
 fn record(input: &mut Cursor<'_>, signed: bool) {
     let (identity, lsn) = (Identity::new(UUID, 1), Lsn::new(input.u64()));
     let mut raw = input.take(64).to_vec();
@@ -85,13 +86,13 @@ fn record(input: &mut Cursor<'_>, signed: bool) {
     assert_eq!(read.padded_len(), again.len() as u64);
     assert_eq!(&again[read.header_len()..][..payload.len()], payload);
     assert_eq!(read.payload_crc, crc32(payload));
-    // The header of the input, given the same payload, is the same header.
+    // With the same payload, re-encoding must reproduce the input's header.
     if (header.payload_len, header.payload_crc) == (read.payload_len, read.payload_crc) {
         assert_eq!(again[..read.header_len()], raw[..header.header_len()]);
     }
 }
 
-/// One of the versions that there are.
+/// Maps a byte to a supported format version.
 fn version(any: u8) -> u32 {
     1 + u32::from(any) % VERSION
 }
@@ -152,7 +153,7 @@ fn superblock(input: &mut Cursor<'_>, signed: bool) {
     }
 }
 
-/// A valid name has only one spelling, and every segment's name is read back.
+/// Checks that a valid file name has only one spelling, and that every segment name round-trips.
 fn name(input: &mut Cursor<'_>) {
     let (id, lsn) = (SegmentId::new(input.u64() | 1), Lsn::new(input.u64()));
     assert_eq!(parse_file_name(&file_name(id, lsn)), Some((id, lsn)));

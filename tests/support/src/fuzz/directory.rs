@@ -1,4 +1,4 @@
-//! Directories as values, and directories decoded from an input.
+//! In-memory directory images, and their generation from fuzz input.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub fn options() -> Options {
         .idle_marker(Duration::from_secs(3600))
 }
 
-/// What is in a directory.
+/// The files on a simulated disk.
 pub fn files_of(disk: &SimDisk) -> Files {
     disk.files().into_iter().map(|name| (name.clone(), disk.contents(&name).unwrap_or_default())).collect()
 }
@@ -53,7 +53,8 @@ pub fn difference(before: &Files, after: &Files) -> String {
     differs.map(|n| format!("{n}: {:?} -> {:?} bytes; ", size(before, n), size(after, n))).collect()
 }
 
-/// A directory of up to eight files: raw bytes under any name, and forged segments that form a chain.
+/// A directory of up to eight files: raw bytes under any name, and forged segments that form a
+/// chain.
 pub fn arbitrary(input: &mut Cursor<'_>) -> Files {
     let mut forge = Forge::new(input);
     let mut raw = Files::new();
@@ -82,7 +83,7 @@ pub fn arbitrary(input: &mut Cursor<'_>) -> Files {
     files
 }
 
-/// A name that a directory can hold.
+/// A valid file name.
 fn any_name(input: &mut Cursor<'_>) -> String {
     let len = usize::from(input.below(40)) + 1;
     let name: String =

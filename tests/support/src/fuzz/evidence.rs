@@ -1,4 +1,4 @@
-//! What a directory proves and what a log exposes, determined independently of the engine.
+//! Reads a log and checks each record against the raw files, independently of the engine.
 
 use seawall::format::record::{DATE, RecordHeader};
 use seawall::format::segment::{Generation, file_name};
@@ -10,15 +10,15 @@ use super::directory::{Files, files_of};
 
 pub use crate::common::evidence::proven;
 
-/// A record as it was written: its address and its payload.
+/// A record as it was written: its LSN and its payload.
 pub type Written = (Lsn, Vec<u8>);
 
-/// What an iterator showed.
+/// The result of iterating over a log.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Shown {
     /// The records, in order.
     pub records: Vec<Written>,
-    /// It ended with damage.
+    /// Whether the iteration ended with a corruption error.
     pub damaged: bool,
 }
 

@@ -1,7 +1,8 @@
-//! Files with correct checksums and fields chosen by the input.
+//! Builds log files with valid checksums and with field values chosen by the fuzz input.
 //!
-//! By default the pieces form a valid chain of segments; each decision can replace a correct value by any other. The
-//! checksum is computed afterwards, so the engine sees false values with valid checksums.
+//! By default the pieces form a valid chain of segments; each decision can replace a correct value
+//! by any other. The checksum is computed afterwards, so the engine sees false values with valid
+//! checksums.
 
 use seawall::error::LogUuid;
 use seawall::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
@@ -22,13 +23,13 @@ pub struct Forge {
     files: Files,
     first: SegmentId,
     next: SegmentId,
-    /// The end of the chain so far.
+    /// The last segment of the chain so far.
     tip: Option<Predecessor>,
     at: Lsn,
     durable: Lsn,
 }
 
-/// The generation of the file being forged, and what was written in it.
+/// The generation of the file being forged, and its contents so far.
 struct Open {
     generation: Generation,
     identity: Identity,
@@ -40,7 +41,7 @@ struct Open {
 }
 
 impl Forge {
-    /// Nothing yet.
+    /// Starts an empty log.
     pub fn new(input: &mut Cursor<'_>) -> Self {
         let first = SegmentId::new(input.or_any(1, Cursor::u64));
         let at = Lsn::new(input.or_any(0, Cursor::u64));
@@ -149,7 +150,7 @@ impl Forge {
 }
 
 impl Open {
-    /// One more block; says what is durable for the next one.
+    /// Appends one block. Returns the durable LSN for the next block.
     fn block(&mut self, input: &mut Cursor<'_>, durable: Lsn) -> Lsn {
         let mut body = Vec::new();
         let count = u32::from(input.below(4));
@@ -158,7 +159,8 @@ impl Open {
             self.record(input, &mut body);
             first_record = if n == 0 { body.len() } else { first_record };
         }
-        // Some grew after their first record: the header counts that one, and a tally the others.
+        // Some blocks were written as partial blocks: the header counts the first record, and a
+        // trailer counts the rest.
         let grown = count > 1 && self.blocks % 4 == 1;
         let (kind, len, counted) = match count {
             0 => (BlockKind::Marker, 0, 0),
@@ -209,13 +211,13 @@ impl Open {
         let len = usize::from(input.below(48));
         let payload = input.take(len).repeat(usize::from(input.below(16)) + 1);
         match label {
-            // The last four bytes are a date.
+            // The last four bytes are a timestamp.
             Some(label) if len % 8 == 4 => encode_dated(body, label, None, &[&payload], payload.len() as u32),
             label => encode_unmasked(body, label, None, &[&payload], payload.len() as u32),
         }
     }
 
-    /// Zeros up to the capacity, when that is not too much.
+    /// Pads with zeros up to the capacity, unless that is too large.
     fn pad(&self, bytes: &mut Vec<u8>) {
         let full = 2 * PAGE + self.generation.capacity.min(16 << 10) as usize;
         bytes.resize(full.max(bytes.len()), 0);

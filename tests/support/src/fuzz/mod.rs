@@ -1,16 +1,16 @@
 //! The bodies of the fuzz targets.
 //!
-//! A body takes bytes, derives actions from them, and panics if the engine breaks a guarantee. The targets in
-//! `fuzz/fuzz_targets/` pass libFuzzer's inputs.
-//! `tests/fuzz_corpus.rs` passes the committed seeds and pseudo-random bytes, on stable Rust.
+//! A body takes bytes, derives actions from them, and panics if the engine breaks a guarantee. The
+//! targets in `fuzz/fuzz_targets/` pass libFuzzer's inputs. `tests/fuzz_corpus.rs` passes the
+//! committed seeds and pseudo-random bytes, on stable Rust.
 //!
 //! ```text
 //!   input ── Cursor ──> directory (forged, or a real log with damage) ── open ──> refused: not one byte changed
 //!                       operations                                          └──> opened: what is seen is compared
 //! ```
 //!
-//! Checksums would prevent a fuzzer from getting past them, so `forge` writes files with correct checksums and with
-//! fields from the input.
+//! A fuzzer cannot guess checksums, so `forge` writes files with valid checksums and with fields
+//! from the input.
 
 pub mod cursor;
 pub mod damage;

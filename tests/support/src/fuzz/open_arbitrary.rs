@@ -1,5 +1,6 @@
-//! `open` on a directory of arbitrary files: no panic, no hang, no allocation larger than the files. A log that opens
-//! returns only verified data, remains usable, and returns the same when reopened. A refused directory is unchanged.
+//! Fuzzes `open` on a directory of arbitrary files. It must not panic, hang, or allocate more than
+//! the size of the files. A log that opens must return only verified data, remain usable, and
+//! return the same data when reopened. A rejected directory must be unchanged.
 
 use seawall::{Error, Wal};
 
@@ -12,7 +13,7 @@ pub fn run(input: &[u8]) {
     check(&arbitrary(&mut Cursor::new(input)));
 }
 
-/// Opens a directory and holds what becomes of it against the promises.
+/// Opens a directory and checks the outcome against the guarantees.
 pub fn check(files: &Files) {
     let disk = disk_of(files);
     let wal = match options().open_on(shared(&disk)) {
@@ -29,7 +30,7 @@ pub fn check(files: &Files) {
     drop(wal);
     let again = match options().open_on(shared(&killed)) {
         Ok(wal) => wal,
-        // The first open took the last numbers, and nothing was acknowledged.
+        // The first open exhausted the id or LSN space, and nothing was acknowledged.
         Err(Error::Exhausted { .. }) if appended.is_err() => return,
         Err(e) => panic!("opened once, and then refused: {e}"),
     };
@@ -57,7 +58,7 @@ fn same_and_one_more(before: &Shown, after: &Shown, wal: &Wal, appended: bool) {
     let more = after.records.len() - before.records.len();
     if !before.damaged {
         let expected = usize::from(appended);
-        // What was not acknowledged may be there as well.
+        // An unacknowledged record may be present too.
         assert!(more >= expected && more <= 1, "{more} more records in {wal:?}");
     }
 }

@@ -1,8 +1,8 @@
-//! `open` on a real log with structured damage: a correct prefix with everything proven, or a refusal that changes
-//! nothing.
+//! Fuzzes `open` on a real log with structured corruption. It must either return a correct prefix
+//! that includes all provably durable data, or fail without modifying anything.
 //!
-//! What is proven is determined here by examining every position of every file (`evidence::proven`), unlike in the
-//! engine.
+//! Unlike the engine, this target finds the durability evidence by examining every offset of every
+//! file (`evidence::proven`).
 
 use seawall::{Error, Lsn, Wal};
 
@@ -18,7 +18,7 @@ pub fn run(input: &[u8]) {
     check(log, &files, &done);
 }
 
-/// A log, the files that damage left of it, and what was done.
+/// Returns a log, its files after corruption, and a description of the changes.
 pub fn damaged(input: &mut Cursor<'_>) -> (&'static RealLog, Files, Vec<String>) {
     let log = &logs()[usize::from(input.below(8)) % logs().len()];
     let mut files = log.versions.last().cloned().unwrap_or_default();
@@ -46,7 +46,7 @@ fn refused(before: &Files, after: &Files, error: &Error, done: &[String]) {
     assert!(before == after, "{done:?}: refused and changed: {}", difference(before, after));
 }
 
-/// What is shown is a run of what was written, and ends with a whole batch.
+/// Asserts that the records read are a contiguous run of those written, ending on a batch boundary.
 pub fn is_a_prefix(log: &RealLog, found: &Shown, done: &[String]) {
     let Some((first, _)) = found.records.first() else { return };
     let start = log.records.iter().position(|((lsn, _), _)| lsn == first);
@@ -61,7 +61,7 @@ pub fn is_a_prefix(log: &RealLog, found: &Shown, done: &[String]) {
     assert!(last_of_batch || found.damaged, "{done:?}: half a batch");
 }
 
-/// Every record below what is proven can be read, or says that it is damaged.
+/// Asserts that every record below the proven LSN is either readable or reported as corrupt.
 pub fn holds_what_is_proven(log: &RealLog, wal: &Wal, proven: Lsn, done: &[String]) {
     for ((lsn, payload), _) in &log.records {
         if *lsn >= proven || *lsn < log.first.min(wal.first_lsn()) {
@@ -76,7 +76,8 @@ pub fn holds_what_is_proven(log: &RealLog, wal: &Wal, proven: Lsn, done: &[Strin
     }
 }
 
-/// A log that was opened takes a record, and has it and all others when it is opened again.
+/// Asserts that the opened log accepts an append, and keeps it and all other records across a
+/// reopen.
 fn goes_on(wal: &Wal, found: &Shown, disk: &seawall::io::sim::SimDisk) {
     let lsn = wal.append(b"one more").unwrap_or_else(|e| panic!("opened, and takes nothing: {e}"));
     let killed = disk.kill();

@@ -1,5 +1,6 @@
-//! A log whose records and footers claim to belong to the Raft layer, with arbitrary content: tests its decoders,
-//! summaries and replay. Nothing panics, and no allocation is larger than the records.
+//! Fuzzes the Raft layer's decoders, summaries and replay, with a log whose records and footers are
+//! labelled as Raft data but have arbitrary content. Nothing may panic, and no allocation may be
+//! larger than the records.
 
 use std::sync::{Arc, Mutex};
 
@@ -48,7 +49,7 @@ impl Summarizer for Forged {
     fn sealed(&self, _: SegmentId, _: &Summary) {}
 }
 
-/// Half of the heads begin like one, so that the rest of it is looked at.
+/// Half of the summary heads get a valid prefix, so that the decoder reads the rest.
 fn summary_head(input: &mut Cursor<'_>) -> Vec<u8> {
     let mut head = Vec::new();
     if input.below(2) == 0 {
@@ -82,7 +83,8 @@ fn number(input: &mut Cursor<'_>) -> u64 {
     input.or_any(small, Cursor::u64)
 }
 
-/// A State, a number as HardState and snapshot have one, a list of members, or anything.
+/// A State record, a number as in a HardState or snapshot record, a member list, or arbitrary
+/// bytes.
 fn payload(input: &mut Cursor<'_>) -> Vec<u8> {
     let conf = |input: &mut Cursor<'_>, out: &mut Vec<u8>| {
         out.extend_from_slice(&[1, input.below(2)]);
@@ -118,7 +120,7 @@ fn payload(input: &mut Cursor<'_>) -> Vec<u8> {
     out
 }
 
-/// Asks for everything that a node asks for; damage is an answer.
+/// Makes every query that a node would make. A corruption error is an acceptable result.
 fn look(log: &RaftLog) {
     for id in log.groups() {
         let Some(group) = log.group(id) else { panic!("group {id} is listed and not there") };

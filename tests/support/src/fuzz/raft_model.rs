@@ -1,4 +1,5 @@
-//! The expected state of groups: plain lists of entries, and the rules by which operations are accepted or refused.
+//! The fuzzer's model of Raft groups: plain lists of entries, and the rules that accept or reject
+//! each operation.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +17,13 @@ pub type Groups = BTreeMap<u64, Model>;
 pub struct Model {
     /// Index and term of the last removed entry.
     pub compacted: (u64, u64),
-    /// The others.
+    /// The entries after the compacted one.
     pub entries: Vec<Entry>,
     /// Term, vote and commit.
     pub hard: (u64, u64, u64),
     /// Index and term.
     pub applied: (u64, u64),
-    /// The members, and since when.
+    /// The configuration, and the index at which it took effect.
     pub conf: (u64, ConfState),
     /// The newest snapshot, with its data.
     pub snapshot: Option<Snapshot>,
@@ -49,7 +50,7 @@ fn snapshot(at: (u64, u64), voters: u64, data: Vec<u8>) -> Snapshot {
     s
 }
 
-/// The entry that a snapshot stands for and the members there.
+/// Snapshot metadata for this index, term and voter set.
 pub fn metadata((index, term): (u64, u64), voters: u64) -> SnapshotMetadata {
     snapshot((index, term), voters, Vec::new()).take_metadata()
 }
@@ -60,7 +61,7 @@ impl Model {
         Model { conf: (0, conf(voters)), ..Model::default() }
     }
 
-    /// A new group after this entry.
+    /// A new group whose log starts after this entry.
     pub fn behind(at: (u64, u64), voters: u64) -> Self {
         Model {
             compacted: at,
@@ -88,7 +89,7 @@ impl Model {
     }
 }
 
-/// What a log exposes of its groups; every index is queried.
+/// Reads the state of all groups from a log, querying every index.
 pub fn observe(log: &RaftLog) -> Groups {
     log.groups().into_iter().map(|id| (id, observe_group(log, id))).collect()
 }
@@ -113,10 +114,10 @@ fn observe_group(log: &RaftLog, id: u64) -> Model {
     }
 }
 
-/// An operation was accepted, or refused by a rule; or the log below failed.
+/// `Ok` if an operation was accepted or rejected by a rule; `Err` if the underlying log failed.
 pub type Taken = std::result::Result<(), seawall::Error>;
 
-/// Compares the answer with the rule.
+/// Compares the log's answer with the model's.
 fn judge<T>(what: &str, fits: bool, answer: Result<T>) -> std::result::Result<bool, seawall::Error> {
     match answer {
         Err(Error::Log(e)) => Err(e),
@@ -208,7 +209,7 @@ fn install(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Mode
     let (ahead, rise) = (u64::from(input.below(32)), u64::from(input.below(2)));
     let at = (m.hard.2 + ahead, m.term(m.hard.2) + rise);
     let snap = snapshot(at, u64::from(input.below(4)) + 1, vec![input.u8(); usize::from(input.u8()) * 20]);
-    // At the commit index only the snapshot of what is there.
+    // At the commit index, only a snapshot that matches the existing entry is accepted.
     let fits = ahead > 0 || (rise == 0 && at.0 > 0);
     if judge("install", fits, batch.install_snapshot(id, &snap))? {
         let vote = if at.1 > m.hard.0 { 0 } else { m.hard.1 };
@@ -227,7 +228,8 @@ fn install(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Mode
 
 /// Saves the application's snapshot.
 pub fn save(input: &mut Cursor<'_>, log: &RaftLog, id: u64, m: &mut Model) -> Taken {
-    // A group that begins after an entry has no snapshot at first, and knows no term before that entry.
+    // A group that begins after an entry has no snapshot at first, and knows no term before that
+    // entry.
     let from = m.snapshot_index().max(m.compacted.0.saturating_sub(2));
     let index = from + u64::from(input.below(32));
     let (voters, data) = (u64::from(input.below(4)) + 1, vec![input.u8(); usize::from(input.u8()) * 20]);
@@ -235,7 +237,7 @@ pub fn save(input: &mut Cursor<'_>, log: &RaftLog, id: u64, m: &mut Model) -> Ta
     let term = m.term(index);
     let Some(group) = log.group(id) else { panic!("group {id} is gone") };
     let answer = group.save_snapshot(index, conf(voters), &data);
-    // Applied before the answer is known: after a failure it may be there.
+    // Update the model before the result is known, because a failed call may still take effect.
     if fits {
         m.snapshot = Some(snapshot((index, term), voters, data));
     }

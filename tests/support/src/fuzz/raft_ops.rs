@@ -1,4 +1,5 @@
-//! Sequences of Raft operations with kills, power failures and failing recoveries, compared with `raft_model`.
+//! Fuzzes sequences of Raft operations with kills, power failures and crashes during recovery, and
+//! compares the results with `raft_model`.
 //!
 //! ```text
 //!   acknowledged ── submitted ── submitted ── ...     a restart finds one of these states, and none in between
@@ -27,7 +28,8 @@ pub fn run(input: &[u8]) {
 }
 
 fn open(disk: &SimDisk) -> Result<RaftLog> {
-    // A crash may spoil a whole sector that was being written, so no block may share one with what was acknowledged.
+    // A crash may corrupt a whole sector that is being written, so a block must not share a sector
+    // with acknowledged data.
     let wal: Options = options().segment_size(40 << 10).block_align(4096);
     RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(1000).open_on(shared(disk))
 }
@@ -52,7 +54,8 @@ impl Node {
         self.states.last().cloned().unwrap_or_default()
     }
 
-    /// The operations, and whether they are acknowledged. After a failure the node restarts.
+    /// Records the state after an operation and whether it was acknowledged. Restarts the node
+    /// after a failure.
     fn settle(&mut self, state: Groups, taken: Taken, acknowledged: bool) {
         self.states.push(state);
         match taken {
@@ -124,7 +127,8 @@ impl Node {
         }
         let choice = input.u8();
         let voters = u64::from(choice % 4) + 1;
-        // The plain choice for all values that older seeds have here, so that they keep their meaning.
+        // All values that older seeds have here select the default, so those seeds keep their
+        // meaning.
         if choice >= 200 {
             return self.create_behind(input, id, voters);
         }
@@ -161,7 +165,7 @@ impl Node {
         let mut state = self.now();
         let Some(m) = state.get_mut(&id) else { return };
         let saved = save(input, &self.log, id, m);
-        // A refusal acknowledges nothing submitted before.
+        // A rejected operation does not acknowledge earlier submissions.
         let acknowledged = state != self.now();
         self.settle(state, saved, acknowledged);
     }
@@ -193,7 +197,7 @@ impl Node {
     }
 }
 
-/// An answer that can only be a failure of the log below.
+/// Converts a result whose only allowed error is a failure of the underlying log.
 fn below<T>(answer: Result<T>) -> Taken {
     match answer {
         Ok(_) => Ok(()),

@@ -1,4 +1,5 @@
-//! Real logs, built in the process: opened several times, closed or killed, with older copies and a twin.
+//! Real logs for the fuzzer to corrupt. Each is opened several times and closed or killed, and
+//! comes with older versions and a twin.
 
 use std::sync::OnceLock;
 
@@ -8,27 +9,27 @@ use seawall::{Batch, Lsn, Options, Wal};
 use super::directory::{Files, files_of, options, shared};
 use super::evidence::Written;
 
-/// A log, and what is known about it.
+/// A log and its expected contents.
 #[derive(Debug)]
 pub struct RealLog {
     /// The directory at several times; the last one is the present.
     pub versions: Vec<Files>,
-    /// The same things were done to this one: another log of the same content.
+    /// A different log that was built by the same operations.
     pub twin: Files,
     /// Every record, with whether it is the last one of its batch.
     pub records: Vec<(Written, bool)>,
-    /// Where the present begins.
+    /// The first LSN of the current version.
     pub first: Lsn,
 }
 
-/// How a log was made.
+/// The recipe for building a log.
 struct Plan {
     align: u32,
     /// It is killed and opened again before each of these batches.
     kills: &'static [u64],
     /// It is closed and opened again before each of these.
     closes: &'static [u64],
-    /// Everything before is released at each of these.
+    /// At each of these batches, all earlier records are released.
     releases: &'static [u64],
     closed: bool,
 }

@@ -1,4 +1,5 @@
-//! The committed seeds: small inputs with much coverage, found by trying many and keeping those with new behaviour.
+//! Selects the committed fuzz seeds: small inputs with high coverage, found by trying many and
+//! keeping those that show new behaviour.
 
 use seawall::Error;
 use seawall::io::sim::Rng;
@@ -7,7 +8,7 @@ use super::cursor::Cursor;
 use super::directory::{Files, arbitrary, disk_of, options, shared};
 use super::open_mutated::damaged;
 
-/// A pseudo-random input, of bytes that are mostly small: those are the plain choices.
+/// A pseudo-random input of mostly small bytes, which select the default choices.
 pub fn pseudo_random(seed: u64) -> Vec<u8> {
     let mut rng = Rng::new(seed);
     let len = 8 + rng.below([24, 96, 400][(seed % 3) as usize]);
@@ -19,14 +20,15 @@ pub fn pseudo_random(seed: u64) -> Vec<u8> {
     (0..len).map(|_| byte()).collect()
 }
 
-/// Seeds for a target: those pseudo-random inputs whose run, according to `trace`, differs from all before.
+/// Seeds for a target: those pseudo-random inputs whose run, according to `trace`, differs from all
+/// before.
 pub fn choose(count: usize, tries: u64, trace: impl Fn(&[u8]) -> Option<String>) -> Vec<Vec<u8>> {
     let mut seen = std::collections::BTreeSet::new();
     let inputs = (0..tries).map(pseudo_random);
     inputs.filter(|input| trace(input).is_some_and(|t| seen.insert(t))).take(count).collect()
 }
 
-/// What is visible from outside of an input's behaviour.
+/// A summary of an input's externally visible behaviour.
 pub fn outcome(target: &str, input: &[u8]) -> Option<String> {
     let mut cursor = Cursor::new(input);
     match target {
@@ -39,16 +41,16 @@ pub fn outcome(target: &str, input: &[u8]) -> Option<String> {
             0 => Some(of_files(&arbitrary(&mut cursor))),
             _ => Some(format!("damaged {}", of_files(&damaged(&mut cursor).1))),
         },
-        // Which decoder, signed or not, whether there is much to decode.
+        // The decoder, whether the checksum is valid, and whether the input is long.
         "decode" => Some(format!("{} {} {}", cursor.below(7), cursor.below(4) > 0, input.len() > 60)),
-        // The first steps, and how far it goes.
+        // The first steps, and the length of the sequence.
         "raft_ops" => Some(format!("{} {} {}", cursor.below(16), cursor.u8() % 3, input.len() / 80)),
         "raft_arbitrary" => Some(format!("{} {}", input.first()? % 4, input.len() / 60)),
         _ => None,
     }
 }
 
-/// The result of `open` for these files, without addresses.
+/// The result of `open` for these files, without LSNs.
 fn of_files(files: &Files) -> String {
     match options().open_on(shared(&disk_of(files))) {
         Ok(wal) => {

@@ -1,5 +1,6 @@
-//! `verify` on arbitrary and on damaged directories: it never panics, never changes a byte, and agrees with `open`.
-//! It reports what `open` refuses; a log in which it finds nothing wrong can be opened and read to the end.
+//! Fuzzes `verify` on arbitrary and on corrupted directories. It must not panic or modify a byte,
+//! and must agree with `open`: it reports every log that `open` rejects, and a log that it passes
+//! can be opened and read to the end.
 
 use seawall::{Error, Verdict, verify_on};
 
@@ -32,7 +33,7 @@ fn check(files: &Files) {
             assert_eq!(report.verdict() == Verdict::Cuts, cuts, "what is cut: {report}");
             assert!(!show(wal, &disk).damaged, "verify reports nothing, and a record cannot be read");
         }
-        // A log that cannot continue is not damaged.
+        // A log that has exhausted its ids or LSNs is not corrupt.
         (Err(Error::Exhausted { .. }), Ok(_)) => {}
         (Err(e), Ok(report)) => assert!(!report.is_ok(), "refused ({e}), and verify reports nothing"),
         (Ok(_), Err(e)) => panic!("opens, and verify says {e}"),

@@ -1,5 +1,6 @@
-//! The process that is killed: threads with their own groups that append, overwrite, save and install snapshots,
-//! compact, remove and create groups, and purge, as fast as they can, with a few batches in flight.
+//! The child process of the kill test. Each thread owns some groups, and appends, overwrites, saves
+//! and installs snapshots, compacts, removes and creates groups, and purges as fast as it can, with
+//! a few batches in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -17,17 +18,17 @@ use crate::raft::{conf, state_at};
 const THREADS: u64 = 3;
 const GROUPS: u64 = 4;
 
-/// More entries than this are compacted.
+/// A group with more entries than this is compacted.
 const LONG: usize = 150;
 
-/// Opens the log, reports what is there, and works until it is killed.
+/// Opens the log, reports its contents, and runs the workload until it is killed.
 ///
 /// With `hasty`, it reports something as durable as soon as it is submitted: the negative control.
 pub fn run(dir: &Path, seed: u64, hasty: bool) {
     let log = options().open(dir).unwrap();
     let views: BTreeMap<u64, View> =
         log.groups().into_iter().map(|id| (id, View::of(&log.group(id).unwrap()))).collect();
-    // The harness prints too, and leaves its line open.
+    // The test harness has printed an unterminated line, so end it.
     println!();
     for (id, view) in &views {
         println!("at {id} {}", digest(Some(view)));
@@ -99,7 +100,7 @@ impl Worker<'_> {
         *self.views.keys().nth(at).unwrap()
     }
 
-    /// What could be done to this group next.
+    /// Picks a valid next operation for this group.
     fn choose(&mut self, view: &View) -> Op {
         let rng = &mut self.rng;
         let (last, saved) = (view.last(), view.snapshot.map_or(0, |(index, _)| index));
@@ -126,7 +127,7 @@ impl Worker<'_> {
         } else {
             last + 1
         };
-        // Or it was only elected so far.
+        // Sometimes the new leader has appended nothing yet.
         let to = if new_term && rng.below(3) == 0 { from - 1 } else { from + rng.below(8) };
         let (from, end) = if to < from { (last + 1, last) } else { (from, to) };
         let commit = view.commit + rng.below(end + 1 - view.commit);
@@ -134,7 +135,7 @@ impl Worker<'_> {
         Op::Append { from, to: end, term, vote, commit, applied }
     }
 
-    /// Reports what is about to be done.
+    /// Reports the operations to the parent before they are submitted.
     fn announce(&mut self, ops: &[(u64, Op)]) {
         let batch = self.batches.fetch_add(1, Ordering::Relaxed);
         for (group, op) in ops {
@@ -155,7 +156,7 @@ impl Worker<'_> {
         self.waiting.push_back((ticket, ops.iter().map(|(group, _)| *group).collect()));
     }
 
-    /// Operations that are calls of their own, durable when they return.
+    /// Runs an operation that is not part of a batch and is durable on return.
     fn alone(&mut self, group: u64, op: Op) {
         while !self.waiting.is_empty() {
             self.acknowledge();

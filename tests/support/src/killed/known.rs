@@ -1,8 +1,9 @@
-//! The parent's knowledge: for each group, what was acknowledged, and what was requested after that.
+//! The parent's oracle in the kill test: each group's acknowledged state and its in-flight
+//! operations.
 //!
-//! A line is written before an operation is submitted and another after it was acknowledged. So the state found must
-//! be the acknowledged one, or that plus some of the operations in flight, in order; and of two groups written in one
-//! batch, both or none.
+//! The child prints one line before it submits an operation and another after the acknowledgement.
+//! The recovered state must therefore be the acknowledged state plus a prefix of the in-flight
+//! operations, and a batch that spans two groups must apply to both or neither.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -13,7 +14,7 @@ use seawall::raft::RaftLog;
 use super::View;
 use super::ops::Op;
 
-/// A number that identifies the state of a group.
+/// A hash of a group's state.
 pub fn digest(view: Option<&View>) -> u64 {
     let mut hasher = DefaultHasher::new();
     view.hash(&mut hasher);
@@ -23,14 +24,14 @@ pub fn digest(view: Option<&View>) -> u64 {
 #[derive(Default)]
 struct Group {
     acknowledged: Option<View>,
-    /// With the number of the batch.
+    /// The in-flight operations, each with its batch number.
     under_way: VecDeque<(u64, Op)>,
 }
 
 #[derive(Default)]
 pub struct Known {
     groups: BTreeMap<u64, Group>,
-    /// What a child that has just opened the log reports.
+    /// The digests that a child reports after opening the log.
     reported: BTreeMap<u64, u64>,
     pub acknowledged: u64,
     pub opened: u64,
@@ -45,7 +46,7 @@ impl Known {
     /// Processes a line from a child.
     ///
     /// # Panics
-    /// If what it found is not what must be there.
+    /// If the child recovered an unexpected state.
     pub fn take(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let number = |at: usize| words.get(at).and_then(|w| w.parse::<u64>().ok());
@@ -78,14 +79,15 @@ impl Known {
     /// Compares with a log that was opened after a kill.
     ///
     /// # Panics
-    /// If what is there is not what must be there.
+    /// If the log's state is not one that the oracle allows.
     pub fn check(&mut self, log: &RaftLog) {
         let found = |id: u64| (id, digest(log.group(id).map(|g| View::of(&g)).as_ref()));
         let found = log.groups().into_iter().map(found).collect();
         self.found(&found);
     }
 
-    /// The groups as found, by the digests of their views; groups not named did not exist.
+    /// Checks the recovered groups, given as digests of their views. A group that is absent from
+    /// `found` did not exist.
     fn found(&mut self, found: &BTreeMap<u64, u64>) {
         let (mut done, mut undone) = (BTreeSet::new(), BTreeSet::new());
         assert!(found.keys().all(|id| self.groups.contains_key(id)), "a group that nobody made: {found:?}");

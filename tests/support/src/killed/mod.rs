@@ -1,5 +1,5 @@
-//! A Raft log whose process is killed: the operations, the state of a group after them, the process that executes
-//! them, and the parent's knowledge of what must be there afterwards.
+//! The kill test for the Raft log: the operations, the group model, the child process that runs
+//! them, and the parent's oracle.
 
 pub mod child;
 pub mod known;
@@ -19,11 +19,11 @@ pub fn options() -> RaftOptions {
     RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(4096)
 }
 
-/// Everything visible of a group. The bytes of its entries and of its snapshot follow from it.
+/// The visible state of a group. The bytes of its entries and snapshot are derived from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct View {
     pub first: u64,
-    /// From the index before the first.
+    /// The term of each index, starting one before the first.
     pub terms: Vec<u64>,
     pub term: u64,
     pub vote: u64,

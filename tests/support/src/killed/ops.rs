@@ -1,4 +1,4 @@
-//! Operations on a group: as a line of text, on a log, and on the state of a group.
+//! The operations of the kill test: their text form, and their effect on a log and on the model.
 
 use seawall::raft::{Result, WriteBatch};
 
@@ -65,7 +65,7 @@ impl Op {
         })
     }
 
-    /// Puts whatever is possible into a batch. `after` is the resulting state of the group.
+    /// Adds the operation to `batch`, if it can be batched. `after` is the group's resulting state.
     pub fn stage(self, batch: &mut WriteBatch, group: u64, after: &View) -> Result<()> {
         match self {
             Op::Append { from, to, term, vote, commit, applied } => {

@@ -1,4 +1,4 @@
-//! Processes for tests: children made by `fork`, and new instances of the test program.
+//! Process helpers for tests: forked children, and new instances of the test binary.
 
 #[cfg(unix)]
 mod unix;
@@ -12,10 +12,12 @@ pub use windows::*;
 
 const ALONE: &str = "SEAWALL_TEST_ALONE";
 
-/// Whether this process runs only the test with this name. If not, such a process is started and must succeed: a test
-/// that forks, or changes the whole process, cannot run beside others. Their threads may hold a lock at the time of
-/// the fork, for example of the standard library, that a child needs to open a log, and a child that hangs keeps their
-/// files open.
+/// Returns whether this process runs only the named test. If not, it runs the test in a new
+/// process, which must succeed.
+///
+/// A test that forks or changes process-wide state cannot run alongside others. Their threads may
+/// hold a lock at the time of the fork (in the standard library, for example) that the child needs
+/// to open a log, and a hung child keeps their files open.
 pub fn alone(test: &str) -> bool {
     if is_alone() {
         return true;
@@ -31,7 +33,7 @@ pub fn alone(test: &str) -> bool {
     false
 }
 
-/// This program, with this test alone.
+/// A command that runs only `test` from this test binary.
 pub fn process_for(test: &str) -> std::process::Command {
     let mut process = std::process::Command::new(std::env::current_exe().unwrap());
     process.args(["--exact", test, "--nocapture", "--test-threads=1"]).env(ALONE, "1");
@@ -42,8 +44,8 @@ fn is_alone() -> bool {
     std::env::var_os(ALONE).is_some()
 }
 
-/// Runs `work` with `handles` in a forked child, like a program that inherits them, and waits for its end. The parent
-/// gets its handles back.
+/// Runs `work` with `handles` in a forked child, like a program that inherits them, and waits for
+/// its end. The parent gets its handles back.
 ///
 /// # Panics
 /// If the child panicked, hung or was killed.

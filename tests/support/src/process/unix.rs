@@ -6,11 +6,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::ExitStatus;
 
-/// After this many seconds a child is killed: a handle that waits for a thread that does not exist would wait
-/// forever.
+/// The time in seconds after which a child is killed. A handle that waits for a thread that did not
+/// survive the fork would otherwise wait forever.
 const PATIENCE: u32 = 30;
 
-/// A user and a group without rights.
+/// The id of the unprivileged user and group.
 const NOBODY: u32 = 65_534;
 
 /// Runs `work` with `handles` in a forked child, and returns while that runs.
@@ -19,8 +19,9 @@ const NOBODY: u32 = 65_534;
 /// If the test may not be [`alone`](super::alone) in its process.
 pub fn fork_and<H>(handles: H, work: impl FnOnce(H)) -> (H, Child) {
     assert!(super::is_alone(), "a test that forks calls `alone` first");
-    // SAFETY: the child uses memory as the parent left it. Locks held at that time belong to the log, because no other
-    // test runs here, and are what is tested. An alarm ends a hanging child.
+    // SAFETY: the child uses memory as the parent left it. No other test runs in this process, so
+    // any lock held at the fork belongs to the log and is part of the test. An alarm kills a hung
+    // child.
     let pid = unsafe { libc::fork() };
     assert!(pid >= 0, "fork: {}", std::io::Error::last_os_error());
     if pid == 0 {
@@ -119,14 +120,15 @@ pub fn address_space() -> u64 {
     pages.split(' ').next().unwrap().parse::<u64>().unwrap() * 4096
 }
 
-/// A write beyond [`Limit::FileSize`] is an error then, and not the end of the process.
+/// Ignores `SIGXFSZ`, so that a write past [`Limit::FileSize`] fails instead of killing the
+/// process.
 pub fn ignore_file_size_signal() {
     // SAFETY: ignores a signal.
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
 }
 
-/// Interrupts this process's system calls every `micros` microseconds, permanently: an empty handler without
-/// `SA_RESTART`.
+/// Interrupts this process's system calls every `micros` microseconds, permanently: an empty
+/// handler without `SA_RESTART`.
 pub fn interrupt_every(micros: i32) {
     extern "C" fn nothing(_: i32) {}
     let every = libc::timeval { tv_sec: 0, tv_usec: micros.into() };
@@ -140,7 +142,7 @@ pub fn interrupt_every(micros: i32) {
     }
 }
 
-/// Gives up root privileges, if this process has them.
+/// Drops root privileges, if this process has them.
 pub fn drop_privileges() {
     // SAFETY: changes the privileges of this process, but nothing in its memory.
     unsafe {
@@ -157,7 +159,7 @@ pub fn was_killed(status: ExitStatus) -> bool {
     std::os::unix::process::ExitStatusExt::signal(&status) == Some(libc::SIGKILL)
 }
 
-/// Gives a file to a user who may do nothing.
+/// Changes a file's owner to the unprivileged user.
 pub fn give_to_nobody(path: &Path) -> io::Result<()> {
     std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY))
 }
@@ -170,7 +172,7 @@ pub fn make_fifo(path: &Path) {
     assert!(std::process::Command::new("mkfifo").arg(path).status().unwrap().success());
 }
 
-/// The file of a socket, which stays when the socket is closed.
+/// Creates a socket file, which remains after the socket is closed.
 pub fn make_socket(path: &Path) {
     std::os::unix::net::UnixListener::bind(path).unwrap();
 }
@@ -182,14 +184,15 @@ pub fn set_mode(path: &Path, mode: u32) {
 /// Closes standard input, output and error of this process, which must be a forked child.
 pub fn close_standard_descriptors() {
     for descriptor in 0..3 {
-        // SAFETY: the harness uses them in the parent; here only what a test prints does.
+        // SAFETY: the harness uses these descriptors only in the parent. In the child, only the
+        // test's own output does.
         assert_eq!(unsafe { libc::close(descriptor) }, 0);
     }
 }
 
 /// Writes to a descriptor, open or not, as `printf` does.
 pub fn print_to(descriptor: i32, bytes: &[u8]) {
-    // SAFETY: the system only reads the bytes.
+    // SAFETY: the OS only reads the bytes.
     let _printed = unsafe { libc::write(descriptor, bytes.as_ptr().cast(), bytes.len()) };
 }
 

@@ -1,4 +1,5 @@
-//! What Windows does not have. The tests that need it are ignored there, so that nothing of this is called.
+//! Windows stubs for the Unix process helpers. The tests that need them are ignored on Windows, so
+//! the stubs are never called.
 
 use std::io;
 use std::path::Path;

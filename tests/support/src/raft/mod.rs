@@ -1,4 +1,4 @@
-//! Shared by the tests of the Raft layer.
+//! Fixtures and helpers for the tests of the Raft layer.
 pub mod model;
 pub mod watched;
 
@@ -85,7 +85,7 @@ impl Node {
         self.commit(|batch| batch.compact(id, index));
     }
 
-    /// Makes the same observation now and after a reopen.
+    /// Runs the same check before and after a reopen.
     pub fn in_both_lives(&mut self, look: impl Fn(&Node)) {
         look(self);
         self.reopen();
@@ -93,7 +93,8 @@ impl Node {
     }
 }
 
-/// Group 7: entries 11..=40 (terms 2 up to 20, then 3), commit 25, applied 20, snapshot at 15, compacted to 10.
+/// Group 7: entries 11..=40 (terms 2 up to 20, then 3), commit 25, applied 20, snapshot at 15,
+/// compacted to 10.
 pub fn seasoned() -> Node {
     let node = Node::new();
     node.create(7);
@@ -172,9 +173,9 @@ pub fn shape(group: &GroupStorage) -> (u64, u64, Vec<u64>) {
     (first, last, (first - 1..=last).map(|index| group.term(index).unwrap()).collect())
 }
 
-/// The live bytes of each segment, by its first address, counted record by record: the newest record of each entry
-/// from first to last index, and for each group's State its size, where the newest one lies. Everything must be
-/// durable.
+/// Counts the live bytes of each segment, keyed by its first LSN, record by record: the newest
+/// record of each entry from the first to the last index, and each group's newest State record.
+/// Everything must be durable.
 pub fn count_live(log: &RaftLog) -> Vec<(u64, u64)> {
     let mut newest = std::collections::HashMap::new();
     let segments = log.wal().segments();
@@ -203,7 +204,7 @@ pub fn count_live(log: &RaftLog) -> Vec<(u64, u64)> {
     segments.iter().map(|s| (s.first_lsn.get(), live.get(&s.first_lsn.get()).copied().unwrap_or(0))).collect()
 }
 
-/// The log's account agrees with its records.
+/// Asserts that the log's space accounting agrees with its records.
 pub fn check_space(log: &RaftLog) {
     let space = log.space().unwrap();
     let accounted: Vec<_> = space.segments.iter().map(|s| (s.first_lsn.get(), s.live_bytes)).collect();
@@ -218,7 +219,7 @@ pub fn recount(log: &RaftLog) -> seawall::raft::Space {
     log.recount_space().unwrap()
 }
 
-/// The log's account agrees with a count of every record's header.
+/// Asserts that the log's space accounting agrees with a recount from the record headers.
 pub fn check_recount(log: &RaftLog) {
     let (space, recounted) = (log.space().unwrap(), recount(log));
     // Dead bytes grow with each marker block written when the log falls idle.

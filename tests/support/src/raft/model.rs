@@ -1,4 +1,5 @@
-//! The expected state of a group: a plain list of entries and a few numbers, and the steps that change it.
+//! The reference model of a Raft group: a plain list of entries and a few numbers, and the steps
+//! that change them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ impl Model {
         Model { conf: (0, conf(voters)), ..Model::default() }
     }
 
-    /// A group that was just created after this entry.
+    /// A new group whose log starts after this entry.
     pub fn behind(at: (u64, u64), voters: &[u64]) -> Self {
         Model {
             compacted: at,
@@ -72,10 +73,10 @@ impl Model {
     }
 }
 
-/// One step, as numbers that are adapted to the group's state when it is taken.
+/// One operation. Its numbers are relative to the group's state when it runs.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Entries from `back` before the end on, of a term `rise` above the HardState's.
+    /// Appends entries starting `back` before the end, with a term `rise` above the HardState's.
     Append {
         back: u64,
         count: u64,
@@ -137,7 +138,8 @@ impl Step {
     }
 }
 
-/// Whether an operation was accepted; a refusal must be expected. Errors from below are passed on.
+/// Returns whether an operation was accepted, and asserts that the model agrees. Errors of the
+/// underlying log are propagated.
 fn agreed<T: std::fmt::Debug>(result: Result<T>, fits: bool, what: &Step) -> Result<bool> {
     match result {
         Err(e @ Error::Log(_)) => Err(e),
@@ -224,7 +226,7 @@ fn take_install(batch: &mut WriteBatch, id: u64, m: &mut Model, step: &Step) -> 
     let index = m.hard.2 + ahead;
     let term = m.term(m.hard.2).unwrap() + rise;
     let snap = snapshot(index, term, &[1, 2, 3, ahead + 4]);
-    // At the commit index only the snapshot of what is there.
+    // At the commit index, only a snapshot that matches the existing entry is accepted.
     let fits = ahead > 0 || (rise == 0 && index > 0);
     if agreed(batch.install_snapshot(id, &snap), fits, step)? {
         let vote = if term > m.hard.0 { 0 } else { m.hard.1 };
@@ -247,7 +249,7 @@ pub fn create_behind(
     voters: &[u64],
 ) -> Result<()> {
     let fits = index > 0 && !models.contains_key(&id);
-    // Applied to the model first: an error of the log may leave it created.
+    // Update the model first, because the group may be created even if the call fails.
     if fits {
         models.insert(id, Arc::new(Model::behind((index, term), voters)));
     }
@@ -262,7 +264,7 @@ pub fn save(log: &RaftLog, id: u64, m: &mut Model, ahead: u64, size: usize) -> R
     // A group that begins after an entry knows no term before it.
     let fits = ahead > 0 && index <= m.applied.0 && index >= m.compacted.0;
     let data = vec![index as u8; size];
-    // Applied to the model first: an error of the log may leave it saved.
+    // Update the model first, because the snapshot may be saved even if the call fails.
     let term = m.term(index);
     if fits {
         let mut snap = snapshot(index, term.unwrap(), &[id, 2]);
@@ -273,12 +275,12 @@ pub fn save(log: &RaftLog, id: u64, m: &mut Model, ahead: u64, size: usize) -> R
     agreed(saved, fits, &Step::Save { ahead, size }).map(|_| ())
 }
 
-/// Everything visible of the groups.
+/// Reads the visible state of all groups.
 pub fn see(log: &RaftLog) -> raft::Result<Models> {
     log.groups().into_iter().map(|id| Ok((id, Arc::new(see_one(log, id)?)))).collect()
 }
 
-/// Everything visible of a group.
+/// Reads the visible state of one group.
 pub fn see_one(log: &RaftLog, id: u64) -> raft::Result<Model> {
     let group = log.group(id).unwrap();
     let (first, last) = (group.first_index()?, group.last_index()?);

@@ -1,4 +1,4 @@
-//! A log whose space is monitored.
+//! A Raft log wrapper that checks disk usage and write amplification.
 
 use raft::eraftpb::Entry;
 use seawall::Options;
@@ -11,13 +11,13 @@ pub struct Watched {
     pub node: Node,
     /// The size of a segment.
     segment: u64,
-    /// Appended since the last purge, roughly.
+    /// The approximate bytes appended since the last purge.
     pub since: u64,
-    /// The worst of disk - 2 x live, in segments, and the last report.
+    /// The maximum so far of disk bytes minus twice the live bytes, in segments.
     worst: f64,
     purges: usize,
     pub last: PurgeReport,
-    /// Compares with a count of all records at each n-th purge.
+    /// The number of purges between full recounts of the records.
     recount: usize,
 }
 
@@ -66,7 +66,7 @@ impl Watched {
             }
             staged += count * 240 + 104;
             self.since += count * 240;
-            // What fits into a segment of this size.
+            // Keep each batch small enough to fit in a segment.
             if staged > self.segment / 3 {
                 self.node.log().commit(std::mem::replace(&mut batch, self.node.log().batch())).unwrap();
                 staged = 0;
@@ -82,7 +82,7 @@ impl Watched {
         self.since += 8192;
     }
 
-    /// Purges when it is due; everything is measured then.
+    /// Purges if a purge is due, and then takes the measurements.
     pub fn tick(&mut self) {
         if self.since < self.segment {
             return;
@@ -101,7 +101,7 @@ impl Watched {
         assert!(disk <= 2 * live + 3 * self.segment, "{disk} bytes on disk, {live} live: {:?}", self.last);
     }
 
-    /// The segments, after ended ones were truncated, which happens in the background.
+    /// Lists the segments once the background thread has truncated the sealed ones.
     fn quiet_segments(&self) -> Vec<seawall::SegmentInfo> {
         for _ in 0..500 {
             let segments = self.node.log().wal().segments();
@@ -113,7 +113,7 @@ impl Watched {
         self.node.log().wal().segments()
     }
 
-    /// Ends a scenario; `amplification` is the maximum write cost.
+    /// Ends a scenario. `amplification` is the maximum allowed write amplification.
     pub fn done(mut self, name: &str, amplification: f64) {
         self.since = self.segment;
         self.tick();

@@ -1,4 +1,5 @@
-//! The load: a worker has some of the groups, and does to them what a node does over weeks.
+//! The soak workload. Each worker owns some groups and applies the operations that a node would
+//! perform over weeks.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,7 +34,7 @@ fn patience(id: u64, random: &mut Stream) -> u64 {
     if id.is_multiple_of(LAGGARDS) { 400 + random.below(1200) } else { 20 + random.below(60) }
 }
 
-/// Makes a group that has seen its first term.
+/// Creates a group in its first term.
 fn create(log: &RaftLog, id: u64) -> Fallible<()> {
     log.create_group(id, members())?;
     let mut batch = log.batch();
@@ -51,7 +52,7 @@ impl Worker {
             let patience = patience(id, &mut worker.random);
             worker.members.push(Member::new(id, 0, patience));
         }
-        // A log that has been in use for long: laggards are anywhere between empty and full.
+        // Simulate a long-running log: start each lagging group with a random backlog.
         for at in 0..worker.members.len() {
             let gathered = worker.random.below(worker.members[at].patience);
             for _ in 0..gathered / 32 {
@@ -134,7 +135,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Saves a snapshot, in one piece or in many, and compacts up to it, less a few entries.
+    /// Saves a snapshot, in one call or streamed, and compacts to a few entries before it.
     fn compact_if_due(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
         let (in_pieces, large, keep) = (self.random.below(3), self.random.below(50), self.random.below(6));
         let patience = patience(self.members[at].id, &mut self.random);

@@ -1,5 +1,5 @@
-//! Many groups at work in one log, with a model of the expected state of each: for the test `soak`, which is quick,
-//! and the program `soak` of `tests/checks`, which runs long and measures.
+//! A soak workload of many groups in one log, with a model of each group's expected state. It is
+//! shared by the quick `soak` test and the long-running `soak` program in `tests/checks`.
 pub mod load;
 pub mod model;
 pub mod verify;
@@ -17,7 +17,7 @@ pub type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 pub fn open(dir: &Path, segment: u64) -> Fallible<RaftLog> {
     let wal = Options::new().segment_size(segment);
     let options = RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(128 << 10);
-    // By a background thread, each time a segment's worth was appended.
+    // Purge in the background after each segment's worth of appends.
     Ok(options.purge_in_background(segment).open(dir)?)
 }
 
@@ -27,7 +27,7 @@ pub fn start(log: &RaftLog, groups: u64, workers: u64, seed: u64) -> Fallible<Ve
     (0..workers).map(|n| Worker::new(log, ids(n), seed * workers + n)).collect()
 }
 
-/// One run of the log: the workers work until `watch` returns, or one of them finds something wrong.
+/// Runs the workers until `watch` returns or one of them finds a violation.
 pub fn live(
     log: &RaftLog,
     workers: &mut [Worker],

@@ -1,12 +1,12 @@
-//! The expected state of each group in a few numbers: payloads follow from group, incarnation, index and term, so
-//! none is stored.
+//! The soak test's compact model of a group. Payloads are derived from the group, incarnation,
+//! index and term, so none is stored.
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 /// The expected state of a group.
 pub struct Member {
     pub id: u64,
-    /// How often the id was created.
+    /// The number of times a group with this id was created.
     pub incarnation: u64,
     /// Index and term of the last entry that was compacted.
     pub compacted: (u64, u64),
@@ -70,7 +70,7 @@ impl Member {
         let term = self.term_of(index);
         let gone = self.terms.partition_point(|(first, _)| *first <= index + 1);
         self.compacted = (index, term);
-        // The term of the first index began earlier, or begins there.
+        // Keep the term that covers the first index; it may have started earlier.
         if gone > 1 {
             self.terms.drain(..gone - 1);
         }
@@ -100,7 +100,7 @@ impl Member {
         entry
     }
 
-    /// The data of a snapshot at this index, as it comes.
+    /// Generates the data of the snapshot at this index, as a stream.
     pub fn state_at(&self, index: u64) -> Stream {
         Stream::new([self.id, self.incarnation, index, u64::MAX])
     }
@@ -110,7 +110,7 @@ pub fn members() -> ConfState {
     ConfState::from((vec![1, 2, 3], vec![]))
 }
 
-/// Numbers that follow from a seed.
+/// A seeded pseudo-random generator.
 pub struct Stream(u64);
 
 impl Stream {
