@@ -1,5 +1,6 @@
-//! The cost of aligning blocks to 4096 bytes: throughput, and bytes written per byte of payload, compared with 512
-//! and 8, with one writer that waits for each record and with many. Rounds alternate; medians.
+//! The cost of aligning blocks to 4096 bytes instead of 512 or 8: throughput and write
+//! amplification, with one blocking writer and with many. Rounds are interleaved, and medians are
+//! reported.
 //!
 //! `cargo bench -p seawall-benches --bench alignment -- --rounds 5 --millis 700`
 

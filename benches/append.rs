@@ -1,4 +1,5 @@
-//! One writer, one record at a time, each durable before the next: the device's sync, and our overhead.
+//! Append latency for one writer that waits for each record: the device's sync time plus Seawall's
+//! overhead.
 
 mod support;
 

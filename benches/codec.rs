@@ -1,4 +1,4 @@
-//! Encoding and decoding: record, block header, checksum.
+//! Microbenchmarks for encoding and decoding records and block headers, and for checksums.
 
 mod support;
 

@@ -1,7 +1,11 @@
-//! What it brings to compress blocks: batches of 100 groups with 8 entries each, documents of 256 bytes, one batch at a time and four ahead. Never, where
-//! the log finds it faster, and always. Rounds alternate; medians, and the ratio to never compressing, round by round.
+//! The benefit of block compression, comparing the never, adaptive and always policies.
 //!
-//! `cargo bench -p seawall-benches --bench compression -- --rounds 5 --millis 1500`, on the device that matters to you.
+//! Each batch has 8 entries for each of 100 groups, and each entry is a 256-byte document. One or
+//! four batches are in flight. Rounds are interleaved; the output gives medians and the per-round
+//! ratio to never compressing.
+//!
+//! `cargo bench -p seawall-benches --bench compression -- --rounds 5 --millis 1500`, on the device
+//! that matters to you.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -38,9 +42,10 @@ fn main() {
     }
 }
 
-/// Thousands of entries per second, and bytes written for blocks per byte of payload. The log works for the same time before.
+/// Returns thousands of entries per second, and block bytes written per payload byte. A warm-up of
+/// the same length comes first.
 fn measure(way: Compression, ahead: usize, time: Duration) -> (f64, f64) {
-    // The files of the one before were just removed, and some devices are slow for a while after that.
+    // The previous run's files were just deleted, and some devices are slow for a while afterwards.
     std::thread::sleep(Duration::from_millis(1500));
     let dir = tempfile::tempdir().unwrap();
     let log = GroupOptions::new().wal(Options::new().compression(way)).open(dir.path()).unwrap();
@@ -76,7 +81,7 @@ fn append(log: &GroupLog, next: &mut u64, ahead: usize, time: Duration, under_wa
     }
 }
 
-/// Names that recur, and values that do not.
+/// A document with recurring field names and unique values.
 fn document(n: u64) -> [u8; SIZE] {
     use std::io::Write as _;
     let random = |salt: u64| (n ^ salt << 40).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;

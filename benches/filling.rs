@@ -1,6 +1,8 @@
-//! The benefit of filling a file before it is used: writes with a sync each, into files whose bytes were written
-//! before, files whose space was only allocated, files that grow, and files while a background thread fills the next
-//! one piece by piece with a sync each. The file system alone, without a log. Rounds alternate; medians.
+//! The benefit of zero-filling a file before use, measured on the file system alone, without a log.
+//!
+//! It times a write plus sync into four kinds of file: zero-filled, only allocated, growing, and
+//! zero-filled while a background thread fills the next file in synced pieces. Rounds are
+//! interleaved, and medians are reported.
 //!
 //! `cargo bench -p seawall-benches --bench filling -- --rounds 5 --millis 1000`
 
@@ -55,14 +57,14 @@ fn main() {
     }
 }
 
-/// Writes per second, and the time of one in microseconds: the median, and the slowest in a hundred and in a
-/// thousand.
+/// Returns writes per second, and the p50, p99 and p99.9 latency in microseconds.
 fn measure(kind: Kind, size: usize, time: Duration) -> [f64; 4] {
     let dir = tempfile::tempdir().unwrap();
     let bytes = vec![0xa5; size];
     let (send, files) = sync_channel(0);
     std::thread::scope(|scope| {
-        // One file is prepared ahead, as in a log; without a background thread, each is made when it is needed.
+        // One file is prepared ahead, as in a log; without a background thread, each is made when
+        // it is needed.
         let mut made = 0;
         let mut make = {
             let dir = dir.path().to_owned();

@@ -1,4 +1,5 @@
-//! Many batches per sync: blocking writers that share it, and tickets that are waited for only at the end.
+//! Group commit throughput: with blocking writers, and with tickets that are awaited only at the
+//! end.
 
 mod support;
 
@@ -32,7 +33,7 @@ fn blocking_writers(c: &mut Criterion) {
                 });
                 let taken = start.elapsed();
                 log.trim(each * writers);
-                // More were made than requested; the time is scaled to the requested number.
+                // Rounding up ran more appends than requested, so scale the time down.
                 taken.mul_f64(appends as f64 / (each * writers) as f64)
             });
         });

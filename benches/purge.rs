@@ -1,8 +1,9 @@
-//! The cost of a purge to concurrent appends: the latency of a commit with and without the purge thread.
+//! The cost of a purge to concurrent appends: the latency of a commit with and without the purge
+//! thread.
 //!
-//! A hundred groups overwrite their last entry with each commit, so nearly everything is dead soon; one group keeps
-//! 16 MiB that it never compacts, which must be relocated again and again. Rounds with and without the thread
-//! alternate.
+//! A hundred groups overwrite their last entry with each commit, so nearly everything is dead soon;
+//! one group keeps 16 MiB that it never compacts, which must be relocated again and again. Rounds
+//! with and without the thread alternate.
 //!
 //! `cargo bench -p seawall-benches --bench purge -- --rounds 5 --commits 6000`
 

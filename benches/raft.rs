@@ -1,5 +1,5 @@
-//! The Raft layer: staging a batch of many groups, committing it with one sync, a group's entries in order, and one
-//! random entry.
+//! Benchmarks of the Raft layer: staging a batch for many groups, committing it with one sync, and
+//! reading entries sequentially and at random.
 #![allow(clippy::useless_conversion)]
 
 mod support;
@@ -55,7 +55,7 @@ fn commit(log: &RaftLog, entries: &[Entry]) {
     log.commit(stage(log, GROUPS, entries)).unwrap();
 }
 
-/// What the caller's thread does before the log is involved: checks, frames and checksums.
+/// The work on the caller's thread before submission: validation, framing and checksums.
 fn staging(c: &mut Criterion) {
     let mut group = c.benchmark_group("raft");
     for (groups, count) in [(GROUPS, ENTRIES), (1000, 1)] {

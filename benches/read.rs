@@ -1,4 +1,4 @@
-//! Reading records, each verified: one at random, and all in order. The log is in the page cache.
+//! Random and sequential reads with checksum verification, from a log that is in the page cache.
 
 mod support;
 
@@ -10,7 +10,7 @@ use support::{Log, Pick, RECORD, payload};
 
 const RECORDS: u64 = 200_000;
 
-/// A log and the addresses of its records.
+/// A filled log and the LSNs of its records.
 fn filled() -> (Log, Vec<Lsn>) {
     let log = Log::with(&Options::new().segment_size(16 << 20));
     let mut lsns = Vec::new();

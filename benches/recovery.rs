@@ -1,4 +1,5 @@
-//! Opening a log of 64 MiB: after a close, and as left by a killed process. Each open gets a separate directory.
+//! Opening a log of 64 MiB: after a close, and as left by a killed process. Each open gets a
+//! separate directory.
 
 mod support;
 

@@ -1,7 +1,8 @@
 //! The cost per operation and per group with many groups, and the cost of opening a long log.
 //!
-//! `cargo bench -p seawall-benches --bench scale -- --groups 100000 --bytes 1000000000`: both are the largest size tried, and
-//! each smaller size is a tenth. `--csv FILE` writes the curves to a file.
+//! `cargo bench -p seawall-benches --bench scale -- --groups 100000 --bytes 1000000000`: both are
+//! the largest size tried, and each smaller size is a tenth. `--csv FILE` writes the curves to a
+//! file.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -1,8 +1,10 @@
-//! What a second disk is worth and what it costs: the longest append while the first disk hangs now and then, with a standby and without; and
-//! the rate while nothing hangs.
+//! The benefit and cost of a standby: the worst append latency while the primary stalls
+//! periodically, with and without a standby, and the throughput when nothing stalls.
 //!
-//! `cargo bench -p seawall-benches --bench standby -- --seconds 60 --hang 10 --times 2`: each load runs for so many times so many seconds, and in
-//! the middle of each the disk hangs for so long. Both directories are on the disk of the temporary files, so a standby gains no throughput here.
+//! `cargo bench -p seawall-benches --bench standby -- --seconds 60 --hang 10 --times
+//! 2` runs each workload for `--times` periods of `--seconds`, and stalls the disk for `--hang`
+//! seconds in the middle of each period. Both directories are on the disk that holds temporary
+//! files, so a standby adds no bandwidth here.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ fn disks(dir: &Path, has_standby: bool) -> (Arc<dyn Disk>, Arc<Gate>) {
     (Arc::new(Pair::new(first, disk("second"), failover)), gate)
 }
 
-/// Calls `work` on each thread again and again; returns the number of calls and how long each took.
+/// Calls `work` repeatedly on each thread. Returns the duration of every call.
 fn run(threads: u64, time: Duration, work: impl Fn(u64) + Sync) -> Vec<Duration> {
     let end = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -54,10 +56,10 @@ fn run(threads: u64, time: Duration, work: impl Fn(u64) + Sync) -> Vec<Duration>
     })
 }
 
-/// When a disk hangs.
+/// The schedule of disk stalls.
 struct Hangs {
     times: u32,
-    /// From one to the next.
+    /// The interval between stalls.
     every: Duration,
     lasts: Duration,
 }
@@ -139,8 +141,9 @@ fn main() {
     }
 }
 
-/// The rate with a standby relative to the rate without, on a disk whose syncs take so much longer: ascending, one for each round. Both logs
-/// are at work in turn, as the disk's own speed varies more than what is measured.
+/// The throughput with a standby relative to that without, on a disk whose syncs take `more`
+/// longer. Returns one ratio per round, sorted. The two logs alternate, because the disk's own
+/// speed varies by more than the effect being measured.
 fn ratios(threads: u64, more: Duration, rounds: usize) -> Vec<f64> {
     let logs = [true, false].map(|has_standby| {
         let dir = tempfile::tempdir().unwrap();
@@ -155,7 +158,7 @@ fn ratios(threads: u64, more: Duration, rounds: usize) -> Vec<f64> {
             let of = |which| order.iter().filter(|(log, _)| *log == which).map(|(_, rate)| rate).sum::<f64>();
             of(0) / of(1)
         })
-        // In the first round files are new.
+        // Skip the first round, in which the files are still new.
         .skip(1)
         .collect();
     ratios.sort_unstable_by(f64::total_cmp);

@@ -1,4 +1,4 @@
-//! What is written about the project: links lead somewhere, and the plots show the figures that stand beside them.
+//! Checks the documentation: links resolve, and the plots match their figures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use seawall_checks::plots;
 
 use crate::root;
 
-/// Every document, without those of builds.
+/// Every document, excluding build output.
 fn documents() -> Vec<PathBuf> {
     fn walk(dir: &Path, into: &mut Vec<PathBuf>) {
         for entry in std::fs::read_dir(dir).unwrap().map(|e| e.unwrap()) {
@@ -29,7 +29,7 @@ fn documents() -> Vec<PathBuf> {
     all
 }
 
-/// Where the links of a document lead, and the anchors that others can link to.
+/// A document's link targets, and the anchors that it defines.
 #[derive(Debug, Default, PartialEq)]
 struct Linked {
     links: Vec<String>,
@@ -58,18 +58,18 @@ impl Linked {
     }
 }
 
-/// As forges and rustdoc make it of a heading.
+/// The anchor that GitHub and rustdoc derive from a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.to_lowercase().replace(' ', "-");
     kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
 }
 
-/// Whether the link leads out of the project.
+/// Whether the link is external.
 fn leads_elsewhere(link: &str) -> bool {
     link.contains("://")
 }
 
-/// Links within the project that lead nowhere.
+/// The internal links that do not resolve.
 fn broken(documents: &BTreeMap<PathBuf, Linked>) -> Vec<String> {
     let mut broken = Vec::new();
     for (path, linked) in documents {
@@ -108,8 +108,8 @@ fn links_between_documents_lead_somewhere() {
     assert_eq!(broken(&documents).len(), 3, "a broken link is not noticed");
 }
 
-/// The chapters of the guide that the documentation of a package includes: for each its file, the module that it is there, and the
-/// definitions of links that stand before its text.
+/// The guide chapters that a package's rustdoc includes. For each: its file, its module name, and
+/// the link definitions that precede its text.
 fn chapters() -> Vec<(PathBuf, String, String)> {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
     let guide = read("src/guide.rs");
@@ -130,7 +130,7 @@ fn chapters() -> Vec<(PathBuf, String, String)> {
     of_library.chain(of_packages).collect()
 }
 
-/// Links of chapters that do not lead in the generated documentation to where they lead in the files.
+/// The chapter links whose target in rustdoc differs from their target in the Markdown files.
 fn lost(chapters: &[(PathBuf, String, String)]) -> Vec<String> {
     let module =
         |file: &str| chapters.iter().find(|(path, ..)| path.ends_with(file)).map(|(_, module, _)| module);
@@ -156,7 +156,8 @@ fn lost(chapters: &[(PathBuf, String, String)]) -> Vec<String> {
     lost
 }
 
-/// In the generated documentation a chapter is a module and not a file, so `src/guide.rs` defines again where links lead.
+/// In rustdoc a chapter is a module rather than a file, so `src/guide.rs` redefines the link
+/// targets.
 #[test]
 fn links_between_chapters_also_lead_somewhere_in_the_generated_documentation() {
     let mut chapters = chapters();
@@ -169,10 +170,12 @@ fn links_between_chapters_also_lead_somewhere_in_the_generated_documentation() {
     assert!(lost(&chapters).len() > 2, "a link that leads elsewhere is not noticed");
 }
 
-/// The file that a document means by `tests/wal/corruption.rs`, or by `wal::corruption` or a test in it.
+/// Resolves a reference such as `tests/wal/corruption.rs`, `wal::corruption`, or a test in that
+/// module, to a file.
 fn test_file(code: &str) -> Option<String> {
     let (program, within) = code.split_once("::").unwrap_or((code, ""));
-    // `Wal::open` is no test, though some file systems find `tests/wal` by that name.
+    // `Wal::open` is not a test, although a case-insensitive file system would match it to
+    // `tests/wal`.
     let is_type = program.starts_with(|c: char| c.is_ascii_uppercase());
     if !within.is_empty() && !is_type && root().join("tests").join(program).join("main.rs").exists() {
         let module = within.split("::").next().unwrap_or(within);
@@ -207,7 +210,7 @@ fn the_plots_show_the_figures() {
     }
 }
 
-/// Whoever reads the guide is told how to run it.
+/// The guide tells its readers to run this example, so the two must match.
 #[test]
 fn the_program_in_the_guide_is_the_example() {
     let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap();

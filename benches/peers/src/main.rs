@@ -1,5 +1,5 @@
-//! Seawall compared with its peers and with the device itself in one run: whole workloads, interleaved rounds,
-//! medians and ratios.
+//! Seawall compared with its peers and with the device itself in one run: whole workloads,
+//! interleaved rounds, medians and ratios.
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- --help`
 #![allow(clippy::cast_possible_truncation)]
@@ -21,9 +21,10 @@ use workloads::{Plan, append, at_work, compression, early, groups, open, small, 
 #[global_allocator]
 static HEAP: heap::Counting = heap::Counting;
 
-/// Workloads: a = blocking writers, b = one wait for many records, c = batches of many groups, d, e = reading entries in
-/// order and at random, f = opening, g = the slowest appends, h = bytes written and kept, i = groups at work, j = tasks that await
-/// their records, k = compressing the entries of a batch, l = writers that do not wait for the device, m = a new log, and a small service.
+/// Workloads: a = blocking writers, b = pipelined appends, c = batches over many groups, d and e =
+/// sequential and random entry reads, f = opening, g = append tail latency, h = write and space
+/// amplification, i = groups in steady state, j = async tasks, k = compressing a batch, l = writes
+/// without sync, m = a new log and a small service.
 #[derive(Parser)]
 struct Args {
     /// The workloads to run, by their letters
@@ -41,7 +42,7 @@ struct Args {
     /// Blocking writers in workload a
     #[arg(long, value_delimiter = ',', default_values_t = [1, 8, 64, 256])]
     writers: Vec<usize>,
-    /// Bytes of their records
+    /// Record sizes in workload a, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 4 << 10, 64 << 10])]
     sizes: Vec<usize>,
     /// Directory for the logs
@@ -92,7 +93,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let wanted = args.only.contains(*letter) || (*letter == 'd' && args.only.contains('e'));
         if wanted {
             let mut found = run(&plan);
-            // Not everything can be measured everywhere.
+            // Drop the rows that could not be measured on this machine.
             found.retain(|row| !row.subjects.is_empty());
             print!("{}", report::table(&found));
             rows.extend(found);

@@ -1,7 +1,7 @@
-//! Rounds, medians, ratios.
+//! Measurement helpers: series of rounds, medians, ratios, test data and resource counters.
 //!
-//! A round measures every subject once, one after the other; then comes the next round. Drift on a shared machine
-//! affects all of them alike, so the ratio within a round says more than the quotient of two medians.
+//! Each round measures every subject once, in sequence. Drift on a shared machine affects all
+//! subjects of a round alike, so per-round ratios are more reliable than the ratio of two medians.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Series {
 pub struct Row {
     /// The workload's letter in the list of `--help`.
     pub workload: &'static str,
-    /// What varies: writers, sizes.
+    /// The varied parameters, such as writers and sizes.
     pub setting: String,
     pub unit: &'static str,
     /// Whether more is better.
@@ -94,10 +94,10 @@ pub struct Pool {
     size: usize,
 }
 
-/// What records are made of.
+/// The kind of data in the records.
 #[derive(Clone, Copy, Debug)]
 pub enum Content {
-    /// Nothing that could be compressed.
+    /// Incompressible bytes.
     Random,
     /// Documents that compress to about a third.
     Typical,
@@ -132,7 +132,7 @@ impl Pool {
     }
 }
 
-/// One document after the other: names that recur, values that do not.
+/// Concatenated documents with recurring field names and unique values.
 fn documents(len: usize) -> Vec<u8> {
     const STATES: [&str; 4] = ["open", "paid", "shipped", "returned"];
     const CITIES: [&str; 6] = ["Hamburg", "Lisbon", "Toronto", "Osaka", "Nairobi", "Lima"];
@@ -160,8 +160,9 @@ fn documents(len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Bytes written to the device below this directory, by any process; no number if there is none, as with tmpfs. The system's count for one process
-/// (`/proc/self/io`) is no measure of it: writing to a page counts all of its folio, up to a mebibyte.
+/// The bytes that all processes have written to the device that holds `dir`; NaN if there is no
+/// device, as with tmpfs. The per-process counter (`/proc/self/io`) is unusable, because dirtying
+/// one page counts its whole folio, up to 1 MiB.
 #[allow(clippy::cast_precision_loss)]
 pub fn written(dir: &Path) -> f64 {
     use std::os::unix::fs::MetadataExt as _;
@@ -172,12 +173,12 @@ pub fn written(dir: &Path) -> f64 {
     sectors.map_or(f64::NAN, |sectors| (sectors * 512) as f64)
 }
 
-/// Processor time of all threads of this process so far.
+/// The CPU time used so far by all threads of this process.
 pub fn processor() -> Duration {
     used_by(Path::new("/proc/self"))
 }
 
-/// Processor time so far of the threads that Seawall has started.
+/// The CPU time used so far by Seawall's background threads.
 pub fn processor_of_seawall() -> Duration {
     const NAMES: [&str; 4] = ["seawall-manager", "seawall-commit", "seawall-pack", "seawall-purge"];
     let threads = std::fs::read_dir("/proc/self/task").expect("Linux");
@@ -190,7 +191,8 @@ pub fn processor_of_seawall() -> Duration {
 
 fn used_by(process: &Path) -> Duration {
     let stat = std::fs::read_to_string(process.join("stat")).expect("Linux");
-    // The fields after the name, which may contain spaces: user and system time are the 14th and 15th of all.
+    // The fields after the name, which may contain spaces: user and system time are the 14th and
+    // 15th of all.
     let fields: Vec<&str> = stat.rsplit(')').next().expect("a name").split_whitespace().collect();
     let ticks: u64 = fields[11..13].iter().map(|n| n.parse::<u64>().expect("a number")).sum();
     Duration::from_millis(ticks * 10)

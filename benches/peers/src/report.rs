@@ -55,7 +55,8 @@ pub fn to_json(rows: &[Row], rounds: usize) -> Value {
     json!({ "rounds": rounds, "rows": rows.iter().map(row).collect::<Vec<_>>() })
 }
 
-/// One chart per workload: a group of bars per setting, a bar per subject, as shares of the setting's largest median.
+/// One chart per workload: a group of bars per setting, a bar per subject, as shares of the
+/// setting's largest median.
 pub fn plots(rows: &[Row], dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
     std::fs::create_dir_all(dir)?;
     let mut workloads: Vec<&str> = rows.iter().map(|r| r.workload).collect();

@@ -1,7 +1,8 @@
-//! The subjects: logs, each opened in a directory of its own and used the way its documentation calls fast.
+//! The interfaces of the logs under comparison. Each log gets its own directory and is used in the
+//! way that its documentation recommends for speed.
 //!
-//! Durability is equal: when a call returns, its data has been covered by an `fdatasync` (or `fsync`) that returned.
-//! How and how often that happens is up to each log.
+//! Durability is equal: when a call returns, its data has been covered by an `fdatasync` (or
+//! `fsync`) that returned. How and how often that happens is up to each log.
 
 use std::path::Path;
 
@@ -9,23 +10,24 @@ use crate::measure::Pool;
 
 /// A log as the workloads see it.
 pub trait Log: Sync {
-    /// Appends one record; durable when it returns. Called by many threads at once, each with its own number.
+    /// Appends one record; durable when it returns. Called by many threads at once, each with its
+    /// own number.
     fn append(&self, writer: usize, record: &[u8]);
 
     /// Appends records one by one and waits once for all of them.
     fn append_many(&self, records: &[&[u8]]);
 
-    /// The same several times; everything is durable when it returns. A log that can have more in flight meanwhile
-    /// may do so.
+    /// Calls `append_many` several times; everything is durable on return. A log that supports
+    /// pipelining may overlap the rounds.
     fn append_rounds(&self, records: &[&[u8]], rounds: usize) {
         (0..rounds).for_each(|_| self.append_many(records));
     }
 
-    /// What was written is no longer needed.
+    /// Tells the log that the records written so far can be discarded.
     fn forget(&self) {}
 }
 
-/// Something that can be opened.
+/// A log under comparison, and how to open it.
 #[derive(Clone, Copy)]
 pub struct Subject {
     pub name: &'static str,
@@ -36,11 +38,12 @@ pub struct Subject {
 
 /// A store for the entries of Raft groups, as the workloads see it.
 pub trait Groups: Sync {
-    /// Appends `count` entries from index `first` on to each of these groups in one batch; durable when it returns.
+    /// Appends `count` entries from index `first` on to each of these groups in one batch; durable
+    /// when it returns.
     fn append(&self, groups: &[u64], first: u64, count: u64, data: &Pool);
 
-    /// The same several times, each with the next entries; everything is durable when it returns. Meanwhile the log may be given more:
-    /// by two threads, with half of the groups each, if it has no better way.
+    /// Calls `append` several times with consecutive entries; everything is durable on return. The
+    /// rounds may overlap. By default, two threads write half of the groups each.
     fn append_rounds(&self, groups: &[u64], first: u64, count: u64, data: &Pool, rounds: u64) {
         std::thread::scope(|scope| {
             for half in groups.chunks(groups.len().div_ceil(2)) {
@@ -57,12 +60,12 @@ pub trait Groups: Sync {
     /// Entries up to and including this index are no longer needed.
     fn compact(&self, group: u64, index: u64);
 
-    /// The same for several groups at once, whose state machines have it all durably.
+    /// Compacts several groups whose state machines have durably applied the entries.
     fn compact_all(&self, groups: &[u64], index: u64) {
         groups.iter().for_each(|group| self.compact(*group, index));
     }
 
-    /// Frees what can be freed.
+    /// Reclaims the space of compacted entries.
     fn purge(&self);
 
     /// Shuts it down cleanly.

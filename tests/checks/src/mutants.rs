@@ -1,23 +1,25 @@
-//! The faults, what they break, and the test that should detect each.
+//! The table of mutants: the bug that each one introduces, and the tests that must detect it.
 
-/// A test program, and which of its tests are run.
+/// A test binary, and the filters that select its tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Suite {
-    /// A program of `tests/`, `lib`, or `model`: the unit tests under the model checker.
+    /// The name of a test binary in `tests/`, `lib` for the unit tests, or `model` for the unit
+    /// tests under the model checker.
     pub program: &'static str,
     pub filters: &'static [&'static str],
 }
 
-/// Where a fault is made.
+/// Where a mutant is implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// Outside: by a disk that does not do what it is asked (`tests/support/src/common/forgetful.rs`).
+    /// In a disk wrapper that skips a sync (`tests/support/src/common/forgetful.rs`).
     Disk,
-    /// In the code: by the macro `mutant!`, or by a checksum that omits a field (`src/util/mutant.rs`).
+    /// In the library, by the `mutant!` macro or by a checksum that omits a field
+    /// (`src/util/mutant.rs`).
     Code,
 }
 
-/// One fault.
+/// One mutant.
 pub struct Fault {
     pub name: String,
     pub what: String,
@@ -43,75 +45,77 @@ const GOLDEN: Suite = at("wal", &["golden_files::"]);
 const WRITTEN: Suite = at("wal", &["unsynced_writes::kill_at_any_call_keeps_written_batches"]);
 const MODEL: Suite = at("model", &["commit::model"]);
 
-/// Faults that a disk can make: name, description, and the suite that detects it.
+/// The mutants that a disk wrapper implements: name, description, and the suite that detects it.
 #[rustfmt::skip]
 pub const ON_THE_DISK: &[(&str, &str, Suite)] = &[
     ("BlockSync", "a commit is acknowledged without `fdatasync`", POWER),
     ("SegmentSync", "a new segment's bytes are not synced", POWER),
-    ("SegmentName", "a new segment's name is not synced", POWER),
+    ("SegmentName", "a new segment's directory entry is not synced", POWER),
     ("SuperblockSync", "the superblock is not synced", POWER),
-    ("SuperblockName", "a new superblock's name is not synced", POWER),
+    ("SuperblockName", "a new superblock's directory entry is not synced", POWER),
     ("FooterBody", "a footer's body is not synced before its head", FOOTER),
-    ("OpenNames", "an open relies on names that nobody synced", SWEEP),
-    ("RewriteSync", "the copy of an unproven tail is not synced", POWER),
-    ("RewriteOrder", "the copy gets its name before it is synced", POWER),
-    ("RewriteName", "the copy's name is not synced", POWER),
+    ("OpenNames", "an open relies on unsynced directory entries", SWEEP),
+    ("RewriteSync", "the copy of an unconfirmed tail is not synced", POWER),
+    ("RewriteOrder", "the copy is renamed into place before it is synced", POWER),
+    ("RewriteName", "the copy's directory entry is not synced", POWER),
     ("SnapshotSync", "a snapshot's file is not synced", GROUPS),
-    ("SnapshotName", "a snapshot's name is not synced", GROUPS),
-    ("ReadError", "a read that fails is taken for the end of the file", FAILED),
+    ("SnapshotName", "a snapshot's directory entry is not synced", GROUPS),
+    ("ReadError", "a failed read is treated as end of file", FAILED),
 ];
 
-/// Faults that only the code can make. A disk would have to know the log to make them: they change what is written,
-/// in which order, or what is believed about it.
+/// The mutants that must be compiled into the library. They change which data is written, in which
+/// order, or how it is interpreted, which a disk wrapper cannot do without knowing the log's
+/// internals.
 #[rustfmt::skip]
 pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("PublishEarly", "the durable LSN is published before the sync", MODEL),
-    ("Poison", "after a failed write or sync the handle continues", CALLS),
-    ("PoisonWakesFew", "a failed flush wakes only those who wait for its own block", MODEL),
-    ("HandOver", "the flush is kept when nobody waits for the next block", MODEL),
-    ("DurableInBlock", "blocks do not say what was durable", at("wal", &["corruption::", "corruption_isolation::"])),
+    ("Poison", "a failed write or sync does not poison the log", CALLS),
+    ("PoisonWakesFew", "a failed flush wakes only the waiters of its own block", MODEL),
+    ("HandOver", "flush leadership is kept when the next block has no waiter", MODEL),
+    ("DurableInBlock", "blocks do not record the durable LSN", at("wal", &["corruption::", "corruption_isolation::"])),
     ("Marker", "no marker block is written when the log falls idle or is closed", at("wal", &["basics::"])),
     ("Salt", "each generation of a file has the same salt", at("wal", &["basics::each_generation"])),
-    ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is taken for safe", SWEEP),
-    ("ReadyName", "a segment is used before the superblock names it", at("wal", &["newest_segment::w4_lost_zeroed_or_short_file_is_detected"])),
-    ("LockedFile", "the lock is on its file alone, which may be removed", at("process", &["one_writer::w8_lock_"])),
-    ("InPlace", "prepared files are copied on write where the file system does that", at("wal", &["copy_on_write::preallocated_space_stays_writable"])),
-    ("MakeRoom", "a block that finds the disk full poisons the log", at("wal", &["copy_on_write::shared_extents_make_log_free_space"])),
-    ("ReserveHole", "a reserve is believed to hold as much space as it is long", at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])),
+    ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is trusted", SWEEP),
+    ("ReadyName", "a segment is used before the superblock records it", at("wal", &["newest_segment::w4_lost_zeroed_or_short_file_is_detected"])),
+    ("LockedFile", "only the lock file is locked, although it can be deleted", at("process", &["one_writer::w8_lock_"])),
+    ("InPlace", "preallocated files stay copy-on-write on file systems that support it", at("wal", &["copy_on_write::preallocated_space_stays_writable"])),
+    ("MakeRoom", "a block write that hits a full disk poisons the log", at("wal", &["copy_on_write::shared_extents_make_log_free_space"])),
+    ("ReserveHole", "a sparse reserve file is assumed to be fully allocated", at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])),
     ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::standby_"])),
-    ("LateBlock", "a block that a disk finished after the log had left it is overlooked, and comes back later", TWO_DISKS),
-    ("CountedTwice", "what a disk wrote after the log had left it counts, and so does the copy", TWO_DISKS),
-    ("ExcludedLast", "an open removes an empty segment before those that it had replaced", TWO_DISKS),
-    ("DirectoryPath", "the name of a new log's directory is not synced", at("real_system", &["w1_"])),
+    ("LateBlock", "a block that completes after a failover is overlooked and reappears later", TWO_DISKS),
+    ("CountedTwice", "data that completes after a failover is recovered along with its copy", TWO_DISKS),
+    ("ExcludedLast", "an open removes an empty segment before the segments that it replaced", TWO_DISKS),
+    ("DirectoryPath", "a new log's directory is not synced in its parent", at("real_system", &["w1_"])),
     ("ForkedChild", "a handle works in a forked child", at("process", &["forked::w13_inherited_handle_refuses_every_call"])),
-    ("ReleaseOrder", "released files go before the superblock says so", SWEEP),
-    ("Witness", "evidence of durability is not looked at", DAMAGE),
-    ("TailRewrite", "an unproven tail is exposed as it is", KILLED),
-    ("AppendBehindCut", "a reopened log continues in the file, behind the cut", SWEEP),
-    ("HeaderFirst", "a growing block gets its last header before its last records", WRITTEN),
-    ("Uncovered", "what counts in a growing block is written over by what may be half done", WRITTEN),
+    ("ReleaseOrder", "released files are deleted before the superblock records the release", SWEEP),
+    ("Witness", "durability evidence is ignored", DAMAGE),
+    ("TailRewrite", "an unconfirmed tail is exposed without being rewritten", KILLED),
+    ("AppendBehindCut", "a reopened log appends to the same file after truncating it", SWEEP),
+    ("HeaderFirst", "a partial block's final header is written before its last records", WRITTEN),
+    ("Uncovered", "valid data in a partial block is overwritten by a write that may tear", WRITTEN),
     ("GrowEarly", "a segment's first block is written before its predecessor is durable", MODEL),
-    ("TimeFalls", "a clock that was set back makes blocks older than those before them", at("wal", &["timestamps::clock_set_back_keeps_times_monotonic"])),
-    ("CopyUndated", "what a purge writes again counts as new", at("wal", &["streams::offsets"])),
+    ("TimeFalls", "block timestamps go backwards when the clock is set back", at("wal", &["timestamps::clock_set_back_keeps_times_monotonic"])),
+    ("CopyUndated", "records that a purge relocates get a new timestamp", at("wal", &["streams::offsets"])),
     ("CodecUnchecked", "a log is opened without its codec", at("wal", &["codec::without"])),
     ("Payload", "a payload's checksum is not compared", DAMAGE),
     ("Piece", "the checksum of compressed records is not compared", at("wal", &["compression::corruption_is_"])),
-    ("Gap", "a copy has what a file held before, behind compressed records", at("wal", &["compression::backup_omits_stale_bytes"])),
+    ("Gap", "a backup includes stale file contents after compressed records", at("wal", &["compression::backup_omits_stale_bytes"])),
     ("SnapshotChunk", "a chunk's checksum is not compared", at("lib", &["raft::snapshot"])),
     ("Suffix", "the old suffix stays in a footer's index", at("raft_log", &["model::"])),
-    ("RelocationOrder", "segments go before what was relocated out of them is durable", GROUPS),
+    ("RelocationOrder", "segments are deleted before their relocated records are durable", GROUPS),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
     ("VoteCheck", "a vote may change within a term", at("raft_log", &["validation::"])),
-    ("CompactBeforeDurable", "entries are compacted that are not durably applied", at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])),
-    ("SnapshotOrder", "the log has a snapshot before a durable state machine has it", at("node", &["snapshots::state_machine_installs_before_log"])),
-    ("ErrorToRaft", "raft is given an error that it does not survive", at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])),
-    ("ForgottenVote", "a node that has forgotten what it acknowledged votes", at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])),
+    ("CompactBeforeDurable", "entries are compacted before they are durably applied", at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])),
+    ("SnapshotOrder", "the log installs a snapshot before a durable state machine does", at("node", &["snapshots::state_machine_installs_before_log"])),
+    ("ErrorToRaft", "raft-rs is given an error that makes it panic", at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])),
+    ("ForgottenVote", "a node votes after losing acknowledged data", at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])),
     ("MessagesEarly", "votes and acknowledgements do not wait for the ticket", at("node", &["durability::"])),
 ];
 
-/// Codec, bytes in its diagram, field, and the suite that detects it. A field that is also compared with an expected
-/// value (a magic number, an address, an identity) is detected by the golden files: the same input must write the
-/// same bytes.
+/// The checksummed fields: structure, byte range in its diagram, field name, and the suite that
+/// detects its omission. If a field is also compared with an expected value (a magic number, an
+/// LSN, an identity), only the golden files detect it, because the same input must produce the same
+/// bytes.
 #[rustfmt::skip]
 pub const FIELDS: &[(&str, &str, &str, Suite)] = &[
     ("block", "4..6", "magic", GOLDEN),

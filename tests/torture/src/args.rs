@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments.
 
 use std::path::PathBuf;
 
@@ -6,41 +6,44 @@ use clap::Parser;
 
 use crate::kind::Kind;
 
-/// Checks what clients of Seawall's example clusters see while processes, networks and disks fail.
+/// Checks that Seawall's example clusters stay linearizable while processes, networks and disks
+/// fail.
 ///
-/// Exit status: 0 if everything was right, 1 if something was wrong, 2 if the check itself did not work.
+/// Exit status: 0 if the check passed, 1 if it found a violation, 2 if it could not run.
 #[derive(Debug, Parser)]
 #[command(name = "torture")]
 pub(crate) struct Args {
-    /// How long to run, in rounds with a new cluster each
+    /// How long to run; each round uses a new cluster
     #[arg(long, default_value_t = 2.0)]
     pub(crate) minutes: f64,
-    /// The seed of the first round; each next round has the next one. By default one that nobody used
+    /// The seed of the first round, incremented for each further round (default: a fresh seed)
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// Seconds of faults in a round
     #[arg(long, default_value_t = 25.0)]
     pub(crate) round: f64,
-    /// The kinds of nodes, which take turns
+    /// The kinds of nodes, used in rotation
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::DurableKv])]
     pub(crate) nodes: Vec<Kind>,
-    /// Where the nodes' programs are, if not in `examples` beside this one
+    /// The directory of the node binaries (default: `examples` next to this binary)
     #[arg(long, value_name = "DIR")]
     pub(crate) programs: Option<PathBuf>,
-    /// Where the nodes keep their data; of a round that fails, they stay there
+    /// The directory for the nodes' data, which is kept if a round fails
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// A deliberate fault of the nodes, which must be found: `stale-reads`, `early-answers`, or one of the library's in a build with
-    /// `--cfg mutation`
+    /// Inject a bug that the check must detect: `stale-reads`, `early-answers`, or a library mutant
+    /// in a build with `--cfg mutation`
     #[arg(long)]
     pub(crate) fault: Option<String>,
-    /// Give each log a standby. What happens to a node's disk then happens to the first directory of its log only, and the node must go on
+    /// Give each log a standby. Disk faults then hit only the primary directory, and the node must
+    /// keep running
     #[arg(long)]
     pub(crate) standbys: bool,
-    /// Have each log compress what it writes, which it does only on slow disks otherwise
+    /// Make each log always compress; by default it does so only on slow disks
     #[arg(long)]
     pub(crate) compress: bool,
-    /// Measure instead how long writes stand still when a node or a link fails, this many times for each event
+    /// Instead of checking, measure how long writes are unavailable when a node or link fails, this
+    /// many times per event
     #[arg(long, value_name = "TIMES")]
     pub(crate) outages: Option<usize>,
 }

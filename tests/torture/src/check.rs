@@ -1,7 +1,8 @@
-//! Whether a key's history is linearizable, and the smallest part of it that is not.
+//! Checks a key's history for linearizability, and shrinks a failing history.
 //!
-//! The search is that of `todc-utils`. What this adds: an operation without an answer ends after all others, because something
-//! that takes effect after everything else is as if it had not; and a limit of time, after which a history is undecided.
+//! `todc-utils` does the search. This module adds two things. An unanswered operation is treated as
+//! ending after all others, since taking effect last is equivalent to never taking effect. And the
+//! search has a time limit, after which the history is undecided.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -21,11 +22,12 @@ pub(crate) enum Verdict {
 }
 
 thread_local! {
-    /// When the search of this thread is given up. A specification has no room for it.
+    /// The deadline of this thread's search. It is thread-local because a specification cannot
+    /// carry it.
     static DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// A key of a store that does one thing at a time.
+/// The sequential specification of one key.
 struct Register;
 
 impl Specification for Register {
@@ -37,7 +39,7 @@ impl Specification for Register {
     }
 
     fn apply(action: &Action, now: &Value) -> (bool, Value) {
-        // Nothing fits any more, so the search ends soon.
+        // Past the deadline, reject every operation so that the search ends quickly.
         if DEADLINE.get().is_none_or(|end| Instant::now() > end) {
             DEADLINE.set(None);
             return (false, now.clone());
@@ -54,14 +56,14 @@ impl Specification for Register {
     }
 }
 
-/// Searches for an order in which a store that does one thing at a time would have given the same answers.
+/// Searches for a sequential order of the operations that explains all answers.
 pub(crate) fn check(operations: &[Operation], within: Duration) -> Verdict {
     if operations.is_empty() {
         return Verdict::Linearizable;
     }
     let mut events = Vec::with_capacity(2 * operations.len());
     for (n, operation) in operations.iter().enumerate() {
-        // At the same instant, a call comes before an answer: that demands less.
+        // On a tie, order calls before answers, which is the weaker constraint.
         events.push((operation.begun, false, n));
         events.push((operation.ended.unwrap_or(Duration::MAX), true, n));
     }
@@ -80,8 +82,9 @@ pub(crate) fn check(operations: &[Operation], within: Duration) -> Verdict {
     }
 }
 
-/// Leaves out what the failure does not need. A linearizable history stays so without a read or a refused swap, and without a write
-/// that no other operation saw or was refused because of; so what is wrong in the end was wrong in the whole.
+/// Shrinks a failing history. Removing a read, a refused swap, or a write that no other operation
+/// saw or was refused by keeps a linearizable history linearizable. So a violation in the result is
+/// also one in the original.
 pub(crate) fn smallest_failing(mut operations: Vec<Operation>, within: Duration) -> Vec<Operation> {
     loop {
         let before = operations.len();
@@ -136,7 +139,7 @@ mod tests {
             &[
                 at(0, 1, read(&[])),
                 at(1, 5, Action::Put(1)),
-                // While a write is under way, either value may be read, in this order.
+                // While a write is in flight, reads may see the old value and then the new one.
                 at(2, 3, read(&[])),
                 at(3, 4, read(&[1])),
                 at(6, 7, Action::Append(2)),
@@ -151,7 +154,7 @@ mod tests {
     fn a_stale_read_is_found() {
         let stale = [at(0, 1, Action::Put(1)), at(2, 3, Action::Put(2)), at(4, 5, read(&[1]))];
         expect(Verdict::Wrong, &stale);
-        // So is one that goes back behind another read.
+        // A read that returns an older value than an earlier read is stale too.
         expect(Verdict::Wrong, &[at(0, 9, Action::Put(1)), at(1, 2, read(&[1])), at(3, 4, read(&[]))]);
     }
 
@@ -185,7 +188,8 @@ mod tests {
         expect(Verdict::Linearizable, &history);
         history.push(at(301, 302, read(&[12])));
         let small = smallest_failing(history, SOON);
-        // The write that was read, a later one that is proven by a read or its answer, and the stale read.
+        // Three operations suffice: the write that was read, a later write proven by a read or its
+        // acknowledgement, and the stale read.
         assert!(small.len() <= 3, "{small:#?}");
         assert_eq!(check(&small, SOON), Verdict::Wrong);
     }

@@ -14,10 +14,10 @@ pub(crate) struct Client {
     links: BTreeMap<u64, BufReader<TcpStream>>,
 }
 
-/// Why there is no answer.
+/// Why a request got no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Silence {
-    /// The request has not left this client.
+    /// The request was never sent.
     NotSent,
     /// It may have arrived, or may still arrive.
     Unknown,
@@ -45,13 +45,13 @@ impl Client {
         let answer =
             limits.and_then(|()| wire::send(request, link.get_mut())).and_then(|()| wire::receive(link));
         answer.map_err(|_| {
-            // What a broken connection still delivers belongs to another request.
+            // Drop the connection, or a late reply would be taken for the next request's.
             self.links.remove(&node);
             Silence::Unknown
         })
     }
 
-    /// Everything that this node holds, by key; `None` if it does not say so.
+    /// Fetches the node's full local contents; `None` if it does not answer.
     pub(crate) fn contents(&mut self, node: u64, within: Duration) -> Option<BTreeMap<String, Vec<u8>>> {
         let mut all = BTreeMap::new();
         let mut answer = self.ask(node, &Request::Dump, within).ok()?;

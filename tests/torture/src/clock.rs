@@ -1,7 +1,7 @@
-//! The wall clocks of the nodes, which can be set while they run.
+//! Sets the wall clocks of running nodes.
 //!
-//! libfaketime answers a node's questions for the time, and reads from a file how far off its clock is. The monotonic clock stays as it
-//! is, as when an administrator or NTP sets the time.
+//! libfaketime intercepts a node's time calls and reads the clock offset from a file. The monotonic
+//! clock is unaffected, as when an administrator or NTP sets the time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use crate::Fallible;
 
-/// The library, if this machine has it.
+/// libfaketime, if it is installed.
 #[derive(Clone)]
 pub(crate) struct Clocks {
     library: Option<PathBuf>,
@@ -22,7 +22,7 @@ impl Clocks {
         Clocks { library: libraries.find(|library| library.exists()) }
     }
 
-    /// Has the node that this command starts take its time from `file`.
+    /// Makes the node that `command` starts read its clock offset from `file`.
     pub(crate) fn give(&self, command: &mut Command, file: &Path) -> Fallible<()> {
         let Some(library) = &self.library else { return Ok(()) };
         if !file.exists() {
@@ -37,12 +37,13 @@ impl Clocks {
         Ok(())
     }
 
-    /// Sets the clock with this file this many seconds off the true time. An error where that is not possible.
+    /// Sets the clock that reads `file` to `off` seconds from the true time. Fails if that is not
+    /// possible on this machine.
     pub(crate) fn set(&self, file: &Path, off: i64) -> Fallible<()> {
         if self.library.is_none() {
             return Err("libfaketime is not installed".into());
         }
-        // In one step: a node may be reading it.
+        // Replace the file atomically, because a node may be reading it.
         let new = file.with_extension("new");
         fs::write(&new, format!("{off:+}"))?;
         Ok(fs::rename(new, file)?)

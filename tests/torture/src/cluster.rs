@@ -1,4 +1,4 @@
-//! The nodes: real processes, which are killed, paused, and started again.
+//! Starts, kills, pauses and restarts the node processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -16,9 +16,9 @@ use crate::disk::{DiskFault, Injected, SmallDisk};
 use crate::kind::Kind;
 use crate::network::Network;
 
-/// The first members.
+/// The initial members.
 const FIRST: [u64; 3] = [1, 2, 3];
-/// Nodes that may replace others. An id is not used again after its directory is gone.
+/// The ids of replacement nodes. An id is never reused once its directory is deleted.
 const SPARE: [u64; 4] = [4, 5, 6, 7];
 
 /// The members of all groups, in order, shared with the clients.
@@ -34,7 +34,7 @@ impl Members {
         random.choice(self.0.read().iter()).copied().unwrap_or(1)
     }
 
-    /// The member after this one, in a circle.
+    /// The next member after `id`, wrapping around.
     pub(crate) fn next(&self, id: u64) -> u64 {
         let members = self.0.read();
         members.iter().copied().find(|other| *other > id).or_else(|| members.first().copied()).unwrap_or(id)
@@ -48,17 +48,17 @@ impl Members {
     }
 }
 
-/// A node that ended on its own.
+/// A node that exited by itself.
 pub(crate) struct Fallen {
     pub(crate) id: u64,
     /// Its exit status, and the last line that it printed.
     why: String,
-    /// Its disk had failed.
+    /// Whether an injected disk failure explains the exit.
     is_excused: bool,
 }
 
 impl Fallen {
-    /// What is wrong with that, if anything is.
+    /// Describes the exit as a violation, unless it is acceptable.
     pub(crate) fn complaint(&self) -> Option<String> {
         (!self.is_excused).then(|| format!("node {} ended on its own, {}", self.id, self.why))
     }
@@ -68,28 +68,28 @@ pub(crate) struct Cluster {
     pub(crate) kind: Kind,
     program: PathBuf,
     dir: PathBuf,
-    /// A deliberate fault of the nodes.
+    /// The bug injected into the nodes.
     fault: Option<String>,
     pub(crate) network: Arc<Network>,
     pub(crate) members: Members,
     spare: Vec<u64>,
     running: BTreeMap<u64, Child>,
-    /// Nodes whose disk has failed since they were started: they may end on their own, also much later.
+    /// Nodes whose disk has failed since they started. They are allowed to exit, even much later.
     failed: BTreeSet<u64>,
-    /// Nodes that had ended on their own before they were killed.
+    /// Nodes that had already exited when they were to be killed.
     fallen: Vec<Fallen>,
     disks: BTreeMap<u64, SmallDisk>,
-    /// Faults that cannot be made here, and why.
+    /// Faults that cannot be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
     has_standbys: bool,
     compresses: bool,
     clocks: Clocks,
 }
 
-/// What the nodes keep their data on.
+/// The storage configuration of the nodes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Disks {
-    /// Each node has a file system of its own, where that is possible.
+    /// Whether each node gets its own small file system, where possible.
     pub(crate) are_small: bool,
     /// Each log has a standby, elsewhere.
     pub(crate) have_standbys: bool,
@@ -152,7 +152,7 @@ impl Cluster {
         self.dir.join(format!("node-{id}.clock"))
     }
 
-    /// Starts a node, unless it runs.
+    /// Starts a node, unless it is already running.
     pub(crate) fn start(&mut self, id: u64) -> Fallible<()> {
         if self.running.contains_key(&id) {
             return Ok(());
@@ -168,11 +168,12 @@ impl Cluster {
             .args(["--peers", &peers.join(",")])
             .arg("--data")
             .arg(self.directory_of(id).join("data"))
-            // The node ends when this process does, because its input closes.
+            // The node exits with this process, because its standard input closes.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::options().create(true).append(true).open(self.messages_of(id))?)
-            // The system ends a process that is stopped when the last other one of its group leaves.
+            // Use a separate process group. The OS hangs up a group that is orphaned while one of
+            // its processes is stopped.
             .process_group(0);
         command.args(self.kind.arguments(FIRST.contains(&id)));
         if self.has_standbys {
@@ -193,7 +194,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGKILL, also to a node that is paused.
+    /// Sends SIGKILL, which also works on a paused node.
     pub(crate) fn kill(&mut self, id: u64) -> Fallible<()> {
         if let Some(mut child) = self.running.remove(&id) {
             // It may have ended before.
@@ -215,8 +216,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has a node's system calls fail. `None` if it does not run. With a standby only syncs of the log's first directory fail, and the node
-    /// must not end.
+    /// Injects a fault into a node's system calls; `None` if the node is not running. With a
+    /// standby, only syncs in the primary directory fail, and the node must not exit.
     pub(crate) fn inject(&mut self, id: u64, fault: DiskFault) -> Fallible<Option<Injected>> {
         let Some(child) = self.running.get_mut(&id) else { return Ok(None) };
         if child.try_wait()?.is_some() {
@@ -232,7 +233,7 @@ impl Cluster {
         Ok(Some(injected))
     }
 
-    /// The first directory of a node's log, and what is in it.
+    /// The primary directory of a node's log, and the files in it.
     fn files_of_log(&self, id: u64) -> Fallible<Vec<PathBuf>> {
         let log = self.directory_of(id).join("data/log");
         let files = fs::read_dir(&log)?.map(|entry| Ok(entry?.path())).collect::<Fallible<Vec<_>>>()?;
@@ -276,12 +277,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether the members are the first ones, which an empty node knows.
+    /// Whether the membership is still the initial one, which is the only one an empty node knows.
     pub(crate) fn has_first_members(&self) -> bool {
         self.members.all() == FIRST
     }
 
-    /// Ends a node for good, with its directory.
+    /// Stops a node permanently and deletes its directory.
     pub(crate) fn wipe(&mut self, id: u64) -> Fallible<()> {
         self.kill(id)?;
         if self.disks.remove(&id).is_none() {
@@ -290,7 +291,7 @@ impl Cluster {
         self.remove_standby(id)
     }
 
-    /// Nodes that have ended on their own since the last call.
+    /// The nodes that have exited by themselves since the last call.
     pub(crate) fn fallen(&mut self) -> Fallible<Vec<Fallen>> {
         let mut ended = Vec::new();
         for (id, child) in &mut self.running {

@@ -1,8 +1,8 @@
-//! Faults of the disk under a running node, made by the system it runs on. The node's program is not changed for them.
+//! Injects disk faults into a running node from the OS level, without changing its binary.
 //!
-//! `strace` answers the node's system calls in the kernel's place: a sync that takes seconds, a sync or a read that fails. A full disk is
-//! a real one: each node has a small file system of its own, and another file takes the rest of it. Both need privileges, and are
-//! left out where they are missing.
+//! `strace` intercepts the node's system calls to delay a sync by seconds, or to fail a sync or a
+//! read. A full disk is real: each node has its own small file system, and a ballast file takes the
+//! free space. Both need privileges and are skipped without them.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Fallible;
 
-/// What is done to the node's calls.
+/// The fault to inject into the node's system calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskFault {
     SlowSync(Duration),
@@ -25,7 +25,7 @@ pub(crate) enum DiskFault {
 }
 
 impl DiskFault {
-    /// Whether calls fail, after which a node may end.
+    /// Whether the fault makes calls fail, after which a node is allowed to exit.
     pub(crate) fn is_failure(self) -> bool {
         !matches!(self, DiskFault::SlowSync(_))
     }
@@ -43,7 +43,8 @@ impl DiskFault {
 pub(crate) struct Injected(Child);
 
 impl Injected {
-    /// Attaches to a process. If files are given, only calls on these go wrong.
+    /// Attaches `strace` to a process. If `files` is not empty, only calls on those files are
+    /// affected.
     pub(crate) fn begin(pid: u32, fault: DiskFault, files: &[PathBuf]) -> Fallible<Self> {
         let expression = fault.expression();
         let calls = expression.split(':').next().unwrap_or_default();
@@ -58,7 +59,7 @@ impl Injected {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|e| format!("strace: {e}"))?;
-        // It says whether it has the process, or why not.
+        // strace reports either that it has attached or why it could not.
         let mut said = [0; 200];
         let n = tracer.stderr.as_mut().map_or(Ok(0), |stderr| stderr.read(&mut said))?;
         let said = String::from_utf8_lossy(said.get(..n).unwrap_or_default()).into_owned();
@@ -72,7 +73,7 @@ impl Injected {
 
 impl Drop for Injected {
     fn drop(&mut self) {
-        // It lets go of the process at this signal. If it is gone already, so is the process.
+        // This signal makes strace detach. If strace has already exited, so has the node.
         let pid = i32::try_from(self.0.id()).ok().and_then(Pid::from_raw);
         if pid.is_none_or(|pid| kill_process(pid, Signal::INT).is_err()) {
             drop(self.0.kill());
@@ -122,7 +123,7 @@ impl SmallDisk {
 
     pub(crate) fn free(&self) -> Fallible<()> {
         match fs::remove_file(self.ballast()) {
-            // It was full for two reasons.
+            // Two overlapping faults filled the disk, and the other already removed the ballast.
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
             done => Ok(done?),
         }
@@ -130,7 +131,8 @@ impl SmallDisk {
 }
 
 impl Drop for SmallDisk {
-    /// Its content is gone with it, unless it is in use; then it can be looked at.
+    /// Unmounts and discards the file system. One that is still in use stays mounted and can be
+    /// inspected.
     fn drop(&mut self) {
         for _ in 0..50 {
             if Command::new("umount").arg(&self.at).output().is_ok_and(|done| done.status.success()) {

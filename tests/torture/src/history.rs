@@ -1,8 +1,9 @@
-//! What clients did to one key, and what they were told.
+//! The history of one key: the clients' operations and their results.
 
 use std::time::Duration;
 
-/// A value: the numbers of the writes that it consists of. A put replaces them, an append adds one. Empty without a value.
+/// A value, as the ids of the writes that make it up. A put replaces the list and an append extends
+/// it. An empty list means no value.
 pub(crate) type Value = Vec<u32>;
 
 /// An operation on one key.
@@ -17,20 +18,22 @@ pub(crate) enum Action {
     Swap {
         old: Value,
         new: u32,
-        /// What the client was told.
+        /// Whether the swap succeeded, if the client got an answer.
         done: Option<bool>,
     },
 }
 
-/// An operation, from the client's side. A read without an answer says nothing, and is not recorded.
+/// An operation as the client saw it. An unanswered read carries no information and is not
+/// recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
     pub(crate) client: usize,
     pub(crate) node: u64,
     pub(crate) action: Action,
-    /// Since the round began, like the end.
+    /// The start time. Both times are relative to the start of the round.
     pub(crate) begun: Duration,
-    /// `None` without an answer: it may take effect at any time since, or never.
+    /// `None` if there was no answer. The operation may then take effect at any later time, or
+    /// never.
     pub(crate) ended: Option<Duration>,
 }
 
@@ -75,12 +78,12 @@ impl std::fmt::Display for Action {
     }
 }
 
-/// The bytes of a value. Pieces differ in length, so that entries do.
+/// Encodes a value. Pieces vary in length, so that log entries do too.
 pub(crate) fn encode(value: &[u32]) -> Vec<u8> {
     value.iter().flat_map(|n| piece(*n)).collect()
 }
 
-/// What a write of this number puts or appends.
+/// The bytes that write `n` puts or appends.
 pub(crate) fn piece(n: u32) -> Vec<u8> {
     let filler = n.wrapping_mul(2_654_435_761) >> 23;
     let mut piece = format!("{n}:").into_bytes();
@@ -89,7 +92,7 @@ pub(crate) fn piece(n: u32) -> Vec<u8> {
     piece
 }
 
-/// The reverse of [`encode`]; `None` for bytes that nobody wrote.
+/// The inverse of [`encode`]; `None` for bytes that no client wrote.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(bytes).ok()?;
     let pieces = text.split_terminator(',');

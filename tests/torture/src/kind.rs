@@ -1,4 +1,4 @@
-//! The kinds of nodes: each is an example, run as it is.
+//! The kinds of nodes under test. Each is an unmodified example program.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -42,7 +42,7 @@ impl Kind {
         }
     }
 
-    /// What a node is started with. One that joins the first members later learns them from the others.
+    /// A node's command-line arguments. A node that joins later learns the members from its peers.
     pub(crate) fn arguments(self, is_first_member: bool) -> &'static [&'static str] {
         match self {
             // Often, so that many snapshots are made and sent.
@@ -57,17 +57,18 @@ impl Kind {
         self != Kind::KvCluster
     }
 
-    /// Whether a member that has lost what it acknowledged finds out, and does not vote then; and says so.
+    /// Whether a member that lost acknowledged data detects it, reports it, and stops voting.
     pub(crate) fn knows_what_it_forgot(self) -> bool {
         self != Kind::OpenraftKv
     }
 
-    /// Whether a node tells everything that it holds, as it has it itself.
+    /// Whether a node can dump its local contents.
     pub(crate) fn tells_contents(self) -> bool {
         self != Kind::OpenraftKv
     }
 
-    /// Has a node make a deliberate fault: one of its own, or one of the library, which only a build with `--cfg mutation` has.
+    /// Injects a bug into a node: either one of the example's own, or a library mutant, which needs
+    /// a build with `--cfg mutation`.
     pub(crate) fn make_fault(self, command: &mut Command, fault: &str) {
         if fault.starts_with(char::is_uppercase) {
             command.env("SEAWALL_MUTATION", fault);
@@ -76,7 +77,7 @@ impl Kind {
         }
     }
 
-    /// The program, which `cargo build` has put into `examples` beside this one.
+    /// The path of the node binary, which `cargo build` puts in `examples` next to this binary.
     pub(crate) fn program(self, directory: Option<&Path>) -> Fallible<PathBuf> {
         let here = std::env::current_exe()?;
         let beside = here.parent().ok_or("this program is in no directory")?.join("examples");

@@ -1,7 +1,9 @@
-//! The clients: each does one operation after the other, at any node, and all are recorded.
+//! The client workload. Each client issues one operation at a time to any node, and every operation
+//! is recorded.
 //!
-//! A few keys are in use at a time, so that operations meet. A key is given up after some dozens of operations, because the time that
-//! a check takes grows fast with the length of a history. Later it is read now and then: what was lost may show long after.
+//! Only a few keys are active at a time, so that operations conflict. A key is retired after a few
+//! dozen operations, because checking time grows quickly with the length of a history. Retired keys
+//! are still read occasionally, since data loss may show much later.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -19,15 +21,15 @@ use crate::wire::{Answer, Request};
 pub(crate) const CLIENTS: usize = 8;
 /// Keys in use at a time.
 const KEYS: usize = 6;
-/// Operations, and operations without an answer, after which a key is given up.
+/// A key is retired after this many operations, or after too many unanswered ones.
 const OPERATIONS: usize = 60;
 const UNKNOWN: usize = 5;
-/// One operation in this many is a read of a key that was given up.
+/// One operation in this many reads a retired key.
 const LATE: usize = 12;
 /// A value of more pieces is replaced, not appended to.
 const LONG: usize = 6;
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
-/// Number of hints at the leader that a write follows.
+/// The maximum number of leader redirects that a write follows.
 const HOPS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(10);
 /// In the end, every key must be readable within this time.
@@ -43,7 +45,7 @@ pub(crate) struct Key {
     leader: AtomicU64,
 }
 
-/// What the clients share.
+/// The state shared by the clients.
 pub(crate) struct Load {
     begun: Instant,
     members: Members,
@@ -53,7 +55,8 @@ pub(crate) struct Load {
     is_over: AtomicBool,
     pub(crate) operations: AtomicU64,
     pub(crate) unknown: AtomicU64,
-    /// Milliseconds since the beginning at which a write was last acknowledged, and the longest time between two.
+    /// The time of the last acknowledged write in milliseconds since the start, and the longest gap
+    /// between two.
     last_write: AtomicU64,
     pub(crate) longest_pause: AtomicU64,
 }
@@ -84,7 +87,7 @@ impl Load {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Every key there was.
+    /// All keys, active and retired.
     pub(crate) fn keys(&self) -> Vec<Arc<Key>> {
         self.all.lock().clone()
     }
@@ -100,7 +103,7 @@ impl Load {
         }
     }
 
-    /// Reads every key for the last time. Returns those that nobody could read.
+    /// Reads every key one last time. Returns the keys that no node could serve.
     pub(crate) fn read_all(&self, network: &Network) -> Vec<String> {
         let (keys, next, unread) = (self.keys(), AtomicUsize::new(0), Mutex::new(Vec::new()));
         let end = Instant::now() + SETTLE_WITHIN;
@@ -128,7 +131,7 @@ impl Load {
         unread.into_inner()
     }
 
-    /// The key in this place, or a new one when it has been used enough.
+    /// The key in this slot. Replaces it with a new one when it is due to retire.
     fn key(&self, place: usize) -> Option<Arc<Key>> {
         let slot = self.current.get(place)?;
         let key = Arc::clone(&slot.read());
@@ -144,7 +147,7 @@ impl Load {
         Some(Arc::clone(&slot))
     }
 
-    /// Pauses count from now on.
+    /// Resets the measurement of the longest gap between writes.
     pub(crate) fn forget_pauses(&self) {
         self.note_write();
         self.longest_pause.store(0, Ordering::Relaxed);
@@ -179,7 +182,7 @@ struct User<'a> {
 }
 
 impl User<'_> {
-    /// Does something. Returns whether it was answered.
+    /// Performs one random operation. Returns whether it was answered.
     fn operate(&mut self) -> bool {
         let node = self.load.members.any(&mut self.random);
         if self.random.usize(..LATE) == 0 {
@@ -197,7 +200,7 @@ impl User<'_> {
             1 | 2 if !known.is_empty() => Action::Swap { old: known, new: n, done: None },
             _ => Action::Put(n),
         };
-        // Mostly at the leader, as far as it is known.
+        // Send most writes to the presumed leader.
         let node = if self.random.u8(..4) == 0 { node } else { key.leader.load(Ordering::Relaxed) };
         self.write(&key, node, action)
     }
@@ -215,7 +218,7 @@ impl User<'_> {
     fn read(&mut self, key: &Key, node: u64) -> bool {
         let begun = self.load.begun.elapsed();
         let found = match self.client.ask(node, &Request::Get { key: key.name.clone() }, ANSWER_WITHIN) {
-            // A number that nobody writes stands for bytes that nobody wrote.
+            // Record undecodable bytes as an id that no client writes, so that the check fails.
             Ok(Answer::Value { value }) => decode(&value).unwrap_or_else(|| vec![u32::MAX]),
             Ok(Answer::Nothing) => Value::new(),
             _ => return false,
@@ -239,7 +242,7 @@ impl User<'_> {
             let answer = self.client.ask(node, &request, ANSWER_WITHIN);
             let is_done = match answer {
                 Ok(Answer::GoTo { leader: 0 }) | Err(Silence::NotSent) => {
-                    // Somebody else will know more.
+                    // Try the next member, which may know the leader.
                     key.leader.store(self.load.members.next(node), Ordering::Relaxed);
                     return false;
                 }
@@ -266,7 +269,7 @@ impl User<'_> {
     }
 }
 
-/// The value that somebody read last.
+/// The most recently read value.
 fn last_known(key: &Key) -> Value {
     let operations = key.operations.lock();
     let mut reads = operations.iter().rev().filter_map(|operation| match &operation.action {

@@ -1,8 +1,10 @@
-//! Checks what clients of a replicated store see while its processes, its network and its disks fail.
+//! A Jepsen-style test: checks that a replicated store stays linearizable while its processes,
+//! network and disks fail.
 //!
-//! The nodes are those of Seawall's examples, as they are, in processes of their own. Clients read, put, append, and compare and swap, at all
-//! nodes. Meanwhile a nemesis kills and pauses nodes and cuts them off from each other. What the clients saw is then checked: there
-//! must be an order in which a store that does one thing at a time would have given the same answers (linearizability).
+//! The nodes are Seawall's unmodified examples, each in its own process. Clients read, put, append
+//! and compare-and-swap at all nodes, while a nemesis kills, pauses and partitions the nodes. The
+//! recorded history is then checked: some sequential order of the operations must explain all
+//! answers.
 //!
 //! ```text
 //!   round ──> cluster: 3 processes <── network: a proxy for each link
@@ -11,7 +13,7 @@
 //!     └─────> check: each key's history ──> verdict, smallest failing part, picture
 //! ```
 //!
-//! `--fault` has the nodes make a mistake, which must be found.
+//! `--fault` injects a bug into the nodes, which the check must detect.
 
 #[cfg(not(unix))]
 compile_error!("nodes are paused by signals, and strace has their system calls fail: run this on Linux");
@@ -61,7 +63,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Does what is asked. Returns whether nothing was wrong.
+/// Runs the requested mode. Returns whether it passed.
 fn run(args: &Args) -> Fallible<bool> {
     if let Some(kind) =
         args.nodes.iter().find(|kind| (args.standbys || args.compress) && !kind.takes_log_options())
@@ -75,7 +77,7 @@ fn run(args: &Args) -> Fallible<bool> {
     Ok(true)
 }
 
-/// Runs rounds until the time is over or something is wrong. Returns whether nothing was.
+/// Runs rounds until the time is up or one fails. Returns whether all passed.
 fn rounds(args: &Args) -> Fallible<bool> {
     let first = args.seed.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
     let end = Instant::now() + Duration::from_secs_f64(60.0 * args.minutes);
@@ -99,8 +101,9 @@ fn rounds(args: &Args) -> Fallible<bool> {
     Ok(true)
 }
 
-/// Whether the nodes of a round have small disks, which can be filled. Syncs of a file system in memory take no time,
-/// so half of the rounds are on the real one: not every other, because the kinds of nodes take turns too.
+/// Whether a round uses small in-memory disks, which can be filled. Their syncs take no time, so
+/// half of the rounds use the real disk. The choice does not simply alternate, because the kinds of
+/// nodes rotate too.
 fn are_small(seed: u64) -> bool {
     fastrand::Rng::with_seed(seed).bool()
 }

@@ -1,7 +1,7 @@
-//! What goes wrong, and when: from the seed.
+//! The nemesis, which injects faults on a schedule derived from the seed.
 //!
-//! A fault lasts for a while and is then taken back; sometimes two come together. A quiet time follows, in which the cluster can elect
-//! a leader and clients can notice what is lost.
+//! A fault lasts for a while and is then healed; sometimes two overlap. A quiet period follows, in
+//! which the cluster can elect a leader and clients can notice lost data.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -18,10 +18,10 @@ use crate::watch::Watch;
 
 /// The leader that is asked to transfer its leadership may be gone.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
-/// With all nodes running and connected, members can be changed.
+/// The timeout for a membership change while all nodes are running and connected.
 const CHANGE_WITHIN: Duration = Duration::from_secs(30);
 
-/// A time in which something was wrong.
+/// A period during which a fault was active.
 #[derive(Clone, Debug)]
 pub(crate) struct Episode {
     pub(crate) begun: Duration,
@@ -31,10 +31,10 @@ pub(crate) struct Episode {
 
 #[derive(Clone, Copy)]
 enum Step {
-    /// One or two faults by chance.
+    /// One or two random faults.
     Harm,
     ChangeMembers,
-    /// The others are those of [`sequences`].
+    /// This step and the following ones are scripted in [`sequences`].
     SlowDisk,
     Emptied,
     Candidates,
@@ -54,7 +54,7 @@ const STEPS: [Step; 10] = [
     Step::Behind,
 ];
 
-/// Something to be taken back.
+/// An active fault that must be healed later.
 enum Fault {
     Nothing,
     Down(Vec<u64>),
@@ -71,14 +71,14 @@ pub(crate) struct Nemesis<'a> {
     watch: &'a Watch,
     operator: Operator,
     random: Rng,
-    /// The next ones, the last first.
+    /// The upcoming steps, in reverse order.
     steps: Vec<Step>,
     begun: Instant,
-    /// Nodes whose calls are answered in this step. A process has one tracer at a time.
+    /// The nodes that `strace` is attached to in this step. A process can have only one tracer.
     traced: BTreeSet<u64>,
     pub(crate) episodes: Vec<Episode>,
     pub(crate) wrong: Vec<String>,
-    /// Faults that could not be made here, and why.
+    /// Faults that could not be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
 }
 
@@ -99,7 +99,8 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Makes faults for this time, or until something is wrong. Afterwards all nodes run and are connected.
+    /// Injects faults for `time`, or until a violation is found. Afterwards all nodes are running
+    /// and connected.
     pub(crate) fn run(&mut self, time: Duration) -> Fallible<()> {
         let end = Instant::now() + time;
         while Instant::now() < end && self.wrong.is_empty() {
@@ -107,7 +108,7 @@ impl<'a> Nemesis<'a> {
             let begun = self.begun.elapsed();
             let what = self.step()?;
             self.look_after_nodes()?;
-            // What could not be done is none.
+            // Do not record a fault that could not be injected.
             if !what.is_empty() {
                 self.episodes.push(Episode { begun, ended: self.begun.elapsed(), what });
             }
@@ -115,7 +116,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Each kind of step comes once before any comes again; most are [`Step::Harm`].
+    /// Runs the next step. Every kind of step runs once before any repeats; most are
+    /// [`Step::Harm`].
     fn step(&mut self) -> Fallible<String> {
         if self.steps.is_empty() {
             self.steps = STEPS.to_vec();
@@ -213,7 +215,7 @@ impl<'a> Nemesis<'a> {
         Ok((Fault::Down(ids), said))
     }
 
-    /// Kills a node again and again, some time after each start.
+    /// Kills a node repeatedly, shortly after each start.
     fn kill_often(&mut self, victim: u64) -> Fallible<(Fault, String)> {
         let times = self.random.u8(2..10);
         for _ in 0..times {
@@ -224,7 +226,7 @@ impl<'a> Nemesis<'a> {
         Ok((Fault::Nothing, format!("{victim} killed {times} times")))
     }
 
-    /// Cuts some links. Returns how.
+    /// Cuts some links. Returns a description of the partition.
     fn partition(&mut self, victim: u64, next: u64) -> String {
         let network = &self.cluster.network;
         match self.random.u8(..6) {
@@ -279,7 +281,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Sets a node's clock forwards or backwards, by up to a day. It stays so.
+    /// Moves a node's clock forwards or backwards by up to a day, permanently.
     fn set_clock(&mut self, victim: u64) -> String {
         let off = self.random.i64(-86_400..=86_400);
         match self.cluster.set_clock(victim, off) {
@@ -308,7 +310,7 @@ impl<'a> Nemesis<'a> {
             Fault::Disk(injected) => drop(injected),
             Fault::Full(id) => self.cluster.disk(id).map_or(Ok(()), |disk| disk.free())?,
             Fault::Cut => {
-                // What is on the way is lost, or arrives late.
+                // Messages in flight are either lost or delivered late.
                 if self.random.bool() {
                     self.cluster.network.break_connections();
                 }
@@ -348,7 +350,8 @@ impl<'a> Nemesis<'a> {
         self.change(|operator, within| operator.remove(id, other, within))
     }
 
-    /// Repeats a change until it is made. A node whose disk had failed may end meanwhile, and is started again.
+    /// Retries a membership change until it succeeds. A node whose disk had failed may exit
+    /// meanwhile, and is restarted.
     fn change(&mut self, make: impl Fn(&mut Operator, Duration) -> Fallible<()>) -> Fallible<()> {
         let end = Instant::now() + CHANGE_WITHIN;
         loop {
@@ -359,7 +362,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Starts nodes again that ended on their own.
+    /// Restarts the nodes that exited by themselves.
     fn look_after_nodes(&mut self) -> Fallible<()> {
         for fallen in self.cluster.fallen()? {
             self.wrong.extend(fallen.complaint());

@@ -1,18 +1,21 @@
-//! The network between the nodes: a proxy for each pair of them, so that each direction of it can fail.
+//! The network between the nodes: one proxy per link, so that each direction can fail separately.
 //!
-//! Each node has an address of its own in 127.0.0.0/8, and is told another address of each peer: the proxy of their link.
+//! Each node has its own address in 127.0.0.0/8. As the address of each peer, it is given that of
+//! the proxy for their link.
 //!
 //! ```text
 //!   node 1 ──> 127.x.y.2:7001 ──link 1→2──> 127.x.y.2:7000  node 2
 //!         <─────────────────────link 2→1──
 //! ```
 //!
-//! Clients connect to the nodes directly. A link that is cut holds what it is given, as a network does whose packets are sent
-//! again: what was sent before and during a partition may arrive after it. Or its connections break, and what was on the way is lost.
+//! Clients connect to the nodes directly. A cut link buffers its data, as TCP retransmission would,
+//! so messages sent before and during a partition may arrive after it. Alternatively its
+//! connections break, and the data in flight is lost.
 //!
-//! TCP delivers all or nothing, and in order. Raft needs none of that, so an unreliable link treats each message alone: some are lost,
-//! some arrive late, on a connection of their own, and some twice. A network namespace could only lose packets, which TCP sends again, and needs
-//! privileges.
+//! TCP delivers reliably and in order, but Raft must not depend on that. An unreliable link
+//! therefore handles each message separately: some are dropped, some arrive late on a new
+//! connection, and some arrive twice. A network namespace would need privileges and could only drop
+//! packets, which TCP retransmits.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -29,7 +32,7 @@ const PORT: u16 = 7000;
 /// How soon a change of a link takes effect.
 const PROMPT: Duration = Duration::from_millis(5);
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// How much later than others a message may arrive. An election takes less.
+/// The maximum delay of a late message. It exceeds the duration of an election.
 const LATEST: Duration = Duration::from_millis(800);
 
 /// One direction between two nodes.
@@ -49,12 +52,12 @@ pub(crate) struct Network {
     nodes: BTreeMap<u64, SocketAddr>,
     links: BTreeMap<(u64, u64), Arc<Link>>,
     is_over: Arc<AtomicBool>,
-    /// Keeps others from using the same addresses.
+    /// Keeps other runs from using the same addresses.
     _reserved: TcpListener,
 }
 
 impl Network {
-    /// A network of nodes with these ids, each below 200, which speak in this form.
+    /// Creates a network for nodes with these ids, each below 200, that speak the given protocol.
     pub(crate) fn new(form: Form, ids: &[u64]) -> Fallible<Self> {
         let (reserved, [x, y]) = reserve()?;
         let address = |id: u64, port| -> Fallible<SocketAddr> {
@@ -97,7 +100,7 @@ impl Network {
                 }
                 let (there, back, is_over) = (Arc::clone(&there), Arc::clone(&back), Arc::clone(&is_over));
                 let serve = move || connect(stream, target, form, [&there, &back], &is_over);
-                // Without a thread the connection is closed.
+                // If no thread can be spawned, the connection is closed.
                 drop(thread::Builder::new().spawn(serve));
             }
         })?;
@@ -108,7 +111,8 @@ impl Network {
         Ok(Arc::clone(self.links.get(&(from, to)).ok_or("no such link")?))
     }
 
-    /// Cuts or restores the links in one direction that `choose` accepts. The others stay as they are.
+    /// Cuts or restores the links in one direction that `choose` accepts. The others stay as they
+    /// are.
     pub(crate) fn cut(&self, is_cut: bool, choose: impl Fn(u64, u64) -> bool) {
         for ((from, to), link) in &self.links {
             if choose(*from, *to) {
@@ -117,7 +121,7 @@ impl Network {
         }
     }
 
-    /// Breaks all connections between nodes; what was on the way is lost.
+    /// Breaks all connections between nodes, losing the data in flight.
     pub(crate) fn break_connections(&self) {
         for link in self.links.values() {
             link.breaks.fetch_add(1, Ordering::Relaxed);
@@ -148,7 +152,8 @@ impl Drop for Network {
     }
 }
 
-/// Finds a part of 127.0.0.0/8 that nobody uses. Ports of clients' connections are on 127.0.0.1, so none of them is in a node's way.
+/// Finds an unused range of 127.0.0.0/8. Client connections take their ephemeral ports on
+/// 127.0.0.1, so they cannot collide with a node's port.
 fn reserve() -> Fallible<(TcpListener, [u8; 2])> {
     let mut last = None;
     for _ in 0..100 {
@@ -200,12 +205,12 @@ impl Link {
     }
 }
 
-/// What becomes of a message.
+/// How an unreliable link treats a message.
 enum Fate {
     Delivered,
     /// Later ones may overtake it.
     Late,
-    /// Now and late.
+    /// Delivered now, and again later.
     Doubled,
     Lost,
 }
@@ -214,14 +219,15 @@ enum Fate {
 struct Direction<'a> {
     form: Form,
     link: &'a Arc<Link>,
-    /// Where a message can go without this connection. An answer cannot.
+    /// The address for delivering a message on a separate connection. Responses have none.
     target: Option<SocketAddr>,
 }
 
 impl Direction<'_> {
-    /// Copies what comes, as the link allows.
+    /// Forwards incoming data, subject to the link's faults.
     fn serve(&self, mut from: TcpStream, mut to: TcpStream, is_over: impl Fn() -> bool) {
-        // Whatever ended it, both ends are told; one that is gone already cannot be.
+        // However the copy ended, shut down both ends. That fails harmlessly for an end that is
+        // gone.
         drop(self.copy(&mut from, &mut to, is_over));
         drop(from.shutdown(Shutdown::Both));
         drop(to.shutdown(Shutdown::Both));
@@ -232,7 +238,7 @@ impl Direction<'_> {
         from.set_read_timeout(Some(PROMPT * 10))?;
         to.set_nodelay(true)?;
         let (mut buffer, mut received, mut greeting) = (vec![0; 1 << 16], Vec::new(), Vec::new());
-        // Until something else comes, such as a snapshot's data.
+        // The stream is parsed as messages until something else appears, such as snapshot data.
         let mut has_messages = true;
         while !is_over() {
             let n = match from.read(&mut buffer) {
@@ -276,7 +282,7 @@ impl Direction<'_> {
         Ok(())
     }
 
-    /// Decides what becomes of a message. Returns whether it is to be delivered now.
+    /// Decides how to treat a message. Returns whether to deliver it now.
     fn arrives_in_time(&self, greeting: &[u8], message: &[u8], may_come_twice: bool) -> bool {
         let fate = match fastrand::u8(..10) {
             _ if !self.link.is_unreliable.load(Ordering::Relaxed) => Fate::Delivered,
@@ -289,7 +295,7 @@ impl Direction<'_> {
             && let Some(target) = self.target
         {
             let (message, link) = ([greeting, message].concat(), Arc::clone(self.link));
-            // Without a thread it is lost.
+            // If no thread can be spawned, the message is lost.
             drop(thread::Builder::new().spawn(move || deliver_late(&message, target, &link)));
         }
         matches!(fate, Fate::Delivered | Fate::Doubled)
@@ -304,7 +310,7 @@ fn deliver_late(message: &[u8], target: SocketAddr, link: &Link) -> io::Result<(
     let mut stream = TcpStream::connect_timeout(&target, CONNECT_WITHIN)?;
     stream.write_all(message)?;
     stream.shutdown(Shutdown::Write)?;
-    // Its answer is of no use to anybody.
+    // The response is discarded.
     stream.set_read_timeout(Some(CONNECT_WITHIN))?;
     io::copy(&mut stream, &mut io::sink()).map(drop)
 }
@@ -314,15 +320,15 @@ mod tests {
     use super::*;
     use crate::wire::MEMBER;
 
-    /// A message of raft: a length, its kind, and this.
+    /// A Raft message: its length, its kind and one byte of payload.
     const MESSAGE: [u8; 6] = [2, 0, 0, 0, 1, b'?'];
 
-    /// What a member says first, and what for.
+    /// A member's handshake for a connection with this purpose.
     fn greeting(purpose: u8) -> Vec<u8> {
         [&MEMBER[..], &[33, 0, 0, 0], b"seawall\x01", &[purpose], &[0; 24]].concat()
     }
 
-    /// Node 2 sends back what it is sent. Returns a connection of node 1 to it.
+    /// Runs node 2 as an echo server. Returns a connection to it from node 1.
     fn echo(network: &Network) -> TcpStream {
         let listener = TcpListener::bind(network.nodes()[&2]).unwrap();
         thread::spawn(move || {
@@ -372,7 +378,8 @@ mod tests {
         assert_eq!(hears(&mut stream).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
-    /// Numbered messages to node 2, as they arrive there: on the first connection, and on any.
+    /// Sends numbered messages to node 2. Returns those that arrived on the first connection, and
+    /// those that arrived on any.
     fn arrived(is_unreliable: bool) -> (Vec<u8>, Vec<u8>) {
         let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         let listener = TcpListener::bind(network.nodes()[&2]).unwrap();
@@ -417,7 +424,7 @@ mod tests {
         let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         network.make_unreliable(2, true);
         let mut stream = echo(&network);
-        // A snapshot's data follow its frame, and look like anything.
+        // Snapshot data follows its frame and may look like anything, including messages.
         let sent = [greeting(2), MESSAGE.repeat(500)].concat();
         stream.write_all(&sent).unwrap();
         let mut heard = vec![0; sent.len()];

@@ -1,4 +1,4 @@
-//! What an operator orders: leadership handed over, members added and removed.
+//! Sends admin commands: transfer leadership, and add or remove members.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -25,13 +25,15 @@ impl Operator {
         Operator { client: Client::new(network.nodes()), kind, members: members.clone() }
     }
 
-    /// Repeats an order to every group until its leader says that it is carried out. The error has the last answer.
+    /// Retries an admin command on every group until its leader confirms it. The error includes the
+    /// last answer.
     pub(crate) fn order(&mut self, words: &str, within: Duration) -> Fallible<()> {
         let end = Instant::now() + within;
         self.kind.groups().iter().try_for_each(|group| self.order_one(*group, words, end))
     }
 
-    /// Takes a node out of every group. A leader cannot be removed, so `other` is to lead first, and may lose the leadership again.
+    /// Removes a node from every group. A leader cannot be removed, so leadership is first
+    /// transferred to `other`, repeatedly if it moves back.
     pub(crate) fn remove(&mut self, id: u64, other: u64, within: Duration) -> Fallible<()> {
         let end = Instant::now() + within;
         for group in self.kind.groups() {

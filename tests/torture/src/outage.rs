@@ -1,7 +1,8 @@
-//! How long writes stand still, seen by clients, when one thing happens to a cluster that is otherwise well.
+//! Measures how long clients cannot write when a single event hits an otherwise healthy cluster.
 //!
-//! One node leads every group, and it is the one that something happens to. Writers at each node put the same few keys all the time, and
-//! go where they are sent. The time that counts is the longest in which no write to some key was acknowledged.
+//! One node leads every group, and the event hits that node. Writers at each node continuously put
+//! the same few keys and follow redirects. The result is the longest time in which some key had no
+//! acknowledged write.
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,14 +19,15 @@ use crate::network::Network;
 use crate::orders::Operator;
 use crate::wire::{Answer, Request};
 
-/// Enough to have one in every group.
+/// Enough keys to have one in every group.
 const KEYS: usize = 12;
-/// A writer asks another node after this time. The other writers of its key do so at other times.
+/// A writer tries another node after this timeout. The other writers of its key time out at other
+/// moments.
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(5);
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
 const CALM: Duration = Duration::from_millis(700);
-/// How long what happens lasts, if it does not end by itself.
+/// The duration of an event that does not end by itself.
 const LASTS: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,7 @@ pub(crate) fn run(kind: Kind, times: usize, args: &Args) -> Fallible<()> {
     let dir = tempfile::Builder::new().prefix("torture-outages-").tempdir()?;
     println!("{}, {times} times each\n\n| what happens | median | worst |\n|---|---|---|", kind.name());
     for (event, what) in EVENTS {
-        // Only here: syncs of a file system in memory take no time.
+        // Use in-memory disks only for this event, because their syncs take no time.
         let are_small = event == Event::FullDisk;
         let disks = Disks { are_small, have_standbys: args.standbys, compress: args.compress };
         let place = dir.path().join(format!("{event:?}"));
@@ -130,7 +132,7 @@ impl Trials {
     }
 }
 
-/// Puts a key again and again, beginning at this node each time.
+/// Puts a key repeatedly, starting at `node` each time.
 fn write(network: &Network, key: usize, node: u64, beat: impl Fn(), is_over: &AtomicBool) {
     let mut client = Client::new(network.nodes());
     let request = Request::Put { key: format!("key {key}"), value: vec![b'.'; 1000] };
@@ -146,7 +148,8 @@ fn write(network: &Network, key: usize, node: u64, beat: impl Fn(), is_over: &At
     }
 }
 
-/// Waits until all nodes run and all groups are led by the same one, and writes flow. Returns that node.
+/// Waits until all nodes run and all groups are led by the same one, and writes flow. Returns that
+/// node.
 fn settle(cluster: &mut Cluster, operator: &mut Operator, pulses: &[Pulse], begun: Instant) -> Fallible<u64> {
     cluster.fallen()?;
     let members = cluster.members.all();
@@ -172,7 +175,7 @@ fn settle(cluster: &mut Cluster, operator: &mut Operator, pulses: &[Pulse], begu
     }
 }
 
-/// Lets it happen, and takes it back.
+/// Triggers the event, and then undoes it.
 fn happen(cluster: &mut Cluster, operator: &mut Operator, event: Event, leader: u64) -> Fallible<()> {
     let follower = cluster.members.next(leader);
     match event {
@@ -200,7 +203,7 @@ fn happen(cluster: &mut Cluster, operator: &mut Operator, event: Event, leader: 
         Event::FullDisk => {
             let disk = cluster.disk(leader).ok_or("no file system can be mounted here")?;
             disk.fill()?;
-            // What was made ready before is used up first.
+            // The log uses up its preallocated space first.
             thread::sleep(LASTS * 4);
             disk.free()?;
         }

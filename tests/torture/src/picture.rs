@@ -1,4 +1,4 @@
-//! The picture of a failure: operations as bars over time, and above them what was wrong with the cluster.
+//! Draws a failing history as an SVG timeline: one bar per operation, with the active faults above.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ const WIDTH: f64 = 1400.0;
 const LEFT: f64 = 20.0;
 const ROW: f64 = 26.0;
 const TOP: f64 = 50.0;
-/// Room for the text behind the last bar.
+/// Space for the label after the last bar.
 const MARGIN: f64 = 420.0;
 
-/// Where a time is in the picture.
+/// Maps a time to a horizontal position.
 struct Scale {
     first: f64,
     by: f64,
@@ -60,7 +60,7 @@ pub(crate) fn draw(title: &str, operations: &[Operation], episodes: &[Episode]) 
     out
 }
 
-/// A bar with its text. One without an end has no answer, and reaches the edge.
+/// Draws a labelled bar. An unanswered operation extends to the edge.
 fn bar(
     out: &mut String,
     scale: &Scale,

@@ -1,4 +1,4 @@
-//! What a person sees of the rounds, and what is kept of one that failed.
+//! Prints the results of the rounds, and saves the evidence of a failed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -132,7 +132,7 @@ impl Report {
     }
 }
 
-/// Says what was wrong, and leaves the faults and a picture beside the nodes' directories.
+/// Prints the violations, and saves the fault list and a timeline next to the nodes' directories.
 fn explain(round: &Round, outcome: &Outcome, dir: &Path) -> Fallible<()> {
     println!("\nFAILED: {} seed {}", round.kind.name(), round.seed);
     outcome.wrong.iter().take(10).for_each(|what| println!("  {what}"));

@@ -1,4 +1,4 @@
-//! A round: a new cluster, clients, faults, peace, and the check of what the clients saw.
+//! One round: start a cluster, run clients under faults, heal the faults, and check the history.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,11 @@ use crate::nemesis::{Episode, Nemesis};
 use crate::settled::laggards;
 use crate::watch::Watch;
 
-/// The search for an order is given up after this time.
+/// The time limit of the linearizability search.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
 const ELECT_WITHIN: Duration = Duration::from_secs(30);
 
-/// What a round is made of. The seed determines what is done, not how fast it goes.
+/// The parameters of a round. The seed determines the actions but not their timing.
 pub(crate) struct Round {
     pub(crate) kind: Kind,
     pub(crate) program: PathBuf,
@@ -30,7 +30,7 @@ pub(crate) struct Round {
     pub(crate) disks: Disks,
 }
 
-/// What a round has shown.
+/// The result of a round.
 #[derive(Default)]
 pub(crate) struct Outcome {
     pub(crate) operations: u64,
@@ -41,9 +41,9 @@ pub(crate) struct Outcome {
     pub(crate) longest_without_leader: Duration,
     pub(crate) longest_without_write: Duration,
     pub(crate) episodes: Vec<Episode>,
-    /// Faults that could not be made here, and why.
+    /// Faults that could not be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
-    /// What must not happen, in words.
+    /// Descriptions of the violations found.
     pub(crate) wrong: Vec<String>,
     /// The smallest part of a history that is not linearizable, with its key.
     pub(crate) failing: Option<(String, Vec<Operation>)>,
@@ -72,7 +72,7 @@ impl Round {
             load.end();
             done.map(|()| Outcome { episodes, wrong, missing, ..Outcome::default() })
         })?;
-        // Nothing needs to settle any more where something is wrong already.
+        // Do not wait for convergence if a violation was already found.
         if outcome.wrong.is_empty() {
             outcome.wrong.extend(self.not_settled(&load, &cluster));
         }
@@ -84,7 +84,8 @@ impl Round {
         Ok(outcome)
     }
 
-    /// In the end every key can be read, and every member has the same. Returns what is not so.
+    /// Checks that every key is readable and that all members have converged. Returns the
+    /// violations.
     fn not_settled(&self, load: &Load, cluster: &Cluster) -> Vec<String> {
         let unread = load.read_all(&cluster.network);
         let keys = unread.first().map(|key| {

@@ -1,4 +1,5 @@
-//! Faults in an order that chance would seldom bring, each aimed at one promise of a voter.
+//! Scripted fault sequences that random faults would rarely produce. Each targets one guarantee of
+//! a voter.
 //!
 //! ```text
 //!   what a voter acknowledged is durable           leader ── voter │ third         the voter loses what it may lose,
@@ -10,7 +11,8 @@
 //!   a snapshot is installed as a whole             the voter was away for long, and is killed while it is sent one
 //! ```
 //!
-//! All nodes must run and be connected; afterwards they are again. Each function returns what happened.
+//! Each function requires all nodes to be running and connected, restores that state, and returns a
+//! description of its actions.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -28,13 +30,13 @@ use crate::wire::{Answer, Request};
 const LEAD_WITHIN: Duration = Duration::from_secs(5);
 const LEARN_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Some writes are committed in this time, and an election takes less.
+/// Long enough for an election and a few committed writes.
 const WHILE: Duration = Duration::from_millis(1500);
-/// The others compact their logs in this time.
+/// Long enough for the other nodes to compact their logs.
 const LONG: Duration = Duration::from_secs(4);
 const BETWEEN_STEPS: Duration = Duration::from_millis(40);
 
-/// The nodes beside the voter in the first two lines above.
+/// The leader and the third node in the first two lines of the module's diagram.
 #[derive(Clone, Copy)]
 struct Others {
     leader: u64,
@@ -54,7 +56,8 @@ impl Others {
     }
 }
 
-/// The voter's syncs hang, so it can acknowledge little. Then it is killed, and loses what was not written yet.
+/// Stalls the voter's syncs, so that it can acknowledge little, and then kills it, so that it loses
+/// its unwritten data.
 pub(crate) fn killed_with_a_slow_disk(cluster: &mut Cluster, leader: u64) -> Fallible<String> {
     let voter = cluster.members.next(leader);
     let others = Others { leader, third: cluster.members.next(voter) };
@@ -72,8 +75,9 @@ pub(crate) fn killed_with_a_slow_disk(cluster: &mut Cluster, leader: u64) -> Fal
 
 /// The voter loses its disk, and comes back empty under its old id.
 ///
-/// An operator must not do this: before a leader has told it, the voter cannot know. So that moment is awaited here. What it is sent
-/// after that is slow to arrive, and the leader is cut off first.
+/// An operator must never do this, because the voter cannot know about its loss until a leader
+/// tells it. The sequence therefore waits for that moment. It then delays messages to the voter,
+/// and cuts the leader off before they arrive.
 pub(crate) fn emptied(cluster: &mut Cluster, operator: &mut Operator, voter: u64) -> Fallible<String> {
     let leader = cluster.members.next(voter);
     let others = Others { leader, third: cluster.members.next(leader) };
@@ -99,7 +103,8 @@ pub(crate) fn emptied(cluster: &mut Cluster, operator: &mut Operator, voter: u64
     Ok(format!("{voter} forgot everything, when only {leader} had the same, which told it and was cut off"))
 }
 
-/// The commit index of each group at this node. A group that knows that it has forgotten counts as far ahead.
+/// The commit index of each group at this node. A group that has detected its data loss counts as
+/// far ahead.
 fn commits(client: &mut Client, node: u64) -> BTreeMap<u64, u64> {
     let Ok(Answer::Text { text }) = client.ask(node, &Request::Status, ANSWER_WITHIN) else {
         return BTreeMap::new();
@@ -114,7 +119,8 @@ fn commits(client: &mut Client, node: u64) -> BTreeMap<u64, u64> {
     text.lines().filter_map(group).collect()
 }
 
-/// Waits until each group of the voter knows that it has forgotten, or has everything again. Before that, nobody may rely on it.
+/// Waits until each of the voter's groups has either detected its data loss or caught up. Until
+/// then, the voter is unsafe to rely on.
 fn wait_until_it_knows(client: &mut Client, voter: u64, before: &BTreeMap<u64, u64>) -> Fallible<()> {
     let begun = Instant::now();
     while begun.elapsed() < LEARN_WITHIN {
@@ -127,8 +133,10 @@ fn wait_until_it_knows(client: &mut Client, voter: u64, before: &BTreeMap<u64, u
     Err(format!("node {voter} did not learn within {LEARN_WITHIN:?} that it has forgotten").into())
 }
 
-/// The leader is cut off, and a candidate is paused about when the voter answers it. Then the voter is killed, and asked by the old leader,
-/// which knows nothing of that election and has everything that the voter has. At last the candidate reads its answer.
+/// Tries to make a voter vote twice in one term. The leader is cut off, and a candidate is paused
+/// at about the time the voter answers it. The voter is then killed, and asked for its vote by the
+/// old leader, which has missed that election and whose log is up to date. Finally the candidate
+/// resumes and reads its answer.
 pub(crate) fn asked_by_two_candidates(
     cluster: &mut Cluster,
     operator: &mut Operator,
@@ -162,14 +170,16 @@ pub(crate) fn asked_by_two_candidates(
     Ok(format!("{voter} killed {times} times when {candidate} may have its vote, and asked by {leader}"))
 }
 
-/// The voter is away until the others have compacted what it lacks, and is killed while it catches up.
+/// Keeps the voter down until the others have compacted the entries it needs, and kills it while it
+/// catches up.
 pub(crate) fn killed_behind(cluster: &mut Cluster, voter: u64, random: &mut Rng) -> Fallible<String> {
     cluster.kill(voter)?;
     thread::sleep(LONG);
     let times = random.u8(3..10);
     for _ in 0..times {
         cluster.start(voter)?;
-        // A snapshot is installed in steps that end with a sync. Slow ones leave time between the steps; without `strace`, chance must do.
+        // Each step of a snapshot installation ends with a sync, so slow syncs widen the gaps
+        // between steps. Without `strace`, hitting one is left to chance.
         let slow = cluster.inject(voter, DiskFault::SlowSync(BETWEEN_STEPS));
         thread::sleep(Duration::from_millis(random.u64(20..300)));
         cluster.kill(voter)?;

@@ -1,4 +1,4 @@
-//! After the last fault: every member must get everything again, also in a group that nobody writes to.
+//! Checks that all members converge after the last fault, even in groups that receive no writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -13,11 +13,11 @@ const WITHIN: Duration = Duration::from_secs(30);
 const EVERY: Duration = Duration::from_millis(50);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// What a node holds, by key; `None` if it does not say so.
+/// A node's contents by key; `None` if it did not answer.
 type Contents = Option<BTreeMap<String, Vec<u8>>>;
 
-/// Waits until all members have applied the same in each group, and hold the same. Returns how they differ if that does
-/// not come.
+/// Waits until all members have the same applied indexes and the same contents. On timeout, returns
+/// the differences.
 pub(crate) fn laggards(kind: Kind, network: &Network, members: &[u64]) -> Vec<String> {
     let mut client = Client::new(network.nodes());
     let begun = Instant::now();
@@ -26,7 +26,8 @@ pub(crate) fn laggards(kind: Kind, network: &Network, members: &[u64]) -> Vec<St
         let different = if !have_the_same(&said, kind.groups()) {
             said.into_iter().map(|(node, state)| format!("node {node} says:\n{state}")).collect()
         } else if kind.tells_contents() {
-            // A member may have skipped what it is said to have applied: with a snapshot, for example.
+            // Compare the contents too: a member could report an index whose entries it skipped,
+            // for example through a bad snapshot.
             let held: Vec<_> =
                 members.iter().map(|node| (*node, client.contents(*node, ANSWER_WITHIN))).collect();
             differences(&held)

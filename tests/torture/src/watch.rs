@@ -1,4 +1,4 @@
-//! Who leads, as the nodes themselves say.
+//! Polls the nodes' status to track the leader of each group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -13,7 +13,7 @@ use crate::wire::{Answer, Request};
 const EVERY: Duration = Duration::from_millis(50);
 const ANSWER_WITHIN: Duration = Duration::from_millis(100);
 
-/// What is known about one group.
+/// The last known state of one group.
 #[derive(Clone, Copy, Debug)]
 struct Group {
     term: u64,
@@ -30,13 +30,13 @@ struct Seen {
     groups: BTreeMap<u64, Group>,
     elections: u64,
     longest_without: Duration,
-    /// Who led a group in a term.
+    /// The leader of each (group, term).
     terms: BTreeMap<(u64, u64), u64>,
     wrong: BTreeSet<String>,
 }
 
 impl Watch {
-    /// Asks all nodes again and again, until `is_over`.
+    /// Polls all nodes until `is_over` returns true.
     pub(crate) fn run(&self, network: &Network, is_over: impl Fn() -> bool) {
         let mut client = Client::new(network.nodes());
         while !is_over() {
@@ -54,12 +54,12 @@ impl Watch {
         self.0.lock().groups.get(&group).map(|group| group.leader)
     }
 
-    /// Two leaders in a term.
+    /// The violations seen: two leaders in one term.
     pub(crate) fn wrong(&self) -> BTreeSet<String> {
         self.0.lock().wrong.clone()
     }
 
-    /// Number of elections, and the longest time in which nobody led some group.
+    /// The number of elections, and the longest time that any group had no leader.
     pub(crate) fn elections(&self) -> (u64, Duration) {
         let seen = self.0.lock();
         (seen.elections, seen.longest_without)
@@ -67,7 +67,7 @@ impl Watch {
 }
 
 impl Seen {
-    /// Takes in the lines `group=1 role=leader term=7 ...` of a node's status.
+    /// Parses the `group=1 role=leader term=7 ...` lines of a node's status.
     fn note(&mut self, node: u64, status: &str) {
         for line in status.lines() {
             let field = |name: &str| {

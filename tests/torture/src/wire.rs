@@ -4,7 +4,7 @@
 
 use std::io::{self, Read, Write};
 
-/// A longer answer is not valid.
+/// The maximum size of a response.
 const LARGEST: u32 = 1 << 26;
 
 /// The protocol between the nodes of a cluster.
@@ -14,17 +14,17 @@ pub(crate) enum Form {
     Openraft,
 }
 
-/// A node's first words to another one.
+/// The first frame that a node sends to a peer.
 pub(crate) const MEMBER: [u8; 5] = [1, 0, 0, 0, 1];
 
-/// A part of what nodes say to each other.
+/// The kind of a frame between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Each connection begins with it.
+    /// Part of the handshake that starts each connection.
     Greeting,
     /// It may be lost or late.
     Message { may_come_twice: bool },
-    /// Nothing is known of it, nor of what follows.
+    /// Opaque data. Nothing after it is parsed either.
     Other,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Answer {
     GoTo {
         leader: u64,
     },
-    /// There is no outcome, and there may be none.
+    /// The outcome is unknown, and the request may never take effect.
     Again {
         why: String,
     },
@@ -87,12 +87,14 @@ fn bad(what: &str) -> io::Error {
 }
 
 impl Form {
-    /// What a frame is on a connection between nodes, behind the `greeting` so far.
+    /// Classifies a frame between nodes, given the handshake bytes seen so far in `greeting`.
     ///
-    /// Nodes of [`Form::Replica`] stand on `seawall-replica`. One says that it is a member, and then who it is and whether messages follow
-    /// or a snapshot (`crates/replica/src/network/handshake.rs`).
+    /// Nodes of [`Form::Replica`] are built on `seawall-replica`. Such a node first identifies
+    /// itself as a member, then sends its id and whether messages or a snapshot follow
+    /// (`crates/replica/src/network/handshake.rs`).
     pub(crate) fn part(self, greeting: &[u8], frame: &[u8]) -> Part {
-        /// Where a greeting says what follows: behind the length and eight letters.
+        /// The offset of the purpose byte in a handshake, after the length and the eight-byte
+        /// magic.
         const PURPOSE: usize = 12;
         match (self, greeting) {
             (Form::Openraft, _) => Part::Message { may_come_twice: true },
@@ -101,7 +103,8 @@ impl Form {
                 Part::Greeting
             }
             (Form::Replica, greeting) if greeting.len() > MEMBER.len() => {
-                // Raft's own. The others are commands and orders, of which a connection loses some, and doubles none.
+                // Only Raft messages may be duplicated. Forwarded commands and admin requests may
+                // be lost, but never duplicated.
                 Part::Message { may_come_twice: frame.get(4) == Some(&1) }
             }
             _ => Part::Other,
@@ -133,7 +136,7 @@ pub(crate) fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(4 + u32::from_le_bytes(*len) as usize)
 }
 
-/// A part, behind its length.
+/// Appends a length-prefixed field.
 fn part(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
     out.extend_from_slice(bytes);

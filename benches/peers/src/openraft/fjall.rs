@@ -1,5 +1,5 @@
-//! A log store on fjall, an embedded database: the design of openraft's example on RocksDB, which is a database for each group, entries under
-//! their indexes, and a sync on a thread for each append.
+//! An openraft log store on fjall, an embedded database. It follows openraft's RocksDB example: one
+//! database per group, entries keyed by index, and a sync on a separate thread for each append.
 
 use std::fmt::Debug;
 use std::io;

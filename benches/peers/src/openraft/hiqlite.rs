@@ -1,4 +1,4 @@
-//! hiqlite-wal: a log for each group, which is written through a mapping. It is for openraft 0.9.
+//! The hiqlite-wal log store for openraft 0.9: one memory-mapped log per group.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub async fn open(dir: &Path, groups: usize) -> Vec<Hiqlite> {
     let mut stores = Vec::new();
     for group in 0..groups {
         let dir = dir.join(group.to_string()).to_str().expect("a path").to_owned();
-        // Its only setting with which the callback comes after the sync.
+        // This is the only setting in which the callback runs after the sync.
         stores.push(Hiqlite(LogStore::start(dir, LogSync::Immediate, FILE).await.expect("start")));
     }
     stores

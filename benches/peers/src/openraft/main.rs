@@ -1,14 +1,17 @@
-//! Log stores of openraft beside each other: groups that append one entry at a time, wait until it is durable, and purge old ones.
+//! Compares openraft log stores. Each group appends one entry at a time, waits until it is durable,
+//! and purges old entries.
 //!
-//! `cargo run --release --manifest-path benches/peers/Cargo.toml --features openraft --bin openraft -- --help`
+//! `cargo run --release --manifest-path benches/peers/Cargo.toml --features openraft --bin openraft
+//! -- --help`
 //!
-//! Durability is equal: openraft's callback comes after an `fdatasync`, `fsync` or `msync` that covered the entry has returned.
+//! Durability is equal: openraft's callback comes after an `fdatasync`, `fsync` or `msync` that
+//! covered the entry has returned.
 
 #![allow(clippy::cast_possible_truncation, clippy::cast_precision_loss)]
 
 mod fjall;
 mod hiqlite;
-// The other program uses the rest of it.
+// The main benchmark binary uses the rest of this module.
 #[allow(dead_code)]
 #[path = "../measure.rs"]
 mod measure;
@@ -42,7 +45,7 @@ struct Args {
     /// Number of rounds
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Milliseconds per store, number of groups and round; the same time passes before, unmeasured
+    /// Milliseconds per store, group count and round, after a warm-up of the same length
     #[arg(long, default_value_t = 1000)]
     millis: u64,
     /// Directory for the logs
@@ -108,7 +111,8 @@ async fn compare(args: &Args, groups: usize) -> [Row; 3] {
     [rows.rate, rows.slow, rows.syncs]
 }
 
-/// Each group appends one entry after the other, all of them at once. At first that is not measured, because a new log still fills its files.
+/// All groups append concurrently, one entry at a time. A warm-up comes first, because a new log is
+/// still zero-filling its files.
 async fn measure<S: Store>(name: &'static str, stores: Vec<S>, span: Duration, rows: &mut Rows) {
     let (begin, data) = (Instant::now() + span, Arc::new(Pool::new(DATA)));
     let end = begin + span;
@@ -129,7 +133,7 @@ async fn measure<S: Store>(name: &'static str, stores: Vec<S>, span: Duration, r
     rows.syncs.add(name, syncs as f64 / entries);
 }
 
-/// The nanoseconds that each append took which ended in this time.
+/// Returns the latency in nanoseconds of each append that finished between `begin` and `end`.
 async fn write<S: Store>(mut store: S, data: Arc<Pool>, begin: Instant, end: Instant) -> Vec<u64> {
     let mut took = Vec::new();
     for index in 0.. {

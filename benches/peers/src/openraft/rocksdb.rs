@@ -1,7 +1,8 @@
-//! A log store on RocksDB, in the design of openraft's own example: a database for each group, with entries under their
-//! indexes, and one thread for each append that syncs RocksDB's log.
+//! A log store on RocksDB, in the design of openraft's own example: a database for each group, with
+//! entries under their indexes, and one thread for each append that syncs RocksDB's log.
 //!
-//! Values are in MessagePack instead of the example's JSON, which would take four times the room.
+//! Values are encoded as MessagePack instead of the example's JSON, which would be four times
+//! larger.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,4 +1,4 @@
-//! Ours: one log for all groups.
+//! The Seawall log store: one log shared by all groups.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use seawall_openraft::{GroupStore, LogOptions};
 
 use crate::store::Types;
 
-/// A fraction of the default, so that files are used again before the measurement begins.
+/// Smaller than the default, so that segments are being recycled before the measurement starts.
 const SEGMENT: u64 = 8 << 20;
 
 pub async fn open(dir: &Path, groups: usize) -> Vec<GroupStore<Types>> {

@@ -1,4 +1,4 @@
-//! What is measured: the log store of one group.
+//! The interface under measurement: one group's log store.
 
 use std::fmt;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! Counts syncs: the C library's functions, replaced in this program by ones that count and make the same system call.
+//! Counts syncs by replacing the C library's sync functions with wrappers that make the same system
+//! calls.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

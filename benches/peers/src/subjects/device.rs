@@ -1,4 +1,4 @@
-//! The device itself: `pwrite` and `fdatasync` on a prefilled file, in whole sectors.
+//! The raw device baseline: `pwrite` and `fdatasync` of whole sectors in a zero-filled file.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

@@ -1,4 +1,4 @@
-//! fjall as it is by default: each write is with the system when it returns, and synced when the program asks for it.
+//! fjall with its defaults: a write is in the page cache when it returns, and is synced on request.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

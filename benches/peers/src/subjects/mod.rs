@@ -18,7 +18,7 @@ use crate::subject::{GroupSubject, Subject};
 pub use device::{Device, padded};
 pub use seawall::entries;
 
-/// Ours comes first: ratios are against the others.
+/// Seawall comes first, because the ratios compare it with each of the others.
 pub const LOGS: &[Subject] = &[
     Subject { name: "seawall", open: seawall::open, shared: true },
     Subject { name: "raft-engine", open: raft_engine::open, shared: true },
@@ -28,13 +28,13 @@ pub const LOGS: &[Subject] = &[
     Subject { name: "open-wal", open: open_wal::open, shared: false },
 ];
 
-/// No log, but what the threads of one could reach at best.
+/// A bare group-commit loop, as an upper bound for any log with blocking writers.
 pub const SHARED_SYNC: Subject = Subject { name: "shared syncs alone", open: shared_sync::open, shared: true };
 
-/// How often they sync what need not be durable at once.
+/// The sync interval for logs that write without waiting for a sync.
 const SYNC_EVERY: Duration = Duration::from_millis(100);
 
-/// The same, each writing records without waiting for the device.
+/// The logs configured to write without waiting for a sync.
 pub const EARLY: &[Subject] = &[
     Subject { name: "seawall", open: seawall::open_early, shared: true },
     Subject { name: "raft-engine", open: raft_engine::open_early, shared: true },
@@ -70,21 +70,21 @@ pub const GROUP_STORES: &[GroupSubject] = &[
     GroupSubject { name: "raft-engine", open: raft_engine::open_groups },
 ];
 
-/// The same, both compressing whatever they write.
+/// The group stores, both configured to always compress.
 pub const COMPRESSING: &[GroupSubject] = &[
     GroupSubject { name: "seawall", open: seawall::open_groups_compressing },
     GroupSubject { name: "raft-engine", open: raft_engine::open_groups },
 ];
 
-/// Where it is measured what that brings.
+/// Seawall with compression always on, for the workloads that measure its benefit.
 pub const ALWAYS: GroupSubject =
     GroupSubject { name: "seawall, compressing always", open: seawall::open_groups_compressing };
 
-/// Only where files are freed and reused.
+/// raft-engine with file recycling, for the workloads that free and reuse files.
 pub const RECYCLING: GroupSubject =
     GroupSubject { name: "raft-engine, recycling", open: raft_engine::open_groups_recycling };
 
-/// Where groups are compacted without snapshot files.
+/// The stores for the steady-state workload, which compacts without snapshot files.
 pub const AT_WORK: &[GroupSubject] = &[
     GroupSubject { name: "seawall", open: seawall::open_groups_on_demand },
     GroupSubject { name: "raft-engine", open: raft_engine::open_groups },

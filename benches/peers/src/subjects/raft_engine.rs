@@ -32,7 +32,7 @@ struct RaftEngine {
 }
 
 fn config(dir: &Path) -> Config {
-    // What the others keep, so that files are freed during a run here too.
+    // Retain about as much as the other logs, so that this one also frees files during a run.
     let purge_threshold = ReadableSize::mb(512);
     Config { dir: dir.to_str().expect("a path").to_owned(), purge_threshold, ..Config::default() }
 }

@@ -16,7 +16,7 @@ use crate::subject::{Groups, Log};
 
 struct Seawall {
     wal: Wal,
-    /// What was released last: not every record triggers a release.
+    /// The LSN of the last release. Not every append triggers one.
     released: AtomicU64,
 }
 
@@ -70,7 +70,7 @@ impl Log for Seawall {
     }
 }
 
-/// Writes without waiting for the device.
+/// Writes without waiting for a sync.
 struct Early(Seawall);
 
 pub fn open_early(dir: &Path) -> Box<dyn Log> {
@@ -96,7 +96,7 @@ impl Log for Early {
 
 struct SeawallGroups(RaftLog);
 
-/// Nobody asks for snapshots here.
+/// A snapshot source that the benchmark never calls.
 struct NoSnapshots;
 
 impl SnapshotProvider for NoSnapshots {
@@ -105,7 +105,7 @@ impl SnapshotProvider for NoSnapshots {
     }
 }
 
-/// With state machines that are durable by themselves.
+/// Opens the store for durable state machines, which build snapshots on demand.
 pub fn open_groups_on_demand(dir: &Path, groups: u64) -> Box<dyn Groups> {
     open_with(RaftOptions::new().snapshots_on_demand(Arc::new(NoSnapshots)), dir, groups)
 }

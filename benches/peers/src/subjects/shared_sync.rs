@@ -1,4 +1,5 @@
-//! Threads that share each sync and do nothing else: the limit for a log with blocking writers.
+//! A bare group-commit loop: threads share each sync and do nothing else. It is the upper bound for
+//! a log with blocking writers.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -10,7 +11,7 @@ use atomic_wait::{wait, wake_all, wake_one};
 use super::{Device, padded};
 use crate::subject::Log;
 
-/// Blocks whose writers may still be on their way out.
+/// The number of blocks whose writers may still be waking up.
 const GATES: usize = 1024;
 
 pub fn open(dir: &Path) -> Box<dyn Log> {
@@ -30,10 +31,10 @@ struct SharedSync {
 
 struct Shared {
     next: Mutex<Next>,
-    /// Rises when there is something to write.
+    /// Incremented when there is data to write.
     wanted: AtomicU32,
     ends: AtomicBool,
-    /// Each has the number of the last block that was synced there.
+    /// Each gate holds the number of the last synced block that maps to it.
     gates: Vec<AtomicU32>,
 }
 

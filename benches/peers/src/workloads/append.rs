@@ -7,7 +7,8 @@ use crate::measure::{Pool, Row, payload};
 use crate::subject::{Log, Subject};
 use crate::subjects::{Device, LOGS, SHARED_SYNC, padded};
 
-/// (a): thousands of records per second. The device writes as many records at once as there are writers.
+/// (a): thousands of records per second. The device writes as many records at once as there are
+/// writers.
 pub fn blocking(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
     for &writers in &plan.writers {
@@ -44,7 +45,7 @@ fn device(plan: &Plan, records: usize, size: usize) -> f64 {
 pub(super) fn subject_rate(plan: &Plan, subject: &Subject, writers: usize, size: usize) -> f64 {
     let place = plan.place();
     let log = (subject.open)(place.path());
-    // Until the first segments are made and the threads are started.
+    // Warm up until the first segments are preallocated and the threads have started.
     let pool = Pool::new(size);
     (0..20).for_each(|n| log.append(0, pool.record(n)));
     let (stop, done) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -73,8 +74,8 @@ pub(super) fn subject_rate(plan: &Plan, subject: &Subject, writers: usize, size:
     })
 }
 
-/// (b): one thread, 256 B records, a wait after every 4096 of them; millions of records and megabytes per second. The
-/// device writes 1 MiB at a time.
+/// (b): one thread, 256 B records, a wait after every 4096 of them; millions of records and
+/// megabytes per second. The device writes 1 MiB at a time.
 pub fn pipelined(plan: &Plan) -> Vec<Row> {
     const WAIT_EVERY: usize = 4096;
     let mut records = Row::new("b", "256 B, a wait for every 4096", "M records/s", true);

@@ -1,7 +1,8 @@
-//! (i) Groups at work: batches over many groups, each compacted to its last thousand entries every second and its files used
-//! again, for as long as it takes that this is so. Without snapshot files: the state machine is durable by itself.
+//! (i) Groups in steady state: batches over many groups, each compacted to its last thousand
+//! entries every second, measured once files are being recycled. There are no snapshot files,
+//! because the state machine is durable.
 //!
-//! What a node in production does all day; a young log that only grows is rows c.
+//! This models a production node. Workload c measures a new log that only grows.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -19,9 +20,9 @@ const KEPT: u64 = 1000;
 
 struct Setting {
     groups: u64,
-    /// Those that write.
+    /// The number of groups that write.
     writing: u64,
-    /// Of each group in a batch.
+    /// Entries per group in each batch.
     entries: u64,
     /// Batches that are written before the writer waits until everything is durable.
     rounds: u64,
@@ -43,18 +44,18 @@ impl Setting {
     }
 }
 
-/// Before the measurement the groups work for this long, and write this many times the entries that they keep, so that files of
-/// 64 MB are freed and used again.
+/// The warm-up: its minimum duration and minimum entries per group, chosen so that 64 MB files are
+/// freed and recycled.
 const WARM: (Duration, u64) = (Duration::from_secs(4), 4 * KEPT);
 const MEASURED: u32 = 5;
 
 struct Rows {
     rate: Row,
-    /// Only if the writer waits for each batch.
+    /// Tail latency, measured only if the writer waits for each batch.
     slow: Option<Row>,
     written: Row,
     processor: Row,
-    /// Only of Seawall, whose threads have names.
+    /// The CPU time of background threads, measured only for Seawall, whose threads are named.
     own_threads: Row,
 }
 
@@ -97,7 +98,8 @@ pub fn at_work(plan: &Plan) -> Vec<Row> {
     rows
 }
 
-/// One thread writes, and compacts once a second, which is part of the measured time; another one purges once a second.
+/// One thread writes, and compacts once a second, which is part of the measured time; another one
+/// purges once a second.
 #[allow(clippy::cast_precision_loss)]
 fn measure(
     plan: &Plan,

@@ -1,4 +1,5 @@
-//! (k) What compressing the entries of a batch together saves, and how long it takes, without any log.
+//! (k) The space saved and the time taken by compressing a batch's entries together, without any
+//! log.
 
 use std::time::Instant;
 
@@ -28,7 +29,7 @@ fn in_c(run: &[u8], out: &mut [u8]) -> usize {
     lz4::block::compress_to_buffer(run, None, false, out).expect("there is room")
 }
 
-/// Bytes and processor time of LZ4 for a batch of 100 groups x 8 entries, without any log.
+/// The output size and CPU time of LZ4 for a batch of 100 groups x 8 entries, without any log.
 #[allow(clippy::cast_precision_loss)]
 pub fn compression(plan: &Plan) -> Vec<Row> {
     let pool = Pool::of(Content::Typical, SIZE);

@@ -1,4 +1,5 @@
-//! (l) Records that are with the system when a call returns, and synced ten times a second.
+//! (l) Writes without sync: a record is in the page cache when the call returns, and the log syncs
+//! ten times per second.
 
 use super::Plan;
 use super::append::subject_rate;

@@ -10,10 +10,11 @@ use crate::subjects::{ALWAYS, COMPRESSING, Device, GROUP_STORES, RECYCLING, entr
 
 const DATA: usize = 256;
 
-/// 35 MB each: by then files of 64 MB are freed, and raft-engine's purge threshold of 512 MB is reached.
+/// Each period writes 35 MB. After this many, 64 MB files are being freed and raft-engine has
+/// reached its 512 MB purge threshold.
 const WARM_PERIODS: usize = 16;
 
-/// (c): thousands of durable entries per second, and what the device writes for them.
+/// (c): thousands of durable entries per second, and the bytes written to the device for them.
 pub fn batches(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
     for (groups, entries) in [(100u64, 8u64), (1000, 1)] {
@@ -25,8 +26,9 @@ pub fn batches(plan: &Plan) -> Vec<Row> {
     rows
 }
 
-/// Adds the rate at which the device takes the data of such batches, into a file that was filled before; and the rate of a log that costs nothing and does
-/// not compress: the program still has to make the entries.
+/// Adds two baselines: the rate at which the device writes these batches into a zero-filled file,
+/// and the rate of an ideal log with no overhead and no compression, where the application still
+/// has to build the entries.
 pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, content: Content) {
     let place = plan.place();
     let mut device = Device::open(place.path());
@@ -72,9 +74,9 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
     [rate, bytes]
 }
 
-/// (c) again, for stores whose groups drop old entries, so that files are or could be reused. Dropping is not part of
-/// the measured time: here it takes a snapshot of each group, elsewhere nothing, because there the application does
-/// it.
+/// (c) again, with groups that drop old entries so that files can be recycled. Compaction is not
+/// timed: Seawall saves a snapshot of each group for it, whereas the other stores leave snapshots
+/// to the application.
 #[allow(clippy::cast_precision_loss)]
 fn batches_at_work(plan: &Plan) -> Row {
     const GROUPS: u64 = 100;
@@ -101,7 +103,7 @@ fn batches_at_work(plan: &Plan) -> Row {
                 store.purge();
                 took
             };
-            // Until files have been filled or freed.
+            // Warm up until files have been zero-filled or freed.
             for _ in 0..WARM_PERIODS {
                 period();
             }
@@ -127,9 +129,11 @@ pub fn fill(store: &dyn Groups, groups: u64, entries: u64, content: Content) {
     }
 }
 
-/// (d, e): a group's entries in order, 256 at a time, with warm and with cold caches; and one entry at random.
+/// (d, e): a group's entries in order, 256 at a time, with warm and with cold caches; and one entry
+/// at random.
 ///
-/// Typical data are compressed by both logs: here Seawall need not find out whether that pays.
+/// For typical data, compression is forced on in both logs, instead of left to Seawall's adaptive
+/// policy.
 pub fn reads(plan: &Plan) -> Vec<Row> {
     let plain = reads_of(plan, Content::Random, GROUP_STORES);
     plain.into_iter().chain(reads_of(plan, Content::Typical, COMPRESSING)).collect()

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// The device is calm if no sync took longer than `SLOW` for this time.
+/// The device counts as idle once no sync has taken longer than `SLOW` for this long.
 const CALM: Duration = Duration::from_millis(2500);
 const SLOW: Duration = Duration::from_millis(10);
-/// A device that is never calm is measured as it is.
+/// If the device is not idle within this time, the measurement proceeds anyway.
 const CALM_WITHIN: Duration = Duration::from_secs(20);
 
 /// Parameters of all workloads.
@@ -37,10 +37,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A fresh directory on the device, which is calm by then; removed on drop.
+    /// Waits until the device is idle, and returns a fresh directory on it that is removed on drop.
     ///
-    /// The files of the subject before were just removed. That frees gigabytes of the page cache, which a virtual machine
-    /// may return to its host, and syncs take a tenth of a second every now and then until that is done.
+    /// The previous subject's files were just deleted. That frees gigabytes of page cache, which a
+    /// virtual machine may return to its host. Until that finishes, syncs occasionally take a tenth
+    /// of a second.
     pub fn place(&self) -> TempDir {
         let dir = tempfile::tempdir_in(&self.dir).expect("a directory");
         if !self.quick {
@@ -60,14 +61,14 @@ impl Plan {
             if start.elapsed() > SLOW {
                 calm = Instant::now();
             }
-            // A device with a limit would hold up a probe that writes without a pause, and never seem calm.
+            // Pause between probes, or a throttled device would never appear idle.
             std::thread::sleep(SLOW / 2);
         }
         Ok(())
     }
 
-    /// Thousands of operations per second: each call returns how many it did. A log at work is measured, not one that
-    /// was just made and is still filling its files, so the same time passes first.
+    /// Returns thousands of operations per second; each call returns how many it performed. A
+    /// warm-up of the same length comes first, because a new log is still zero-filling its files.
     #[allow(clippy::cast_precision_loss)]
     pub fn rate(&self, mut call: impl FnMut() -> u64) -> f64 {
         let mut during = |span| {

@@ -1,4 +1,5 @@
-//! (f) Opening a log of many entries, after a clean close and after its process died; and the heap used afterwards.
+//! (f) Opening a log of many entries, after a clean close and after its process died; and the heap
+//! used afterwards.
 
 use std::path::Path;
 use std::process::Command;

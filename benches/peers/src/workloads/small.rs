@@ -1,5 +1,5 @@
-//! (m) A new log: how long it takes until its first record is durable, how long its slowest appends take, and how large the directory of a small
-//! service is.
+//! (m) A new log: the time until its first record is durable, its append tail latency, and the
+//! directory size of a small service.
 
 use std::time::Instant;
 

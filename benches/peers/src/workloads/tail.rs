@@ -1,5 +1,5 @@
-//! (g) The latency of the slowest appends over ten or more rotations, while old segments are freed; and (h) the bytes
-//! written and kept per byte.
+//! (g) The latency of the slowest appends over ten or more rotations, while old segments are freed;
+//! and (h) the bytes written and kept per byte.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -13,7 +13,7 @@ use crate::subjects::{Device, GROUP_STORES, LOGS, padded};
 
 const SIZE: usize = 16 << 10;
 
-/// This fraction passes before the slowest are recorded: a log that was just made is still filling its files.
+/// One part in this many is warm-up, because a new log is still zero-filling its files.
 const WARMING: usize = 4;
 
 const SHARES: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("p99.99", 0.9999)];
@@ -112,7 +112,7 @@ pub fn space(plan: &Plan) -> Vec<Row> {
             let log = (subject.open)(place.path());
             let appends = batches * 25;
             let append = |n: usize| log.append(0, pool.record(n as u64));
-            // Until files filled ahead are filled.
+            // Warm up until the preallocated files are zero-filled.
             (0..appends).for_each(append);
             let before = written(&plan.dir);
             (0..appends).for_each(append);

@@ -1,5 +1,5 @@
-//! (j) A thousand tasks on the two threads of a runtime, each of which submits a record and awaits it, beside the same
-//! work by blocking threads, which is all that the others offer.
+//! (j) A thousand async tasks on two runtime threads, each submitting and awaiting a record. The
+//! other logs have only blocking APIs, so they do the same work on blocking threads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -40,7 +40,7 @@ pub fn tasks(plan: &Plan) -> Vec<Row> {
     vec![rate, held]
 }
 
-/// What all tasks share.
+/// The state shared by all tasks.
 struct Shared {
     wal: Wal,
     pool: Pool,
@@ -63,7 +63,7 @@ impl Shared {
             longest = longest.max(begun.elapsed());
             let ticket = match submitted {
                 Ok(ticket) => ticket,
-                // There is no room at the moment, or no segment.
+                // Backpressure: the staging buffer is full, or the next segment is not ready.
                 Err(_) => self.wal.submit_async(&batch).await.expect("submit"),
             };
             ticket.await.expect("durable");

@@ -1,8 +1,13 @@
-//! Crash states by the million: the long form of `tests/wal/crash_states.rs` and `tests/raft_log/crash_states.rs`.
+//! Checks millions of crash states: the long version of `tests/wal/crash_states.rs` and
+//! `tests/raft_log/crash_states.rs`.
 //!
-//! `cargo run --release -p seawall-checks --bin crash_sweep -- --states N --seed S [--raft | --early] [--standby] [--compress]` runs seeds from `S` on
-//! until `N` crash states were opened and judged: of the log, of Raft groups, of a log in which some batches need not be durable at once, or of one with a standby. The exit status is 0 only if nothing was wrong; a finding is
-//! printed with its seed, its operations, and the smallest case found that still fails.
+//! `cargo run --release -p seawall-checks --bin crash_sweep -- --states N --seed
+//! S` runs seeds starting at `S` until `N` crash states have been opened and checked. By default it
+//! tests the core log. `--raft` tests Raft groups and `--early` tests batches written without sync;
+//! `--standby` and `--compress` add those options.
+//!
+//! The exit status is 0 only if no violation was found. A finding is printed with its seed, its
+//! operations, and the smallest failing case found.
 
 use std::process::ExitCode;
 use std::time::Instant;

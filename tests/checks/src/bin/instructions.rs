@@ -1,5 +1,6 @@
-//! Does one thing N times, for counting its cost: `benches/instructions.sh` runs this twice under callgrind and
-//! subtracts, which leaves the cost of one; `benches/calls.sh` counts system calls in the same way.
+//! Repeats one operation N times so that its cost can be counted. `benches/instructions.sh` runs it
+//! twice under callgrind and subtracts the counts to get the cost of one operation.
+//! `benches/calls.sh` counts system calls in the same way.
 //!
 //! `instructions append|read|iterate|open|batch|writers-8|writers-64|writers-256|tickets N`
 

@@ -1,8 +1,9 @@
-//! Breaks one guarantee after the other, and shows that the tests detect it.
+//! Mutation testing: breaks one guarantee at a time and checks that the tests detect it.
 //!
-//! `cargo run -p seawall-checks --bin mutations` builds the tests with the switch of `src/util/mutant.rs`, checks that they pass
-//! without a fault, then runs for each fault the test that should detect it, and prints the table. If a fault is not
-//! detected, the exit status is 1. With a word after `--`, only faults whose name contains it are tried.
+//! `cargo run -p seawall-checks --bin mutations` builds the tests with the mutants of
+//! `src/util/mutant.rs` compiled in, and checks that they pass with none active. It then activates
+//! each mutant, runs the tests that should detect it, and prints a table. The exit status is 1 if a
+//! mutant survives. A word after `--` selects the mutants whose name contains it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,20 +14,20 @@ use std::time::{Duration, Instant};
 
 use seawall_checks::mutants::{FIELDS, Fault, IN_THE_CODE, ON_THE_DISK, Place, Suite};
 
-/// What a fault's test did.
+/// The result of running a mutant's tests.
 enum Seen {
-    /// It failed; the first test that did.
+    /// The tests failed. Holds the name of the first failure.
     Failed(String),
-    /// It was ended by a signal, or did not end in time.
+    /// The test binary was killed by a signal or timed out.
     Died(&'static str),
-    /// It passed: the fault was not detected.
+    /// The tests passed, so the mutant survived.
     Passed,
 }
 
 /// The test programs of one build, by their source's name.
 type Programs = BTreeMap<String, PathBuf>;
 
-/// Builds the test programs that these suites need, with the switch.
+/// Builds the test binaries that these suites need, with the mutants compiled in.
 fn build(suites: &BTreeSet<&Suite>) -> Result<Programs, String> {
     let names: BTreeSet<&str> =
         suites.iter().map(|suite| suite.program).filter(|name| *name != "model").collect();
@@ -78,10 +79,10 @@ fn cargo(flags: &str, dir: &str, wanted: &[&str]) -> Result<Programs, String> {
     Ok(programs.collect())
 }
 
-/// Runs one test program with a fault, or without one.
+/// Runs one test binary, with or without an active mutant.
 fn run(program: &PathBuf, filters: &[&str], fault: Option<&str>) -> Result<Seen, String> {
     const LIMIT: Duration = Duration::from_secs(300);
-    // Everything is in here, because a program that is ended leaves its files.
+    // Keep all temporary files in one directory, because a killed test does not clean up.
     let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
     let log = dir.path().join("log");
     let file = std::fs::File::create(&log).map_err(|e| e.to_string())?;
@@ -100,7 +101,7 @@ fn run(program: &PathBuf, filters: &[&str], fault: Option<&str>) -> Result<Seen,
     let start = Instant::now();
     let ended = loop {
         let ended = child.try_wait().map_err(|e| e.to_string())?;
-        // One failed test is enough; the others of the program may take long.
+        // One failure is enough, and the remaining tests may be slow.
         let failed = first_failure(&read(&log)?);
         if ended.is_none() && failed.is_none() && start.elapsed() <= LIMIT {
             std::thread::sleep(Duration::from_millis(20));
@@ -133,7 +134,7 @@ fn first_failure(log: &str) -> Option<String> {
     log.lines().find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED").map(str::to_owned))
 }
 
-/// All faults: the named ones, and each field that a checksum could omit.
+/// All mutants: the named ones, and one for each field that a checksum could omit.
 fn all() -> Vec<Fault> {
     let fields = FIELDS.iter().map(|(codec, range, field, suite)| Fault {
         name: format!("{codec}:{range}"),
@@ -162,7 +163,7 @@ fn program<'a>(suite: &Suite, ordinary: &'a Programs, model: &'a Programs) -> Re
     found.ok_or_else(|| format!("there is no test program {}", suite.program))
 }
 
-/// Does something with each item, several at a time. The results are in the order of the items.
+/// Maps over the items in parallel, preserving their order.
 fn on_all_cores<I: Sync, O: Send>(
     items: &[I],
     work: impl Fn(&I) -> Result<O, String> + Sync,

@@ -1,9 +1,11 @@
-//! Raft under faults by the million steps: the long form of `tests/raft_under_faults.rs`.
+//! Simulates Raft under faults for millions of steps: the long version of
+//! `tests/raft_under_faults.rs`.
 //!
-//! `cargo run --release -p seawall-checks --bin raft_faults -- --steps N --seed S` runs one cluster after another,
-//! from seed `S` on and 10,000 steps each, until `N` steps were taken. `--paranoid 1` compares every output with the
-//! disk after a crash, instead of one in fifty. The exit status is 0 only if nothing was wrong; a finding is printed
-//! with its seed, its step and the preceding events. `--steps 10000 --seed S` repeats that seed.
+//! `cargo run --release -p seawall-checks --bin raft_faults -- --steps N --seed
+//! S` runs one cluster after another, from seed `S` on and 10,000 steps each, until `N` steps were taken. `--paranoid
+//! 1` compares every output with the disk after a crash, instead of one in fifty. The exit status
+//! is 0 only if nothing was wrong; a finding is printed with its seed, its step and the preceding
+//! events. `--steps 10000 --seed S` repeats that seed.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,7 +81,8 @@ fn run(args: &Args, bar: &ProgressBar) -> Outcome {
         let handles: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();
         let mut outcome = Outcome::default();
         for handle in handles {
-            // Panics of the engine are caught and are findings; this would be one of the simulation itself.
+            // Engine panics are caught and reported as findings, so this is a panic of the
+            // simulation itself.
             let Ok(part) = handle.join() else { std::process::abort() };
             outcome.tally += part.tally;
             outcome.findings.extend(part.findings);
@@ -96,7 +99,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // A panic is a finding with its text.
+    // Silence the panic hook, because a panic is reported as a finding with its message.
     std::panic::set_hook(Box::new(|_| {}));
     let bar = ProgressBar::new(args.steps);
     if let Ok(style) =

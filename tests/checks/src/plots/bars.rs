@@ -1,9 +1,10 @@
-//! Entries per second, for groups at work: a bar for each log, all to one scale.
+//! The bar chart of steady-state throughput: one bar per log, in entries per second on a common
+//! scale.
 
 use super::figures::Figures;
 use super::page::{SUBJECTS, WIDTH, page};
 
-/// The settings of workload i in `benches/peers`, and what they are called here.
+/// The settings of workload i in `benches/peers`, and their labels in the chart.
 const SETTINGS: [(&str, &str); 4] = [
     ("100 groups x 8 entries of 256 B", "100 groups, 8 entries each in a batch"),
     ("100 groups x 8 entries of 256 B, more submitted meanwhile", "The same, with more submitted meanwhile"),

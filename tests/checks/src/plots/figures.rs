@@ -1,4 +1,4 @@
-//! The file that `benches/peers --json` writes.
+//! Reads the file that `benches/peers --json` writes.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ impl Figures {
         Some(f64::midpoint(*low, *high))
     }
 
-    /// How the figures were made.
+    /// A description of how the figures were measured.
     pub(crate) fn origin(&self) -> String {
         match (self.0["note"].as_str(), self.0["rounds"].as_u64()) {
             (Some(note), _) => note.to_owned(),

@@ -1,4 +1,5 @@
-//! How long an append takes at worst: a panel for one writer and one for eight, a line for each log.
+//! The line chart of append tail latency: panels for one and for eight writers, with one line per
+//! log.
 
 use super::figures::Figures;
 use super::page::{SUBJECTS, page};
@@ -19,7 +20,7 @@ pub(crate) fn latency(figures: &Figures) -> String {
         let named = if writers == 1 { "one writer" } else { "eight writers" };
         body += &format!("<text x=\"{left}\" y=\"{}\" font-weight=\"bold\">{named}</text>\n", TOP - 14.0);
         body += &grid(left);
-        // The first one last, so that it is on top.
+        // Draw in reverse order, so that the first log is on top.
         for (name, _, class) in SUBJECTS.into_iter().rev() {
             let of = |share| figures.median(&format!("{writers} writers, 16 KiB: {share}"), "us", name);
             body += &line(left, class, &SHARES.map(of));

@@ -1,6 +1,8 @@
-//! Draws the plots in the README and in `docs/PERFORMANCE.md` from figures that `benches/peers` measured.
+//! Draws the plots in the README and in `docs/PERFORMANCE.md` from figures that `benches/peers`
+//! measured.
 //!
-//! `cargo run -p seawall-checks --bin plots` reads `docs/pictures/figures.json` and writes the pictures beside it.
+//! `cargo run -p seawall-checks --bin plots` reads `docs/pictures/figures.json` and writes the
+//! pictures beside it.
 
 mod bars;
 mod figures;

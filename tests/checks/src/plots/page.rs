@@ -1,8 +1,9 @@
-//! What the pictures have in common: colours for light and dark, and who is compared.
+//! The parts shared by all plots: the frame, the light and dark colours, and the list of logs.
 
 pub(crate) const WIDTH: f64 = 520.0;
 
-/// The logs that are shown: their name in the figures, in the picture, and their class in the style sheet.
+/// The logs that are shown: their name in the figures, in the picture, and their class in the style
+/// sheet.
 pub(crate) const SUBJECTS: [(&str, &str, &str); 5] = [
     ("seawall", "Seawall", "ours"),
     ("raft-engine", "raft-engine", "engine"),

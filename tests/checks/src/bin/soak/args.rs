@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,9 @@ pub(crate) const USAGE: &str = "\
 usage: soak [--minutes N] [--groups N] [--seed S] [--svg FILE] [--csv FILE]
   --minutes N   how long the load runs (default 5; 0.5 is half a minute)
   --groups N    how many Raft groups share the log (default 1000)
-  --seed S      what the load does (default 1)
-  --svg FILE    draws what was measured
-  --csv FILE    writes down what was measured, a line a second";
+  --seed S      the seed of the workload (default 1)
+  --svg FILE    plots the measurements
+  --csv FILE    writes the measurements, one line per second";
 
 pub(crate) struct Args {
     pub(crate) seconds: f64,

@@ -1,7 +1,8 @@
-//! Checks that measurements stay flat.
+//! Checks that the soak test's measurements stay flat over time.
 //!
-//! A quantity is flat if the median of the last third of the time exceeds that of the middle third by at most a tenth
-//! plus an allowance. The first third is left out, because a new log is still filling up.
+//! A quantity is flat if the median of the last third of the time exceeds that of the middle third
+//! by at most a tenth plus an allowance. The first third is left out, because a new log is still
+//! filling up.
 
 use crate::SEGMENT;
 use crate::sample::Sample;

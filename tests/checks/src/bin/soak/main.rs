@@ -1,16 +1,18 @@
-//! Hours of a node at work compressed into minutes: disk, memory, file descriptors and threads stay flat.
+//! The soak test: compresses hours of a node's activity into minutes, and checks that disk usage,
+//! memory, file descriptors and threads stay flat.
 //!
 //! `cargo run --release -p seawall-checks --bin soak -- --minutes 5 --svg soak.svg`
 //!
-//! A thousand groups in one log, on real files. They grow, are overwritten by new leaders, take snapshots in one
-//! piece and in many, compact, are left behind and receive a snapshot, are removed and created again; one in twenty
-//! lags and keeps many entries. A thread of the log purges each time a segment's worth was appended, and every few
-//! seconds the log is reopened, with or without a close. Reads, and all groups after each opening, are compared with
-//! a model.
+//! A thousand groups share one log on real files. They grow, are overwritten by new leaders, take
+//! whole and streamed snapshots, compact, fall behind and install a snapshot, and are removed and
+//! recreated. One in twenty lags and keeps many entries. A background thread purges after each
+//! segment's worth of appends, and every few seconds the log is reopened, with or without a clean
+//! close. All reads, and all groups after each open, are compared with a model.
 //!
-//! Once a second the load pauses and measurements are taken. The exit status is 0 only if every read was correct, the
-//! segments stayed within twice the live bytes plus three segments, and every quantity is flat (`flat`). At the end
-//! there is a line for each quantity; `--svg` draws them all, `--csv` writes them to a file.
+//! Once a second the load pauses and measurements are taken. The exit status is 0 only if every
+//! read was correct, the segments stayed within twice the live bytes plus three segments, and every
+//! quantity is flat (`flat`). At the end there is a line for each quantity; `--svg` draws them all,
+//! `--csv` writes them to a file.
 
 mod args;
 mod chart;
@@ -38,7 +40,7 @@ const SEGMENT: u64 = 4 << 20;
 
 const WORKERS: u64 = 8;
 
-/// Duration of one run of the log.
+/// The time between reopens of the log.
 const RUN: Duration = Duration::from_secs(7);
 
 /// The record of a soak in progress.
@@ -100,7 +102,7 @@ fn soak(args: &Args, dir: &Path) -> Fallible<Vec<Sample>> {
     Ok(record.samples)
 }
 
-/// Prints a line for each quantity; returns whether everything is as it should be.
+/// Prints a line for each quantity. Returns whether all checks passed.
 fn report(samples: &[Sample]) -> bool {
     println!("{}", flat::HEAD);
     let mut well = true;

@@ -12,7 +12,7 @@ use crate::SEGMENT;
 
 const PAGE: u64 = 4096;
 
-/// One moment. Sizes are in bytes.
+/// One set of measurements. Sizes are in bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) seconds: f64,
@@ -27,7 +27,7 @@ pub(crate) struct Sample {
     pub(crate) heap: u64,
     pub(crate) descriptors: u64,
     pub(crate) threads: u64,
-    /// In the preceding second.
+    /// Operations in the preceding second.
     pub(crate) operations: f64,
 }
 
@@ -38,8 +38,8 @@ impl Sample {
     }
 }
 
-/// Takes the measurements. The load is paused; a purge has just been made, and ended segments are truncated to their
-/// size.
+/// Takes the measurements. The load must be paused, a purge must have just run, and sealed segments
+/// must be truncated to their final size.
 pub(crate) fn sample(log: &RaftLog, dir: &Path, seconds: f64, operations: f64) -> Fallible<Sample> {
     log.purge()?;
     wait_for_footers(log);
@@ -57,7 +57,7 @@ pub(crate) fn sample(log: &RaftLog, dir: &Path, seconds: f64, operations: f64) -
     })
 }
 
-/// An ended segment is truncated to its size in the background.
+/// Waits for the background thread to truncate sealed segments to their final size.
 fn wait_for_footers(log: &RaftLog) {
     for _ in 0..200 {
         if log.wal().segments().iter().all(|s| !s.sealed || s.footer_bytes > 0) {
