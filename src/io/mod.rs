@@ -36,7 +36,7 @@ pub use process::{Opener, Process};
 #[doc(hidden)]
 pub use real::leads_to;
 pub(crate) use real::make_directory;
-pub use real::{RealDisk, open_directory};
+pub use real::{RealDisk, open_directory, sync_file};
 #[doc(hidden)]
 pub use standby::pair::{Failover, Pair};
 #[cfg(all(test, shuttle))]

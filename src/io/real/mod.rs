@@ -50,6 +50,18 @@ pub fn leads_to(disk: &dyn Disk, name: &str, file: &dyn File) -> bool {
     }
 }
 
+/// Syncs a file as the log syncs its own, including the fallback for network shares.
+///
+/// # Errors
+/// Any OS error.
+#[doc(hidden)]
+pub fn sync_file(file: &fs::File) -> io::Result<()> {
+    #[cfg(unix)]
+    return unix::sync_file(file);
+    #[cfg(windows)]
+    windows::sync_file(file)
+}
+
 impl RealDisk {
     /// Opens a directory, creating it and any missing ancestors. Each new directory entry is
     /// synced.

@@ -28,8 +28,10 @@ const FILE_ADD_SUBDIRECTORY: u32 = 4;
 const FILE_SHARE_READ: u32 = 1;
 const FILE_SHARE_WRITE: u32 = 2;
 
+const ERROR_INVALID_FUNCTION: i32 = 1;
 const ERROR_ACCESS_DENIED: i32 = 5;
 const ERROR_SHARING_VIOLATION: i32 = 32;
+const ERROR_NOT_SUPPORTED: i32 = 50;
 
 /// How long to retry a call that fails because another program has the file open.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -119,12 +121,35 @@ pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
 /// `FlushFileBuffers` on a directory handle makes its entries durable, and NTFS implements this.
 /// The handle needs a right to add entries, which any process that created a subdirectory there
 /// has.
+///
+/// SMB shares reject the call as unsupported. They offer no other way to flush a directory; the
+/// flush of the file itself, after its creation or rename, is what commits its name there.
 fn sync_directory(place: &Path) -> io::Result<()> {
-    OpenOptions::new()
+    let directory = OpenOptions::new()
         .access_mode(FILE_ADD_SUBDIRECTORY)
         .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
-        .open(place)?
-        .sync_all()
+        .open(place)?;
+    match directory.sync_all() {
+        Err(e) if is_unsupported(&e) && is_on_share(place) => Ok(()),
+        synced => synced,
+    }
+}
+
+fn is_unsupported(e: &io::Error) -> bool {
+    matches!(e.raw_os_error(), Some(ERROR_INVALID_FUNCTION | ERROR_NOT_SUPPORTED))
+}
+
+/// `path` is canonical, so a mapped drive has been resolved to its share.
+fn is_on_share(path: &Path) -> bool {
+    use std::path::{Component, Prefix};
+    matches!(
+        path.components().next(),
+        Some(Component::Prefix(prefix)) if matches!(prefix.kind(), Prefix::UNC(..) | Prefix::VerbatimUNC(..))
+    )
+}
+
+pub(super) fn sync_file(file: &fs::File) -> io::Result<()> {
+    file.sync_all()
 }
 
 impl Disk for RealDisk {

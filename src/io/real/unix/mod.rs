@@ -254,10 +254,32 @@ impl Disk for RealDisk {
 /// cache.
 fn sync_directory(directory: impl AsFd) -> Result<(), Errno> {
     #[cfg(target_vendor = "apple")]
-    use rustix::fs::fcntl_fullfsync as sync;
-    #[cfg(not(target_vendor = "apple"))]
-    use rustix::fs::fsync as sync;
-    retry_on_intr(|| sync(&directory))
+    match retry_on_intr(|| rustix::fs::fcntl_fullfsync(&directory)) {
+        Err(e) if lacks_full_fsync(e) => {}
+        synced => return synced,
+    }
+    retry_on_intr(|| rustix::fs::fsync(&directory))
+}
+
+/// Whether `F_FULLFSYNC` failed because the file system does not have it, as on SMB shares. Nothing
+/// was attempted then, so falling back to `fsync` cannot hide a write error, and `fsync` is the
+/// strongest flush that such a file system offers.
+fn lacks_full_fsync(e: Errno) -> bool {
+    [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY].contains(&e)
+}
+
+/// The standard library syncs with `F_FULLFSYNC` on macOS.
+fn or_plain_fsync(file: &fs::File, synced: io::Result<()>, was_full: bool) -> io::Result<()> {
+    match synced {
+        Err(e) if was_full && Errno::from_io_error(&e).is_some_and(lacks_full_fsync) => {
+            Ok(retry_on_intr(|| rustix::fs::fsync(file))?)
+        }
+        synced => synced,
+    }
+}
+
+pub(super) fn sync_file(file: &fs::File) -> io::Result<()> {
+    or_plain_fsync(file, file.sync_all(), cfg!(target_vendor = "apple"))
 }
 
 #[derive(Debug)]
@@ -277,11 +299,11 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        or_plain_fsync(&self.file, self.file.sync_data(), cfg!(target_vendor = "apple"))
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all()
+        sync_file(&self.file)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -305,5 +327,24 @@ impl File for RealFile {
 
     fn as_std(&self) -> Option<&fs::File> {
         Some(&self.file)
+    }
+
+    fn identity(&self) -> io::Result<Option<u64>> {
+        Ok(Some(self.file.metadata()?.ino()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unsupported_full_fsync_falls_back() {
+        let file = tempfile::tempfile().unwrap();
+        let failed = |e: Errno, was_full| or_plain_fsync(&file, Err(e.into()), was_full);
+        failed(Errno::NOTSUP, true).unwrap();
+        failed(Errno::NOTSUP, false).unwrap_err();
+        failed(Errno::IO, true).unwrap_err();
+        failed(Errno::NOSPC, true).unwrap_err();
     }
 }
