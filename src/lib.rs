@@ -117,11 +117,13 @@ pub use wal::{SegmentInfo, Wal};
 
 // Hidden items are for the other packages of this repository, and may change in any release.
 #[doc(hidden)]
-pub use wal::backup::{Capture, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
+pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
 pub use wal::commit::{Placement, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
 pub use wal::recovery::{forget_standby, open_log, standby_of};
+#[doc(hidden)]
+pub use wal::restored::SplitBlock;
 #[doc(hidden)]
 pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
 

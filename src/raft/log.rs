@@ -353,7 +353,15 @@ impl RaftLog {
         let shared = RaftShared::open(&options, |below, summarizer, accept| {
             log.open(below, view, summarizer, accept)
         })?;
-        Ok(RaftLog { shared })
+        RaftLog::opened(shared)
+    }
+
+    /// Completes an open. A log that was restored from an archive is declared as such before anyone
+    /// can start a node on it.
+    fn opened(shared: RaftShared) -> Result<RaftLog> {
+        let log = RaftLog { shared };
+        log.wal().if_restored(|| log.declare_restored().map(drop))?;
+        Ok(log)
     }
 }
 
@@ -394,7 +402,7 @@ impl RaftOptions {
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
         let shared =
             RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))?;
-        Ok(RaftLog { shared })
+        RaftLog::opened(shared)
     }
 }
 

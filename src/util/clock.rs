@@ -25,7 +25,11 @@ impl Clock {
 
     /// The current time as a block timestamp.
     pub(crate) fn now(&self) -> u32 {
-        seconds(self.0.as_ref().map_or_else(SystemTime::now, |now| now()))
+        seconds(self.precise())
+    }
+
+    pub(crate) fn precise(&self) -> SystemTime {
+        self.0.as_ref().map_or_else(SystemTime::now, |now| now())
     }
 }
 

@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
+use crate::format::block::BlockHeader;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::io::Opener;
@@ -42,6 +43,7 @@ use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, SubmitOptions};
 use crate::wal::recovery::LOCK;
+use crate::wal::restored::RESTORED;
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
 /// A summary of a completed backup.
@@ -233,6 +235,63 @@ impl Capture {
         }
     }
 
+    /// Calls `visit` for each block from the one that contains `from`.
+    ///
+    /// # Errors
+    /// [`Error::Corruption`], [`Error::Io`].
+    pub fn for_each_block(&self, from: Lsn, mut visit: impl FnMut(CapturedBlock)) -> Result<()> {
+        for segment in self.segments.iter().filter(|segment| from < self.end_in(segment)) {
+            let (mut at, end) = (self.block_start(segment, from)?, self.end_in(segment));
+            while at < end {
+                let header = segment.read_block_header(at, end)?;
+                at = header.end(segment.generation.block_align);
+                let digest = BlockHeader::digest(&header.encode(&segment.identity));
+                let (lsn, time, has_records) = (header.lsn, header.time, header.records > 0);
+                visit(CapturedBlock { lsn, end: at, time, has_records, digest });
+            }
+        }
+        Ok(())
+    }
+
+    /// A checksum of the records of the block at `lsn`, which stays the same if the block is copied
+    /// to another segment. `None` if no block begins there.
+    ///
+    /// # Errors
+    /// [`Error::Corruption`], [`Error::Io`].
+    pub fn fingerprint(&self, lsn: Lsn) -> Result<Option<u32>> {
+        let found = self.segments.iter().find(|s| s.first_lsn() <= lsn && lsn < self.end_in(s));
+        let Some(segment) = found else { return Ok(None) };
+        if self.block_start(segment, lsn)? != lsn {
+            return Ok(None);
+        }
+        let end = self.end_in(segment);
+        let header = segment.read_block_header(lsn, end)?;
+        let reader = SegmentReader::new(Arc::clone(segment), end, Decoder::new(0));
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(&[header.time, header.body_len].map(u32::to_le_bytes).concat());
+        for head in reader.heads_within(&(lsn..header.end(segment.generation.block_align))) {
+            hasher.update(reader.read_stored(head?.lsn)?.bytes());
+        }
+        Ok(Some(hasher.finalize()))
+    }
+
+    /// The start of the block that contains `lsn`, or of the first block if `lsn` precedes it.
+    fn block_start(&self, segment: &Segment, lsn: Lsn) -> Result<Lsn> {
+        let (mut at, end) = (segment.first_lsn(), self.end_in(segment));
+        // Callers nearly always pass a block boundary, which saves the walk.
+        if at < lsn && (lsn >= end || segment.read_block_header(lsn, end).is_ok()) {
+            return Ok(lsn.min(end));
+        }
+        while at < lsn {
+            let next = segment.read_block_header(at, end)?.end(segment.generation.block_align);
+            if next > lsn {
+                break;
+            }
+            at = next;
+        }
+        Ok(at)
+    }
+
     /// Copies the segments into an empty directory.
     ///
     /// # Errors
@@ -314,6 +373,22 @@ pub struct CapturedSegment<'a> {
     segment: &'a Arc<Segment>,
 }
 
+/// One block of a [`Capture`].
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct CapturedBlock {
+    /// The LSN of its header.
+    pub lsn: Lsn,
+    /// The LSN after its padding.
+    pub end: Lsn,
+    /// Its timestamp in seconds since 1970; 0 in format version 1.
+    pub time: u32,
+    /// `false` for a marker block.
+    pub has_records: bool,
+    /// The digest that the next block stores.
+    pub digest: u32,
+}
+
 impl CapturedSegment<'_> {
     /// The segment's file name.
     #[must_use]
@@ -340,15 +415,15 @@ impl CapturedSegment<'_> {
         self.len() == DATA_START
     }
 
-    /// Reads about `most` bytes of the file, rounded up to the end of a block, and verifies every
-    /// record in them. `from` must be 0 or the offset of a block.
+    /// Reads the file from offset `from`, for about `most` bytes, to the end of a block. Every record
+    /// in those blocks is verified first.
     ///
     /// # Errors
     /// [`Error::Corruption`], [`Error::Io`].
     pub fn read(&self, from: u64, most: u64) -> Result<Vec<u8>> {
         let (first, end) = (self.segment.first_lsn(), self.capture.end_in(self.segment));
         let reader = SegmentReader::new(Arc::clone(self.segment), end, Decoder::new(0));
-        let begin = first.plus(from.saturating_sub(DATA_START));
+        let begin = self.capture.block_start(self.segment, first.plus(from.saturating_sub(DATA_START)))?;
         let mut until = begin;
         while until < end && until.since(begin) < most {
             let block = self.segment.read_block_header(until, end)?;
@@ -396,9 +471,9 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     let occupied = || Error::io("back up into", disk.path(), std::io::ErrorKind::AlreadyExists.into());
     let is_unfinished = |names: &[String]| {
         names.iter().any(|name| name == UNFINISHED)
-            && names
-                .iter()
-                .all(|name| parse_file_name(name).is_some() || [LOCK, UNFINISHED].contains(&&**name))
+            && names.iter().all(|name| {
+                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED].contains(&&**name)
+            })
     };
     // A process that was killed while it held the lock leaves the lock file behind.
     let is_vacant = |names: &[String]| names.iter().all(|name| name == LOCK);
@@ -411,7 +486,7 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     let found = names(&**disk)?;
     if is_unfinished(&found) {
         side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
-        remove_those(&**disk, &found, |name| parse_file_name(name).is_some())?;
+        remove_those(&**disk, &found, |name| parse_file_name(name).is_some() || name == RESTORED)?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
         return Err(occupied());
@@ -457,6 +532,16 @@ impl UnfinishedBackup {
     /// Replaces the superblock that `finish` will write, for example to move the end of the log.
     pub fn set_superblock(&mut self, superblock: Superblock) {
         self.superblock = superblock;
+    }
+
+    /// Marks the copy as restored, so that the Raft layer keeps its members from voting until they
+    /// have caught up.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn mark_restored(&self) -> Result<()> {
+        let created = create_in_place(&*self.disk, RESTORED).and_then(|mark| mark.sync_all());
+        created.map_err(Error::at("create", self.disk.path().join(RESTORED)))
     }
 
     /// The backup's directory.

@@ -71,6 +71,13 @@ impl Wal {
         time_of(self.log.clock().now()).unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
+    /// Like [`Wal::now`], without rounding to seconds.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn precise_time(&self) -> SystemTime {
+        self.log.clock().precise()
+    }
+
     /// The original write time of the record at `lsn`, if it is a relocated record.
     ///
     /// # Errors

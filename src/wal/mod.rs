@@ -13,6 +13,7 @@ pub(crate) mod parallel;
 pub(crate) mod reader;
 pub(crate) mod recovery;
 pub(crate) mod reentrancy;
+pub(crate) mod restored;
 pub(crate) mod segment;
 pub(crate) mod stall_detector;
 
@@ -153,6 +154,9 @@ impl Wal {
     /// acknowledges messages before they are synced. The ticket completes when the batch is
     /// durable, and waiting on it triggers an immediate sync. Committing an empty batch likewise
     /// syncs all earlier batches.
+    ///
+    /// The batch is timestamped when its sync begins, up to `sync_every` after this call. Lookups by
+    /// time and point-in-time restores use that timestamp.
     ///
     /// ```
     /// # fn main() -> seawall::Result<()> {

@@ -1,0 +1,103 @@
+//! Support for logs that are restored from an archive: the restored mark, and cutting inside a
+//! block.
+//!
+//! A restored Raft member has lost votes and entries that it acknowledged, and must not vote until
+//! it has caught up. Whoever restores a log may lack the codec to write that into its groups, so it
+//! leaves the file `restored`, and the Raft layer acts on it when it opens the log.
+//!
+//! The file is empty until then. Afterwards it holds the LSN at which the groups were marked, as a
+//! `u64`. If the log ever ends below that LSN again, as after an undo, the mark applies anew.
+
+use crate::error::{Error, Result};
+use crate::format::block::{BLOCK_HEADER, BlockHeader};
+use crate::format::record::RecordHeader;
+use crate::format::segment::{Generation, Predecessor, SegmentHeader};
+use crate::io::{Access, read_full_at, write_all_at};
+use crate::lsn::Lsn;
+use crate::util::size::{in_header, in_memory};
+use crate::wal::Wal;
+use crate::wal::manager::random_salt;
+use crate::wal::segment::{check_block, decompress_block, move_block};
+
+/// The name of the mark.
+pub(super) const RESTORED: &str = "restored";
+
+impl Wal {
+    /// Calls `declare` if the log was restored and nobody has acted on that yet. `declare` must make
+    /// its changes durable, and is repeated after a crash.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))]
+    pub(crate) fn if_restored<E: From<Error>>(
+        &self,
+        declare: impl FnOnce() -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
+        let failed = |op| Error::at(op, self.disk().path().join(RESTORED));
+        let mark = match self.disk().open(RESTORED, Access::ReadWrite) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            mark => mark.map_err(failed("open"))?,
+        };
+        let mut bytes = [0; 8];
+        read_full_at(&*mark, &mut bytes, 0).map_err(failed("read"))?;
+        let declared_at = Lsn::new(u64::from_le_bytes(bytes));
+        if declared_at > Lsn::ZERO && declared_at <= self.durable_lsn() {
+            return Ok(());
+        }
+        declare()?;
+        // Never 0, so that groups created later in an empty log are not marked.
+        let end = self.durable_lsn().get().max(1).to_le_bytes();
+        let written: Result<()> =
+            write_all_at(&*mark, &end, 0).and_then(|()| mark.sync_all()).map_err(failed("write"));
+        Ok(written?)
+    }
+}
+
+/// A new segment that holds the first records of a block, at their original LSNs.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct SplitBlock {
+    /// The new segment.
+    pub generation: Generation,
+    /// Its file, up to the end of the block.
+    pub bytes: Vec<u8>,
+    /// The LSN after the last record.
+    pub records_end: Lsn,
+}
+
+impl SplitBlock {
+    /// Keeps the records of `block` that begin below `below`. The block lies in the segment `old`,
+    /// whose predecessor is `before`. Returns `None` if the block is corrupt or no record is left.
+    #[must_use]
+    pub fn new(
+        old: &Generation,
+        before: Option<Predecessor>,
+        header: &BlockHeader,
+        block: Vec<u8>,
+        below: Lsn,
+    ) -> Option<SplitBlock> {
+        let identity = old.identity();
+        check_block(&block, header, &identity).ok()?;
+        let mut block = decompress_block(block, header, &identity).ok()?;
+        let (mut len, mut records) = (BLOCK_HEADER, 0);
+        while records < header.records && header.lsn.plus(len as u64) < below {
+            let record =
+                RecordHeader::decode(block.get(len..)?, &identity, header.lsn.plus(len as u64)).ok()?;
+            (len, records) = (len + in_memory(record.padded_len()), records + 1);
+        }
+        let kept = BlockHeader { body_len: in_header(len - BLOCK_HEADER), records, ..*header };
+        block.truncate(len);
+        block.resize(in_memory(kept.padded_len(old.block_align)), 0);
+        // The new segment replaces the old one if this was its first block, and follows it otherwise.
+        let (id, predecessor) = match header.lsn == old.first_lsn {
+            true => (old.id, before),
+            false => {
+                (old.id.next(), Some(Predecessor { id: old.id, end: header.lsn, digest: header.previous }))
+            }
+        };
+        let (salt, first_lsn) = (random_salt(), header.lsn);
+        let generation = Generation { id, salt, first_lsn, recycled: false, before: None, ..*old };
+        move_block(&mut block, kept, &identity, &generation.identity(), header.previous);
+        let durable = predecessor.map_or(header.durable, |predecessor| predecessor.end);
+        let page = SegmentHeader { id, first_lsn, salt, predecessor, durable }.encode(old.uuid);
+        let bytes = [&generation.encode()[..], &page, &block].concat();
+        (records > 0).then_some(SplitBlock { generation, bytes, records_end: kept.records_end() })
+    }
+}
