@@ -1,91 +1,186 @@
-//! Errors of archives.
+//! The crate's error type.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use seawall::Lsn;
 
-/// The result of everything in this crate that can fail.
+use crate::time::seconds;
+
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What can go wrong with an archive.
+/// An error from archiving, inspecting or restoring.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The log failed, or the directory into which one is restored.
+    /// The log failed, or the directory being restored into could not be written.
     #[error(transparent)]
     Log(#[from] seawall::Error),
 
-    /// The store failed.
+    /// A call to the store failed or panicked.
     #[error("the archive's store cannot {op} {name}: {source}")]
     Store {
-        /// What it was asked for.
+        /// The operation.
         op: &'static str,
-        /// The object.
+        /// The object or prefix.
         name: String,
         /// The store's error.
         source: Arc<io::Error>,
     },
 
-    /// An object is missing, or is not what was saved.
-    #[error("the archive's object {name} is {what}; nothing was restored. Another moment may not need it")]
+    /// An object is missing or corrupt.
+    #[error(
+        "the archive's object {name} is {what}; `seawall archive verify` shows what can still be restored"
+    )]
     Damaged {
         /// The object.
         name: String,
-        /// What is wrong with it.
+        /// The defect.
         what: &'static str,
     },
 
-    /// The archive has no moment that early, or none at all.
+    /// The archive is empty, or begins after the requested time or LSN.
     #[error("the archive has nothing from that time or before it")]
     NoMoment,
 
-    /// The log released what it held at that moment before it was saved.
+    /// The requested time or LSN is past the end of the archive.
     #[error(
-        "between two steps of the archiver the log released what was not saved yet, so only the moments that were saved can be restored there: those below LSN {before} and {after}. \
-         `Archiver::keep_until_saved` prevents such gaps"
+        "the archive ends at LSN {end}, {} seconds after 1970, and the log may have been written since: \
+         ask for an earlier time or LSN, or for the latest restore point",
+        seconds(*until)
+    )]
+    BeyondEnd {
+        /// The end of the latest restore point.
+        end: Lsn,
+        /// The last time at which the log is known to have ended there.
+        until: SystemTime,
+    },
+
+    /// The log released records between two runs, before they were archived.
+    #[error(
+        "the log released records before they were archived, so nothing between the restore points at LSN \
+         {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps"
     )]
     Gap {
-        /// Where the log ended when it was saved before that.
+        /// The end of the restore point before the gap.
         before: Lsn,
-        /// Where it ended when it was saved next.
+        /// The end of the restore point after the gap.
         after: Lsn,
     },
 
-    /// A store hangs, or is slower than what is written.
+    /// The archive cannot tell what the log held at the requested time: it falls between two
+    /// timelines, or the log's clock was stepped.
     #[error(
-        "the archive's store took so long that more than {most} bytes waited for it; the log keeps them no longer. The next step saves what is there then"
+        "the archive cannot tell what the log held at that time: no timeline covers it, or the clock was \
+         stepped. The nearest restorable times are {} and {} seconds after 1970; a restore by LSN does not \
+         depend on the clock",
+        seconds(*before),
+        seconds(*after)
+    )]
+    NotCovered {
+        /// The last restorable second before the requested one.
+        before: SystemTime,
+        /// The first restorable second after it.
+        after: SystemTime,
+    },
+
+    /// Several copies of the log have archived here, and the archive cannot tell which is in
+    /// production.
+    #[error(
+        "timelines {timelines:?} may each be the one in production: restore from one of them explicitly, or \
+         promote one (`seawall archive promote`)"
+    )]
+    Contested {
+        /// The candidates, oldest first.
+        timelines: Vec<u32>,
+    },
+
+    /// The archive has no restore point on this timeline.
+    #[error("the archive has no timeline {timeline}; `seawall archive status` lists its timelines")]
+    NoSuchTimeline {
+        /// The requested timeline.
+        timeline: u32,
+    },
+
+    /// The store hangs, or is slower than the log's writers.
+    #[error(
+        "archiving fell more than {most} bytes behind, so the log stopped retaining data for it; the archive \
+         may have a gap. The next run resumes from the current state"
     )]
     TooSlow {
         /// The limit given to [`Archiver::keep_until_saved`](crate::Archiver::keep_until_saved).
         most: u64,
     },
 
-    /// The archiver was given the log below that of Raft groups.
+    /// The archiver was given the `Wal` underneath a `RaftLog`.
     #[error(
-        "this log has Raft groups, whose snapshots are files beside it: give the archiver the `RaftLog`, not its `wal()`, or they are left out"
+        "this log has Raft groups, whose snapshots are separate files: give the archiver the `RaftLog`, not \
+         its `wal()`, or they are left out"
     )]
     LeavesOutSnapshots,
 
     /// The archive belongs to another log.
     #[error(
-        "the archive holds the history of another log ({archived}), and this one is {log}: give each log a store, or a prefix, of its own"
+        "the archive holds the history of another log ({archived}), and this one is {log}: give each log its \
+         own directory or prefix"
     )]
     OtherLog {
         /// The log in the archive.
         archived: String,
-        /// The log to be saved.
+        /// The log to be archived.
         log: String,
     },
+
+    /// The store no longer holds the archive that this log was using.
+    #[error(
+        "the store no longer holds this log's archive: is its volume mounted? If the archive is gone for \
+         good, start a new one with `Archiver::start_new_archive`, or remove {} and restart",
+        record.display()
+    )]
+    ArchiveMissing {
+        /// The file in the log's directory that records the archive.
+        record: PathBuf,
+    },
+
+    /// Another archiver claimed the timeline during this run.
+    #[error(
+        "another archiver claimed timeline {timeline} during this run, so no restore point was written. Run \
+         one archiver per log; the next run finds out whether the other one has the same log"
+    )]
+    Fenced {
+        /// The timeline that this archiver was writing.
+        timeline: u32,
+    },
+
+    /// The archive was written by a newer release.
+    #[error("the archive's object {name} has a newer layout than this release can read: upgrade Seawall")]
+    NewerLayout {
+        /// The object.
+        name: String,
+    },
+
+    /// A background run panicked. The next run starts afresh.
+    #[error("the archiver panicked: {message}")]
+    Panicked {
+        /// The panic's message.
+        message: String,
+    },
 }
+
+/// The defect of an object that does not exist.
+pub(crate) const MISSING: &str = "missing";
+/// The defect of an object that fails its checksum.
+pub(crate) const CORRUPT: &str = "not what was saved";
 
 impl Error {
     pub(crate) fn store(op: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
         move |e| Error::Store { op, name: name.to_owned(), source: Arc::new(e) }
     }
 
-    /// The system's error for a file of the directory that is restored into.
+    /// Wraps an I/O error on a file of a log.
     pub(crate) fn io(op: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
         move |e| Error::Log(seawall::Error::Io { op, path: path.into(), source: Arc::new(e) })
     }
@@ -93,4 +188,23 @@ impl Error {
     pub(crate) fn damaged(name: &str, what: &'static str) -> Error {
         Error::Damaged { name: name.to_owned(), what }
     }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Error::Damaged { what: MISSING, .. })
+    }
+}
+
+/// Separates damage (the inner error), which callers can work around, from a failing store, which
+/// says nothing about the object.
+pub(crate) fn tolerate_damage<T>(result: Result<T>) -> Result<Result<T>> {
+    match result {
+        Ok(_) | Err(Error::Damaged { .. }) => Ok(result),
+        Err(e) => Err(e),
+    }
+}
+
+/// The message of a caught panic.
+pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("no message").to_owned()
 }

@@ -1,14 +1,14 @@
-//! Keeps the history of a [Seawall](seawall) log in a store of objects, and brings back any moment of it.
+//! Continuous archiving and point-in-time recovery for [Seawall](seawall) logs.
 //!
-//! An [`Archiver`] copies what is new in a running log to a [`Store`]: each byte once, verified before it leaves. [`restore`] makes a directory as
-//! the log was at a time, with all its groups and streams as they were together at that moment.
+//! An [`Archiver`] copies the new data of a running log to a [`Store`]. [`restore`] rebuilds the log
+//! as it was at a given second or LSN, with all groups and streams at the same instant.
 //!
 //! ```
 //! use std::sync::Arc;
-//! use std::time::{Duration, SystemTime};
+//! use std::time::Duration;
 //!
 //! use seawall::Wal;
-//! use seawall_archive::{Archiver, Directory, Moment, restore};
+//! use seawall_archive::{Archiver, Directory, Moment, restore, status};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let (log, archive, copy) = (tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?);
@@ -17,57 +17,69 @@
 //! let archiver = Archiver::new(&wal, store.clone()).every(Duration::from_secs(60));
 //!
 //! wal.append(b"something to remember")?;
-//! archiver.stop()?; // saves once more
+//! archiver.stop()?; // runs once more
 //! # drop(wal);
 //!
-//! restore(&*store, copy.path(), Moment::At(SystemTime::now()))?;
+//! restore(&*store, copy.path(), Moment::At(status(&*store)?.until))?;
 //! assert_eq!(Wal::open(copy.path())?.iter().count(), 1);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # What is in the store
+//! The guide's chapter on [archives](seawall::guide::archive) covers buckets, monitoring, trial
+//! restores and Raft. `docs/FORMAT.md` specifies the objects.
 //!
-//! ```text
-//! segments/<file name>.<salt>/<from>-<to>-<checksum>     a part of a segment's file; the parts follow one another
-//! files/<directory>/<file name>.<checksum>/...     the same for files beside the log: snapshots of Raft groups
-//! moments/<end LSN>-<seconds since 1970>-<number>        which files the log had at that moment, and where each ended;
-//!                           what a log had that was restored also has the number of the moment it comes from
-//! ```
+//! # Invariants
 //!
-//! A part is never changed. So whoever reads a moment finds what it names, whatever is saved meanwhile, and an archiver that was killed goes on
-//! behind the last part that is there.
-//!
-//! # Raft
-//!
-//! Give the archiver the `RaftLog`, so that the snapshots of its groups are saved with it. A replica that was restored has forgotten what it acknowledged since: call
-//! `RaftLog::declare_restored` before a node is started on it. `seawall archive restore` does so, and the chapter on [archives](seawall::guide::archive) has the steps
-//! for a whole cluster.
+//! | invariant | enforced in |
+//! |---|---|
+//! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/files.rs` |
+//! | A restore point is committed after all its parts, and expires before them. | `writer/` |
+//! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
+//! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/session.rs` |
+//! | The current timeline changes only after its writer has stopped, or by promotion. | `timelines.rs` |
+//! | An incomplete listing is never acted on. | `catalog.rs` |
+//! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `coverage.rs` |
+//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/point.rs`, `writer/age.rs` |
+//! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
-mod archiver;
-#[cfg(feature = "object-store")]
-mod bucket;
-mod choice;
+mod catalog;
+mod coverage;
 mod error;
-mod forget;
-mod history;
-mod kept;
-mod moment;
-mod parts;
+mod layout;
+#[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
+mod mutant;
+mod plan;
 mod report;
 mod restore;
-mod running;
+mod state;
 mod store;
+mod time;
+mod timelines;
+mod truncate;
+mod writer;
 
-pub use archiver::{Archiver, Saved};
-#[cfg(feature = "object-store")]
-pub use bucket::Bucket;
-pub use choice::Moment;
 pub use error::{Error, Result};
-pub use report::{Progress, Report, Status, status, verify};
+#[cfg(feature = "mutants")]
+#[doc(hidden)]
+pub use mutant::Mutant;
+pub use plan::Moment;
+pub use report::{Progress, Report, Role, Status, Timeline, status, verify};
 pub use restore::{Plan, Restored, moments, restore};
-pub use running::Running;
+#[cfg(feature = "object-store")]
+pub use store::Bucket;
 pub use store::{Directory, Store};
+pub use timelines::promote;
+pub use writer::{Archiver, Running, Saved};
+
+/// Compiles the code in the guide's chapter, which needs this package.
+#[cfg(all(doctest, feature = "object-store"))]
+#[doc = include_str!("../../../docs/guide/archive.md")]
+mod guide {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+mod readme {}

@@ -1,177 +1,385 @@
-//! What is in an archive, and whether it can be restored.
+//! `status` and `verify`: what can be restored from an archive.
+//!
+//! Both evaluate the same spans that a restore uses. `status` checks that the parts exist; `verify`
+//! also reads them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use seawall::{LogUuid, Lsn};
 
-use crate::error::{Error, Result};
-use crate::history::History;
-use crate::moment::{self, Content, Key};
-use crate::parts::Parts;
-use crate::store::Store;
+use crate::catalog::Catalog;
+use crate::coverage::{self, Span};
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::files::FileRef;
+use crate::layout::parts::{Part, Parts, incomplete};
+use crate::layout::point::{Link, Point};
+use crate::mutant::Mutant;
+use crate::plan::legacy_successor;
+use crate::store::{Client, Store};
+use crate::time::at_second;
+use crate::timelines::Succession;
 
-/// How far it is.
+/// The progress of a restore or a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
-    /// Number of bytes that were read.
+    /// The number of bytes read so far.
     pub done: u64,
-    /// Number of bytes to read.
+    /// The number of bytes to read.
     pub total: u64,
 }
 
-/// What is in an archive, as its list of objects says.
+/// The result of [`status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
     /// The identity of the log.
     pub log: LogUuid,
-    /// The node or service that the log belongs to, if it says so.
+    /// The node or service that owns the log, if it has an owner.
     pub owner: Option<u64>,
-    /// The first moment that can be restored, and where the log ended then.
+    /// The first restore point that can be restored: the log's end, and the time.
     pub first: (Lsn, SystemTime),
-    /// The last one. What was written later is not saved.
+    /// The last restore point that can be restored.
     pub last: (Lsn, SystemTime),
-    /// Number of moments that were saved.
+    /// The last time at which the log was seen to still end at [`Status::last`]. Every successful
+    /// run advances it, even if the log is idle, so this is the time to monitor.
+    pub until: SystemTime,
+    /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
+    pub ranges: Vec<RangeInclusive<SystemTime>>,
+    /// All timelines, oldest first.
+    pub timelines: Vec<Timeline>,
+    /// The number of restore points.
     pub moments: usize,
-    /// Number of bytes of log in the store.
+    /// The number of restore points that lack an object. If the latest one does,
+    /// [`Moment::Latest`](crate::Moment::Latest) fails, and [`Status::last`] is an earlier one.
+    pub damaged: usize,
+    /// The stored size of all parts.
     pub bytes: u64,
-    /// Number of objects that have them.
+    /// The number of parts.
     pub objects: usize,
-    /// Number of snapshots of Raft groups that the last moment needs.
+    /// The number of Raft snapshots in the last restore point.
     pub snapshots: usize,
-    /// Number of bytes that the last moment needs.
+    /// The size of the files of the last restore point, after decompression.
     pub last_bytes: u64,
 }
 
-/// Looks at the names of what is there, and at the last moment.
-///
-/// # Errors
-/// [`Error::NoMoment`] when nothing was saved yet; [`Error::Damaged`]; [`Error::Store`].
-pub fn status(store: &dyn Store) -> Result<Status> {
-    let history = History::read(store)?;
-    // The one that `Moment::Latest` brings back.
-    let (first, last) = history.all.first().zip(history.last()).ok_or(Error::NoMoment)?;
-    let Content { superblock, segments, beside, .. } = Content::read(store, last)?;
-    let (objects, bytes) = Parts::all(store)?.count();
-    Ok(Status {
-        log: superblock.uuid,
-        owner: superblock.owner,
-        first: (first.end, first.time()),
-        last: (last.end, last.time()),
-        moments: history.all.len(),
-        bytes,
-        objects,
-        snapshots: beside.len(),
-        last_bytes: segments.iter().chain(&beside).map(|(_, len)| len).sum(),
-    })
+/// The history that one copy of the log has archived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Timeline {
+    /// Timelines are numbered from 1, in the order in which they began.
+    pub number: u32,
+    /// How the timeline relates to the one in production.
+    pub role: Role,
+    /// The timeline that this one branched from, and the LSN at which it did.
+    pub parent: Option<(u32, Lsn)>,
+    /// The end of its latest restore point, and the last time at which the log was seen to end there.
+    pub end: (Lsn, SystemTime),
+    /// The seconds that [`Plan::on_timeline`](crate::Plan::on_timeline) can restore.
+    pub ranges: Vec<RangeInclusive<SystemTime>>,
+}
+
+/// How a [`Timeline`] relates to the one in production.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// It is in production.
+    Current,
+    /// It was in production until a later timeline took over.
+    Former,
+    /// It began while the current one was running, as in a trial restore.
+    Side,
+    /// It is one of several candidates: see [`Error::Contested`].
+    Contested,
 }
 
 /// The result of [`verify`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Report {
-    /// Number of moments that were saved.
+    /// The number of restore points.
     pub moments: usize,
-    /// Those that cannot be restored, with the address where the log ended.
+    /// The restore points that cannot be restored: the log's end, and the time.
     pub lost: Vec<(Lsn, SystemTime)>,
-    /// The last one that can be restored.
+    /// The last restore point that can be restored, not counting side branches.
     pub last: Option<(Lsn, SystemTime)>,
-    /// Number of bytes that were read and compared with their checksums.
+    /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
+    pub ranges: Vec<RangeInclusive<SystemTime>>,
+    /// All timelines, oldest first.
+    pub timelines: Vec<Timeline>,
+    /// The number of bytes that were checked, after decompression.
     pub bytes: u64,
-    /// What is wrong: each is an [`Error::Damaged`], which names the object.
+    /// An [`Error::Damaged`] for each missing or corrupt object.
     pub problems: Vec<Error>,
 }
 
-/// Reads everything that any moment needs, and compares it with its checksums. `progress` is called now and then.
-///
-/// # Errors
-/// [`Error::NoMoment`] when nothing was saved yet; [`Error::Store`]: what the store does not give now may be undamaged.
-pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<Report> {
-    let all = moment::all(store)?;
-    if all.is_empty() {
-        return Err(Error::NoMoment);
+impl Status {
+    /// The current timeline; `None` while that is contested.
+    #[must_use]
+    pub fn current(&self) -> Option<&Timeline> {
+        self.timelines.iter().find(|timeline| timeline.role == Role::Current)
     }
-    let mut report = Report { moments: all.len(), ..Report::default() };
-    let mut lost = BTreeSet::new();
-    // Each file that any of them needs: how much of it, and the last one that does.
-    let mut needed: BTreeMap<String, (u64, Key)> = BTreeMap::new();
-    for key in &all {
-        match Content::read(store, *key) {
-            Ok(content) => content.files().for_each(|(file, len)| {
-                let (most, last) = needed.entry(file).or_insert((0, *key));
-                (*most, *last) = (len.max(*most), *key);
-            }),
-            Err(e) => {
-                if report.found(e, store, *key)? {
-                    lost.insert(*key);
-                }
-            }
-        }
+
+    /// Whether no object is missing and the current timeline is not contested.
+    #[must_use]
+    pub fn is_ok(&self) -> bool {
+        self.damaged == 0 && self.current().is_some()
     }
-    let there = Parts::all(store)?;
-    let total = needed.values().map(|(len, _)| len).sum();
-    // The files that are not whole, and where each ends.
-    let mut broken = BTreeMap::new();
-    for (file, (len, last)) in &needed {
-        let mut end = u64::MAX;
-        match there.of(file, *len) {
-            Ok(parts) => {
-                for part in parts {
-                    match part.read(store, file) {
-                        Ok(bytes) => report.bytes += bytes.len() as u64,
-                        Err(e) => {
-                            if !report.found(e, store, *last)? {
-                                break;
-                            }
-                            end = end.min(part.from);
-                        }
-                    }
-                    progress(Progress { done: report.bytes.min(total), total });
-                }
-            }
-            Err(e) => {
-                if report.found(e, store, *last)? {
-                    end = there.end(file);
-                }
-            }
-        }
-        if end < *len {
-            broken.insert(file, end);
-        }
-    }
-    // Which moments need more of them is asked again: there may be many moments, and seldom anything is broken.
-    for key in all.iter().filter(|_| !broken.is_empty()) {
-        let is_lost = |(file, len)| broken.get(&file).is_some_and(|end| len > *end);
-        if !lost.contains(key) && Content::read(store, *key).is_ok_and(|content| content.files().any(is_lost))
-        {
-            lost.insert(*key);
-        }
-    }
-    let named = |key: &Key| (key.end, key.time());
-    report.last = all.iter().rfind(|key| !lost.contains(key)).map(named);
-    report.lost = lost.iter().map(named).collect();
-    Ok(report)
 }
 
 impl Report {
-    /// Whether every moment can be restored.
+    /// Whether every restore point can be restored. There may still be gaps between them: see
+    /// [`Report::ranges`].
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.problems.is_empty()
     }
+}
 
-    /// Goes on after damage, and not when the store fails. Returns whether it is damage: what an archiver has forgotten meanwhile is none. `last` is the
-    /// last moment that needs it.
-    fn found(&mut self, e: Error, store: &dyn Store, last: Key) -> Result<bool> {
-        if !matches!(e, Error::Damaged { .. }) {
-            return Err(e);
+/// Reports what can be restored, from listings and manifests. It finds missing parts, but only
+/// [`verify`] finds corrupt ones.
+///
+/// # Errors
+/// [`Error::NoMoment`] if the archive is empty; [`Error::Damaged`] if no restore point can be
+/// restored; [`Error::Store`]; [`Error::NewerLayout`].
+pub fn status(store: &dyn Store) -> Result<Status> {
+    let (survey, parts) = Survey::settled(Client::new(store), |catalog, parts| {
+        let covered = parts.iter().map(|(key, _)| (key.to_owned(), parts.covered(key))).collect();
+        Survey::of(catalog, &covered, false, BTreeMap::new())
+    })?;
+    let restorable = survey.restorable();
+    let (Some(first), Some(last)) = (restorable.first(), restorable.last()) else {
+        return Err(survey.problems.values().next().cloned().unwrap_or(Error::NoMoment));
+    };
+    let contents = survey.catalog.manifest(last)?.contents;
+    let parts = || parts.iter().flat_map(|(_, parts)| parts);
+    Ok(Status {
+        log: contents.superblock.uuid,
+        owner: contents.superblock.owner,
+        first: first.summary(),
+        last: last.summary(),
+        until: at_second(last.until()),
+        ranges: survey.mainline_ranges(),
+        timelines: survey.timelines(),
+        moments: survey.health.len(),
+        damaged: survey
+            .health
+            .iter()
+            .filter(|health| !health.has_own_files || !health.has_link_files)
+            .count(),
+        bytes: parts().fold(0, |sum, part| sum.saturating_add(part.stored)),
+        objects: parts().count(),
+        snapshots: contents.side_files.len(),
+        last_bytes: contents.current().fold(0, |sum, file| sum.saturating_add(file.len)),
+    })
+}
+
+/// Reads every object that a restore point needs, and checks it against its checksum. `progress` is
+/// called as data arrives.
+///
+/// # Errors
+/// [`Error::NoMoment`] if the archive is empty; [`Error::Store`], which says nothing about the
+/// archive's integrity; [`Error::NewerLayout`].
+pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<Report> {
+    let mut intact = BTreeMap::new();
+    let (survey, _) = Survey::settled(Client::new(store), |catalog, parts| {
+        let mut covered = BTreeMap::new();
+        let queue = needed_parts(&catalog, parts)?;
+        let (total, mut done) = (queue.iter().fold(0u64, |sum, (_, part)| sum.saturating_add(part.len())), 0);
+        let (client, mut problems) = (catalog.client(), BTreeMap::new());
+        for (key, part) in &queue {
+            covered.insert((*key).to_owned(), part.to);
         }
-        let is_kept = moment::all(store)?.contains(&last);
-        if is_kept {
-            self.problems.push(e);
+        for batch in queue.chunks(64) {
+            let check = |(key, part): &(&str, Part)| match intact.contains_key(&part.name(key)) {
+                true => Ok(Ok(())),
+                false => tolerate_damage(part.read(client, key).map(drop)),
+            };
+            for ((key, part), result) in batch.iter().zip(client.map(batch, check)?) {
+                done = part.len().saturating_add(done);
+                if let Err(e) = result {
+                    problems.insert((*key).to_owned() + "/" + &part.from.to_string(), e);
+                    covered.entry((*key).to_owned()).and_modify(|len| *len = part.from.min(*len));
+                } else {
+                    intact.insert(part.name(key), part.len());
+                }
+            }
+            progress(Progress { done, total });
         }
-        Ok(is_kept)
+        Survey::of(catalog, &covered, true, problems)
+    })?;
+    let points = survey.catalog.points().iter().zip(&survey.health);
+    Ok(Report {
+        moments: survey.health.len(),
+        lost: points.filter(|(_, health)| !health.has_own_files).map(|(point, _)| point.summary()).collect(),
+        last: survey.restorable().last().map(|point| point.summary()),
+        ranges: survey.mainline_ranges(),
+        timelines: survey.timelines(),
+        bytes: intact.values().sum(),
+        problems: survey.problems.into_values().collect(),
+    })
+}
+
+/// The parts that some restore would read, in order within each file.
+fn needed_parts<'a>(catalog: &Catalog<'_>, parts: &'a Parts) -> Result<Vec<(&'a str, Part)>> {
+    let mut needed: BTreeMap<String, u64> = BTreeMap::new();
+    catalog.visit(catalog.points(), false, |_, manifest| {
+        for file in manifest.iter().flat_map(|manifest| manifest.contents.all()) {
+            let len = needed.entry(file.key.clone()).or_default();
+            *len = file.len.max(*len);
+        }
+    })?;
+    let files = parts.iter().filter_map(|(key, _)| Some((key, *needed.get(key)?)));
+    let chain =
+        |(key, len)| parts.chain(key).into_iter().filter(move |p| p.from < len).map(move |p| (key, p));
+    Ok(files.flat_map(chain).collect())
+}
+
+/// The condition of one restore point.
+#[derive(Clone, Copy, Debug)]
+struct Health {
+    has_own_files: bool,
+    has_link_files: bool,
+    link: Link,
+}
+
+/// The condition of all restore points.
+struct Survey<'a> {
+    catalog: Catalog<'a>,
+    succession: Succession,
+    /// In the order of the catalog's restore points.
+    health: Vec<Health>,
+    /// By object.
+    problems: BTreeMap<String, Error>,
+}
+
+impl<'a> Survey<'a> {
+    /// Repeats a survey that found problems until two in a row agree. A running archiver merges and
+    /// expires objects, which looks like damage to a reader that listed them earlier.
+    fn settled(
+        client: Client<'a>,
+        mut survey: impl FnMut(Catalog<'a>, &Parts) -> Result<Survey<'a>>,
+    ) -> Result<(Survey<'a>, Parts)> {
+        let (mut earlier, mut attempts) = (Vec::new(), 0);
+        loop {
+            let catalog = Catalog::load(client)?;
+            if catalog.points().is_empty() {
+                return Err(Error::NoMoment);
+            }
+            let parts = Parts::list_all(client)?;
+            let found = survey(catalog, &parts)?;
+            attempts += 1;
+            if found.problems.is_empty() || found.problems.keys().eq(&earlier) || attempts == 4 {
+                return Ok((found, parts));
+            }
+            earlier = found.problems.into_keys().collect();
+        }
+    }
+
+    /// `covered` has the usable length of each file; `problems` has the corrupt parts.
+    fn of(
+        catalog: Catalog<'a>,
+        covered: &BTreeMap<String, u64>,
+        read_every_manifest: bool,
+        mut problems: BTreeMap<String, Error>,
+    ) -> Result<Survey<'a>> {
+        let lost = Health { has_own_files: false, has_link_files: false, link: Link::Gap };
+        let mut health = vec![lost; catalog.points().len()];
+        catalog.visit(catalog.points(), read_every_manifest, |points, manifest| {
+            let manifest = match manifest {
+                Ok(manifest) => manifest,
+                Err(e) => return problems.extend(points.first().map(|point| (point.name(), e))),
+            };
+            let mut shortfall = |file: &FileRef| {
+                let lacking = file.len.saturating_sub(covered.get(&file.key).copied().unwrap_or(0));
+                let prefix = format!("{}/", file.key);
+                if lacking == 0 || Mutant::StatusIgnoresParts.is_on() {
+                    return 0;
+                }
+                if !problems.range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
+                {
+                    problems.insert(prefix, incomplete(&file.key));
+                }
+                lacking
+            };
+            let contents = &manifest.contents;
+            let last = contents.segments.last();
+            let others = contents.current().filter(|file| Some(*file) != last).map(&mut shortfall).max();
+            let has_link_files = contents.earlier().map(&mut shortfall).max().unwrap_or(0) == 0;
+            let lacking = last.map_or(0, shortfall);
+            for point in points {
+                // Earlier restore points of the stretch need less of the last segment.
+                let spare = manifest.point.end.distance_from(point.end);
+                let has_own_files = others.unwrap_or(0) == 0 && lacking <= spare.unwrap_or(0);
+                let link = if point.legacy.is_some() { manifest.point.link } else { point.link };
+                if let Some(health) = health.get_mut(catalog.position(point)) {
+                    *health = Health { has_own_files, has_link_files, link };
+                }
+            }
+        })?;
+        Ok(Survey { succession: Succession::of(&catalog), catalog, health, problems })
+    }
+
+    fn has(&self, point: &Point, test: impl FnOnce(&Health) -> bool) -> bool {
+        self.health.get(self.catalog.position(point)).is_some_and(test)
+    }
+
+    /// The restorable points of the mainline, in order.
+    fn restorable(&self) -> Vec<&Point> {
+        let mut points = coverage::points_of(&self.catalog, self.succession.mainline());
+        points.retain(|point| self.has(point, |health| health.has_own_files));
+        points
+    }
+
+    fn ranges(&self, spans: &[Span<'_>]) -> Vec<RangeInclusive<SystemTime>> {
+        let is_restorable = |span: &&Span<'_>| {
+            let successor = legacy_successor(&self.catalog, span.point)
+                .filter(|next| !span.is_cut && self.has(next, |health| health.link == Link::Complete));
+            let needs_link = span.is_cut || successor.is_some();
+            self.has(successor.unwrap_or(span.point), |health| {
+                health.has_own_files
+                    && (!needs_link || (health.has_link_files && health.link == Link::Complete))
+            })
+        };
+        let mut ranges: Vec<(u64, u64)> = Vec::new();
+        for span in spans.iter().filter(is_restorable) {
+            match ranges.last_mut() {
+                Some((_, to)) if *to + 1 == span.from => *to = span.to,
+                _ => ranges.push((span.from, span.to)),
+            }
+        }
+        ranges.into_iter().map(|(from, to)| at_second(from)..=at_second(to)).collect()
+    }
+
+    fn mainline_ranges(&self) -> Vec<RangeInclusive<SystemTime>> {
+        self.ranges(&coverage::of_mainline(&self.catalog, &self.succession))
+    }
+
+    fn timelines(&self) -> Vec<Timeline> {
+        let (mainline, rivals) = (self.succession.mainline(), self.succession.rivals());
+        let describe = |number: u32| {
+            let role = match mainline.last() == Some(&number) {
+                true if rivals.is_empty() => Role::Current,
+                true => Role::Contested,
+                false if rivals.contains(&number) => Role::Contested,
+                false if mainline.contains(&number) => Role::Former,
+                false => Role::Side,
+            };
+            let latest = self.catalog.latest(number)?;
+            Some(Timeline {
+                number,
+                role,
+                parent: self
+                    .catalog
+                    .lineage(number)
+                    .parent
+                    .map(|parent| (parent.point.timeline, parent.fork)),
+                end: (latest.end, at_second(latest.until())),
+                ranges: self.ranges(&coverage::of_timeline(&self.catalog, number)),
+            })
+        };
+        self.catalog.timelines().into_iter().filter_map(describe).collect()
     }
 }

@@ -1,78 +1,80 @@
-//! Makes a log of what the store has.
+//! Rebuilds a log directory from an archive.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use seawall::format::block::{BLOCK_HEADER, BlockHeader};
-use seawall::format::segment::{Generation, parse_file_name};
 use seawall::format::superblock::Superblock;
-use seawall::format::{DATA_START, PAGE};
-use seawall::io::{Disk, File, read_exact_at, write_all_at};
+use seawall::io::{Disk, File, write_all_at};
 use seawall::{Lsn, Options, UnfinishedBackup};
 
-use crate::choice::{Choice, Moment, Until};
-use crate::error::{Error, Result};
-use crate::moment::{self, Key, directory_of, file_of};
-use crate::parts::{BESIDE, Part, Parts};
+use crate::catalog::Catalog;
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::files::FileRef;
+use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
+use crate::layout::parts::{Part, Parts};
+use crate::layout::point::{Point, PointId};
+use crate::mutant::Mutant;
+use crate::plan::{self, Cut, Moment, Target};
 use crate::report::Progress;
-use crate::store::Store;
+use crate::state;
+use crate::store::{Client, Store};
+use crate::time::at_second;
+use crate::truncate::{self, Truncated};
+
+/// Parts are downloaded in parallel, in batches of at most this many parts and about this many
+/// bytes.
+const BATCH: (usize, u64) = (512, 128 << 20);
 
 /// The result of [`restore`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restored {
-    /// Where the log ends.
+    /// The end of the restored log.
     pub end: Lsn,
-    /// Number of segments.
+    /// The number of segments.
     pub segments: usize,
-    /// Number of bytes that were read from the store.
+    /// The size of the files that were downloaded, after decompression.
     pub bytes: u64,
 }
 
-/// The moments at which the log was saved, with the address where it ended, in that order. Others can be restored, too: from the first one
-/// on, any second.
+/// Lists the restore points of all timelines, each with the log's end and the time, in the order in
+/// which they were saved on their timeline. [`status`](crate::status) says which of them, and which
+/// seconds between them, can be restored.
 ///
 /// # Errors
-/// [`Error::Store`].
+/// [`Error::Store`]; [`Error::NewerLayout`].
 pub fn moments(store: &dyn Store) -> Result<Vec<(Lsn, SystemTime)>> {
-    Ok(moment::all(store)?.into_iter().map(|key| (key.end, key.time())).collect())
+    Ok(Catalog::load(Client::new(store))?.points().iter().map(Point::summary).collect())
 }
 
-/// Makes a directory, which must be empty or missing, as the log was at this moment: all groups and streams as they were together. Each byte is compared with its
-/// checksum.
+/// Restores the log into `dir`, which must be empty or missing. All groups and streams are restored
+/// to the same instant, and every byte is checked against its checksum.
 ///
-/// It has the identity of the archived log and is meant to take its place.
+/// The restored log has the identity of the archived one, and archives on a new timeline. It is
+/// marked as restored: when a `RaftLog` opens it, its members neither vote nor campaign until they
+/// have caught up with what they had acknowledged. See [`Plan::for_node`] for a whole cluster.
 ///
 /// # Errors
-/// [`Error::NoMoment`]; [`Error::Gap`]; [`Error::Damaged`]; [`Error::Store`]; [`Error::Log`] when the directory is not empty or cannot be written. Nothing is left in it then.
+/// As [`Plan::new`]; [`Error::Log`] if the directory is not empty or cannot be written. After an
+/// error, the directory holds no log.
 pub fn restore(store: &dyn Store, dir: impl AsRef<Path>, moment: Moment) -> Result<Restored> {
     Plan::new(store, moment)?.restore(dir, |_| {})
 }
 
-/// What [`restore`] would do, for whoever wants to know it first, or to see how far it is.
+/// A restore that has been planned but not run, for dry runs and progress reports.
 pub struct Plan<'a> {
-    store: &'a dyn Store,
+    client: Client<'a>,
     moment: Moment,
-    until: Until,
-    saved: Key,
-    superblock: Superblock,
-    segments: Vec<Planned>,
-    /// What the saved moment needs beside the log.
-    beside: Vec<Planned>,
-    /// What an earlier one may need as well.
-    earlier: Vec<Planned>,
-}
-
-/// A file that is to be made.
-struct Planned {
-    key: String,
-    len: u64,
-    parts: Vec<Part>,
+    target: Target,
+    /// The node to restore for, if the whole cluster is being restored.
+    node: Option<u64>,
+    segments: Vec<FileRef>,
+    side_files: Vec<FileRef>,
+    parts: Parts,
 }
 
 impl fmt::Debug for Plan<'_> {
@@ -87,192 +89,268 @@ impl fmt::Debug for Plan<'_> {
 }
 
 impl<'a> Plan<'a> {
-    /// Looks for what this moment needs. All of it is there when this returns; whether it is undamaged shows when it is read.
+    /// Finds the objects that `moment` needs, and checks that they exist. Corruption shows only when
+    /// they are read.
     ///
     /// # Errors
-    /// [`Error::NoMoment`]; [`Error::Gap`]; [`Error::Damaged`]; [`Error::Store`].
+    /// [`Error::NoMoment`], [`Error::BeyondEnd`], [`Error::Gap`] or [`Error::NotCovered`] if the
+    /// archive does not have `moment`; [`Error::Contested`]; [`Error::Damaged`]; [`Error::Store`];
+    /// [`Error::NewerLayout`].
     pub fn new(store: &'a dyn Store, moment: Moment) -> Result<Plan<'a>> {
-        let Choice { saved, content, earlier, until } = Choice::new(store, moment)?;
-        // Of the log's own files, an archive can have far more parts than this moment needs.
-        let segments = content.segments.iter().map(|(file, _)| file.as_str());
-        let there = Parts::below(store, &segments.chain([BESIDE]).collect::<Vec<_>>())?;
-        let planned = |(key, len): (String, u64)| Ok(Planned { parts: there.of(&key, len)?, key, len });
-        let planned = |files: Vec<_>| files.into_iter().map(planned).collect::<Result<Vec<_>>>();
-        Ok(Plan {
-            store,
-            moment,
-            until,
-            saved,
-            superblock: content.superblock,
-            segments: planned(content.segments)?,
-            beside: planned(content.beside)?,
-            earlier: planned(earlier)?,
-        })
+        Plan::resolve(store, None, moment)
     }
 
-    /// The restored log belongs to this node: for all nodes of a cluster that begins anew with the same log on each. Nothing else is changed; the log of Raft groups
-    /// says who their members are.
+    /// Like [`Plan::new`], on the given timeline instead of the current one.
+    ///
+    /// # Errors
+    /// As [`Plan::new`]; [`Error::NoSuchTimeline`].
+    pub fn on_timeline(store: &'a dyn Store, timeline: u32, moment: Moment) -> Result<Plan<'a>> {
+        Plan::resolve(store, Some(timeline), moment)
+    }
+
+    fn resolve(store: &'a dyn Store, timeline: Option<u32>, moment: Moment) -> Result<Plan<'a>> {
+        let client = Client::new(store);
+        let target = plan::resolve(&Catalog::load(client)?, timeline, moment)?;
+        let Contents { segments, side_files, replaced, released, .. } = target.manifest.contents.clone();
+        let (segments, side_files) = match target.cut {
+            Some(_) => ([released, segments].concat(), [replaced, side_files].concat()),
+            None => (segments, side_files),
+        };
+        let files = segments.iter().chain(&side_files);
+        let mut parts = Parts::list(client, &files.clone().map(|file| &*file.key).collect::<Vec<_>>())?;
+        parts.relist_incomplete(client, files.clone())?;
+        files.into_iter().try_for_each(|file| parts.needed_for(file).map(drop))?;
+        Ok(Plan { client, moment, target, node: None, segments, side_files, parts })
+    }
+
+    /// Restores the log for node `id` of a cluster whose nodes are *all* restored from this plan.
+    ///
+    /// The log's owner becomes `id`, and the log is not marked as restored, so its members vote at
+    /// once. That is safe only if no node of the old cluster ever runs again. Group membership is
+    /// not changed.
     #[must_use]
     pub fn for_node(mut self, id: u64) -> Self {
-        self.superblock.owner = Some(id);
+        self.node = Some(id);
         self
     }
 
-    /// The moment that was saved and is read, with the address where the log ended: the one that is wanted, or the next one after it. What
-    /// is later than the one that is wanted is left out.
+    /// The restore point that is read, with the log's end and the time: the requested one, or the
+    /// next one after it. Records after the requested moment are left out.
     #[must_use]
     pub fn saved(&self) -> (Lsn, SystemTime) {
-        (self.saved.end, self.saved.time())
+        self.target.manifest.point.summary()
     }
 
-    /// Number of segments, at most.
+    /// The timeline of that restore point.
+    #[must_use]
+    pub fn timeline(&self) -> u32 {
+        self.target.manifest.point.id.timeline
+    }
+
+    /// Where the archive ends: the end of the latest restore point, and the last time at which the
+    /// log is known to have ended there.
+    #[must_use]
+    pub fn archive_end(&self) -> (Lsn, SystemTime) {
+        (self.target.latest.end, at_second(self.target.latest.until()))
+    }
+
+    /// Whether the archived log is a `RaftLog`. `None` if layout 1 did not record it.
+    #[must_use]
+    pub fn is_raft(&self) -> Option<bool> {
+        self.target.manifest.is_raft
+    }
+
+    /// The number of segments, at most.
     #[must_use]
     pub fn segments(&self) -> usize {
         self.segments.len()
     }
 
-    /// Number of bytes to be read and written, at most.
+    /// The number of bytes to write, at most.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.segments.iter().chain(&self.beside).chain(&self.earlier).map(|file| file.len).sum()
+        self.segments.iter().chain(&self.side_files).fold(0, |sum, file| sum.saturating_add(file.len))
     }
 
-    /// Does it. `progress` is called now and then.
+    /// Runs the restore, calling `progress` as data arrives.
     ///
     /// # Errors
     /// As [`restore`].
-    pub fn restore(&self, dir: impl AsRef<Path>, mut progress: impl FnMut(Progress)) -> Result<Restored> {
-        let disk = Options::new().disk(dir.as_ref())?;
-        // Removed on the way out, unless it is finished.
-        let mut copy = UnfinishedBackup::begin(disk.clone(), self.superblock)?;
-        let (mut restored, total) = (Restored::default(), self.bytes());
-        let mut superblock = Superblock { newest: None, durable: Lsn::ZERO, ..self.superblock };
-        let (mut newest, mut is_earlier) = (None::<Written>, false);
-        for segment in &self.segments {
-            let name = file_of(&segment.key);
-            if parse_file_name(name).is_none() {
-                return Err(Error::damaged(name, "no name of a segment"));
-            }
-            let before = restored.bytes;
-            let file =
-                self.fetch(&*disk, segment, |done| progress(Progress { done: before + done, total }))?;
-            restored.bytes += segment.len;
-            let mut written = Written::read(&*disk, name, file, segment.len)?;
-            let whole = written.cut(self.until)?;
-            is_earlier |= !whole;
-            if !whole && written.len == DATA_START && newest.is_some() {
-                disk.remove(name).map_err(Error::io("remove", disk.path().join(name)))?;
-                break;
-            }
-            if written.len > DATA_START {
-                (superblock.newest, superblock.durable) = (Some(written.generation.id), written.end());
-            }
-            restored.segments += 1;
-            newest = Some(written);
-            if !whole {
-                break;
-            }
-        }
-        match newest {
-            Some(newest) if superblock.newest.is_some() => newest.prepare_for_an_open()?,
-            _ => return Err(Error::NoMoment),
-        }
+    pub fn restore(&self, dir: impl AsRef<Path>, progress: impl FnMut(Progress)) -> Result<Restored> {
+        self.restore_on(Options::new().disk(dir.as_ref())?, progress)
+    }
+
+    /// Like [`Plan::restore`], into a directory on any file system.
+    ///
+    /// # Errors
+    /// As [`restore`].
+    pub fn restore_on(&self, disk: Arc<dyn Disk>, mut progress: impl FnMut(Progress)) -> Result<Restored> {
+        let archived = self.target.manifest.contents.superblock;
+        // Dropping this before `finish` removes everything that was written.
+        let mut copy = UnfinishedBackup::begin(Arc::clone(&disk), archived)?;
         let mut directories: BTreeMap<&str, Arc<dyn Disk>> = BTreeMap::new();
-        for file in self.beside.iter().chain(self.earlier.iter().filter(|_| is_earlier)) {
-            let before = restored.bytes;
-            let unknown = || Error::damaged(&file.key, "no name of a file beside the log");
-            let beside = match directories.entry(directory_of(&file.key).ok_or_else(unknown)?) {
-                Entry::Occupied(there) => there.into_mut(),
-                Entry::Vacant(new) => {
-                    let directory = copy.subdir(new.key())?;
-                    new.insert(directory)
-                }
-            };
-            self.fetch(&**beside, file, |done| progress(Progress { done: before + done, total }))?;
-            restored.bytes += file.len;
+        // Tools recognize a Raft log by its snapshot directory, so it must exist even if it is empty.
+        let of_raft = (self.is_raft() == Some(true)).then_some("snapshots");
+        for name in self.side_files.iter().filter_map(FileRef::directory).chain(of_raft) {
+            if !directories.contains_key(name) {
+                directories.insert(name, copy.subdir(name)?);
+            }
         }
+        let place =
+            |file: &FileRef| &**file.directory().and_then(|name| directories.get(name)).unwrap_or(&disk);
+        let files: Vec<_> =
+            self.segments.iter().chain(&self.side_files).map(|file| (file, place(file))).collect();
+        let total = self.bytes();
+        self.download(&files, &mut |done| progress(Progress { done: done.min(total), total }))?;
         for directory in directories.values() {
             directory.sync().map_err(Error::io("sync", directory.path()))?;
         }
-        restored.end = superblock.durable;
+        let log = truncate::apply(&*disk, &self.segments, self.target.cut)?;
+        let ids = || log.segments.iter().chain(&log.split).filter_map(FileRef::segment_id);
+        let superblock = Superblock {
+            oldest: ids().next().unwrap_or(archived.oldest),
+            newest: ids().next_back(),
+            durable: log.end.unwrap_or(archived.durable),
+            owner: self.node.or(archived.owner),
+            ..archived
+        };
+        let restored = Restored { end: superblock.durable, segments: ids().count(), bytes: total };
+        // Any kind of log gets the mark, so safety does not depend on knowing the kind.
+        if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
+            copy.mark_restored()?;
+        }
+        state::write_origin(&*copy.subdir(state::DIRECTORY)?, &self.origin(log, superblock))?;
         copy.set_superblock(superblock);
         copy.finish()?;
         Ok(restored)
     }
 
-    /// Puts a file together.
-    fn fetch(&self, disk: &dyn Disk, file: &Planned, mut progress: impl FnMut(u64)) -> Result<Arc<dyn File>> {
-        let Planned { key, len, parts } = file;
-        let name = file_of(key);
-        let path = disk.path().join(name);
-        // An interrupted restore may have left it.
-        match disk.remove(name) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(e)),
-            _ => {}
+    /// Describes the restored log as a restore point, for its first archiver to link to.
+    fn origin(&self, log: Truncated, superblock: Superblock) -> Manifest {
+        let (source, end) = (&self.target.manifest, superblock.durable);
+        let time = match self.target.cut {
+            Some(Cut::Time { second, .. }) => second,
+            Some(Cut::Lsn(_)) => source.point.first_write.unwrap_or(0),
+            None => source.point.time,
+        };
+        let parent = Parent { point: source.point.id, fork: log.fork.unwrap_or(end), end };
+        let id = PointId { timeline: 1, epoch: 1, run: 0 };
+        let (side_files, segments) = (self.side_files.clone(), log.segments);
+        Manifest {
+            point: Point {
+                id,
+                end,
+                first_write: None,
+                time,
+                until_ms: time * 1000,
+                legacy: None,
+                ..source.point
+            },
+            lineage: Lineage { parent: Some(parent), ..Lineage::default() },
+            tail: None,
+            contents: Contents {
+                superblock,
+                segments,
+                side_files,
+                replaced: Vec::new(),
+                released: Vec::new(),
+            },
+            ..*source
         }
-        let file = disk.create(name).map_err(Error::io("create", &path))?;
-        for part in parts {
-            write_all_at(&*file, &part.read(self.store, key)?, part.from)
-                .map_err(Error::io("write", &path))?;
-            progress(part.to.min(*len));
+    }
+
+    /// Writes and syncs the files. `progress` gets the number of bytes so far.
+    fn download(&self, files: &[(&FileRef, &dyn Disk)], progress: &mut dyn FnMut(u64)) -> Result<()> {
+        let mut queue = Vec::new();
+        for (file, _) in files {
+            queue.extend(self.parts.needed_for(file)?.into_iter().map(|part| (&*file.key, part)));
         }
-        // A later moment may have more of it.
-        file.set_len(*len).map_err(Error::io("truncate", &path))?;
-        file.sync_all().map_err(Error::io("fsync", &path))?;
-        Ok(file)
+        let mut downloads = Downloads { client: self.client, queue: &queue, ready: Vec::new().into_iter() };
+        let mut done = 0;
+        for (file, directory) in files {
+            let output = Output::create(*directory, file)?;
+            let mut is_whole = true;
+            for part in self.parts.needed_for(file)? {
+                match downloads.next()? {
+                    Some(bytes) => output.write(&part, &bytes)?,
+                    None => is_whole = false,
+                }
+                progress(done + part.to.min(file.len));
+            }
+            if !is_whole {
+                // The archiver may have merged or repaired parts since they were listed.
+                for part in Parts::list(self.client, &[&file.key])?.needed_for(file)? {
+                    output.write(&part, &part.read(self.client, &file.key)?)?;
+                }
+            }
+            output.finish()?;
+            done += file.len;
+        }
+        Ok(())
     }
 }
 
-/// A segment's file in the new directory.
-struct Written {
+/// Yields the contents of a queue of parts in order, reading ahead in parallel.
+struct Downloads<'a> {
+    client: Client<'a>,
+    queue: &'a [(&'a str, Part)],
+    ready: std::vec::IntoIter<Result<Vec<u8>>>,
+}
+
+impl Downloads<'_> {
+    /// `None` if the next part is missing or corrupt.
+    fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        if self.ready.as_slice().is_empty() {
+            let mut bytes = 0;
+            let fits = |(_, part): &&(&str, Part)| {
+                bytes += part.len();
+                bytes - part.len() < BATCH.1
+            };
+            let (batch, rest) = self.queue.split_at(self.queue.iter().take(BATCH.0).take_while(fits).count());
+            self.ready = self.fetch(batch)?.into_iter();
+            self.queue = rest;
+        }
+        Ok(self.ready.next().and_then(Result::ok))
+    }
+
+    fn fetch(&mut self, batch: &[(&str, Part)]) -> Result<Vec<Result<Vec<u8>>>> {
+        loop {
+            let client = self.client;
+            let fetched = client.map(batch, |(key, part)| tolerate_damage(part.read(client, key)));
+            // On a slow link, parallel requests starve each other until they all time out.
+            match client.slower() {
+                Some(slower) if fetched.is_err() && batch.len() > 1 => self.client = slower,
+                _ => return fetched,
+            }
+        }
+    }
+}
+
+/// A file that is being restored.
+struct Output {
     file: Arc<dyn File>,
-    path: PathBuf,
-    generation: Generation,
-    /// What belongs to the log.
+    path: std::path::PathBuf,
     len: u64,
 }
 
-impl Written {
-    fn read(disk: &dyn Disk, name: &str, file: Arc<dyn File>, len: u64) -> Result<Written> {
-        let path = disk.path().join(name);
-        let mut page = [0; PAGE];
-        read_exact_at(&*file, &mut page, 0).map_err(Error::io("read", &path))?;
-        let generation =
-            Generation::decode(&page).map_err(|_| Error::damaged(name, "not the beginning of a segment"))?;
-        Ok(Written { file, path, generation, len })
-    }
-
-    fn end(&self) -> Lsn {
-        self.generation.first_lsn.plus(self.len - DATA_START)
-    }
-
-    /// Leaves only the blocks of this moment; returns whether those are all.
-    fn cut(&mut self, until: Until) -> Result<bool> {
-        if matches!(until, Until::End) {
-            return Ok(true);
+impl Output {
+    fn create(directory: &dyn Disk, file: &FileRef) -> Result<Output> {
+        let (name, path) = (file.name(), directory.path_of(file.name()));
+        // An interrupted restore may have left it.
+        match directory.remove(name) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(e)),
+            _ => {}
         }
-        let identity = self.generation.identity();
-        let mut at = DATA_START;
-        while at < self.len {
-            let (mut bytes, lsn) = ([0; BLOCK_HEADER], self.generation.first_lsn.plus(at - DATA_START));
-            read_exact_at(&*self.file, &mut bytes, at).map_err(Error::io("read", &self.path))?;
-            let Ok(block) = BlockHeader::decode(&bytes, &identity, lsn) else {
-                return Err(Error::damaged(&self.path.display().to_string(), "not a chain of blocks"));
-            };
-            if until.leaves_out(&block, block.end(self.generation.block_align)) {
-                self.len = at;
-                return Ok(false);
-            }
-            at += block.padded_len(self.generation.block_align);
-        }
-        Ok(true)
+        Ok(Output { file: directory.create(name).map_err(Error::io("create", &path))?, path, len: file.len })
     }
 
-    /// The newest segment has its full length, and nothing behind its last block.
-    fn prepare_for_an_open(&self) -> Result<()> {
-        let io = |op| Error::io(op, &self.path);
-        self.file.set_len(self.len).map_err(io("truncate"))?;
-        self.file.set_len(self.generation.file_len()).map_err(io("extend"))?;
-        self.file.sync_all().map_err(io("fsync"))
+    fn write(&self, part: &Part, bytes: &[u8]) -> Result<()> {
+        write_all_at(&*self.file, bytes, part.from).map_err(Error::io("write", &self.path))
+    }
+
+    fn finish(self) -> Result<()> {
+        // The last part may reach into a later restore point.
+        self.file.set_len(self.len).map_err(Error::io("truncate", &self.path))?;
+        self.file.sync_all().map_err(Error::io("fsync", &self.path))
     }
 }

@@ -1,4 +1,4 @@
-//! An archiver whose store fails, and that is killed, at any point: each moment comes back as the log was.
+//! End-to-end tests: groups are restored exactly, although the store fails and the archiver restarts.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,13 +17,12 @@ fn at(seconds: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(seconds)
 }
 
-/// A store in memory. It can be away, and counts what it is given.
+/// An in-memory store that can fail, and that checks that no object is written twice.
 #[derive(Default)]
 struct Memory {
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
     /// The number of calls until it fails, if that is not 0.
     left: AtomicU64,
-    taken: AtomicU64,
 }
 
 impl Memory {
@@ -38,7 +37,6 @@ impl Store for Memory {
         self.call()?;
         let before = self.objects.lock().unwrap().insert(name.to_owned(), bytes.to_vec());
         assert!(before.is_none(), "{name} was saved twice");
-        self.taken.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 
@@ -74,7 +72,7 @@ fn open_restored(dir: &std::path::Path) -> GroupLog {
 }
 
 #[test]
-fn every_moment_comes_back_whatever_the_store_and_the_archiver_go_through() {
+fn every_second_is_restored_despite_failures_and_restarts() {
     let (disk, clock) = (SimDisk::new(), Arc::new(AtomicU64::new(START)));
     let open = || {
         let clock = Arc::clone(&clock);
@@ -85,7 +83,7 @@ fn every_moment_comes_back_whatever_the_store_and_the_archiver_go_through() {
     let store = Arc::new(Memory::default());
     let mut log = open();
     (0..50).for_each(|id| drop(log.create_group(id, None).unwrap()));
-    // What the log held at the end of each second.
+    // The log's contents at the end of each second.
     let mut history = BTreeMap::new();
     let mut archiver = None;
     let (mut random, mut failures) = (7u64, 0);
@@ -146,9 +144,9 @@ fn every_moment_comes_back_whatever_the_store_and_the_archiver_go_through() {
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "something was left");
 }
 
-/// A log that was restored writes other records to the same addresses, in files of the same names.
+/// A log that was restored writes other records at the same LSNs, in files with the same names.
 #[test]
-fn a_restored_log_goes_on_in_its_archive() {
+fn a_restored_log_continues_its_archive() {
     let (above, clock) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(START)));
     let open = |dir: &str| {
         let now = Arc::clone(&clock);
@@ -166,7 +164,7 @@ fn a_restored_log_goes_on_in_its_archive() {
     };
     let records = |wal: &Wal| wal.iter().map(|r| u64::from(r.unwrap().payload()[0])).collect::<Vec<_>>();
     write(&open("first"), 0, 0);
-    // Some of these moments are the end of a segment's file, and the next one gets the name that another had.
+    // Some of these restores end at a segment boundary, so the next segment reuses a name.
     for end in 1..40 {
         let (again, latest) = (format!("again-{end}"), format!("latest-{end}"));
         restore(&*store, above.path().join(&again), Moment::At(at(START + end - 1))).unwrap();
@@ -178,7 +176,7 @@ fn a_restored_log_goes_on_in_its_archive() {
 }
 
 #[test]
-fn a_directory_keeps_an_archive_until_it_is_forgotten() {
+fn a_directory_keeps_an_archive_until_it_expires() {
     let (log, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let clock = Arc::new(AtomicU64::new(START));
     let now = Arc::clone(&clock);
@@ -211,7 +209,7 @@ fn a_directory_keeps_an_archive_until_it_is_forgotten() {
     // A changed byte is found, and names its object.
     let part = store.list("segments/").unwrap().into_iter().max().unwrap();
     let mut bytes = store.get(&part).unwrap();
-    bytes[100] ^= 1;
+    bytes[10] ^= 1;
     std::fs::write(archive.path().join(&part), bytes).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let damaged = restore(&*store, dir.path(), Moment::Latest).unwrap_err();

@@ -29,7 +29,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let log = view::open_damaged(&args.dir)?;
-    let kind = usage::kind(&args.dir, &log);
+    let kind = usage::likely_kind(&args.dir, &log);
     let mut health = Health::Good;
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
     for segment in log.segments() {

@@ -15,6 +15,7 @@
 mod archive;
 mod bench;
 mod corruption;
+mod disabled;
 mod dump;
 mod exit;
 mod failure;
@@ -105,7 +106,8 @@ enum Command {
     Recover(recover::Args),
     /// Inspect or verify an archive, or restore a log from it to a point in time
     ///
-    /// An archive is a directory that an application wrote with the package `seawall-archive`.
+    /// An application writes an archive, to a directory or a bucket, with the package
+    /// `seawall-archive`.
     #[command(subcommand)]
     Archive(archive::Command),
     /// The same as `archive restore`; without DIR, list the restore points
@@ -138,6 +140,15 @@ enum Command {
     Completions { shell: clap_complete::Shell },
     /// Print the manual page
     Man(manual::Man),
+    #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+    #[command(hide = true)]
+    Recover(disabled::Args),
+    #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+    #[command(hide = true)]
+    Upgrade(disabled::Args),
+    #[cfg(not(feature = "import-raft-engine"))]
+    #[command(hide = true)]
+    ImportRaftEngine(disabled::Args),
 }
 
 fn main() -> ExitCode {
@@ -186,6 +197,12 @@ fn run(args: &Args) -> Result<Health, Failure> {
         Command::Upgrade(upgrade) => upgrade::run(upgrade, args.json),
         #[cfg(feature = "import-raft-engine")]
         Command::ImportRaftEngine(import) => import::run(import, args.json),
+        #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+        Command::Recover(_) => Err(disabled::command("recover", "raft-protobuf")),
+        #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+        Command::Upgrade(_) => Err(disabled::command("upgrade", "raft-protobuf")),
+        #[cfg(not(feature = "import-raft-engine"))]
+        Command::ImportRaftEngine(_) => Err(disabled::command("import-raft-engine", "import-raft-engine")),
         Command::Bench(bench) => bench::run(bench, args.json),
         Command::Completions { shell } => manual::completions(Args::command(), *shell),
         Command::Man(man) => manual::man(Args::command(), man),

@@ -120,6 +120,6 @@ fn read_new_records(
             }
         }
     }
-    let kind = if records.is_empty() { at.kind } else { usage::kind(&args.dir, log) };
+    let kind = if records.is_empty() { at.kind } else { usage::likely_kind(&args.dir, log) };
     Ok((records, Progress { next, kind, is_behind }))
 }

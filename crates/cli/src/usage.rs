@@ -98,15 +98,34 @@ impl Segment {
 
 /// Detects which layer wrote the log in this directory. A Raft log has a snapshot directory from
 /// its first open; if that was lost, the records are examined instead.
+///
+/// The application's own records may precede those of groups, so every record header is examined
+/// before a log is taken for one without groups.
 pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
+    kind_by_first(usize::MAX, dir, log)
+}
+
+/// Like [`kind`], but looks only at the first records of each segment. For labels in listings,
+/// where a wrong guess is harmless.
+pub(crate) fn likely_kind(dir: &Path, log: &LogView) -> Kind {
+    kind_by_first(64, dir, log)
+}
+
+/// Whether this build has the codecs that the log's groups need.
+pub(crate) fn can_read_groups(log: &LogView) -> bool {
+    let lacks_codec = |e: &GroupError| matches!(e, GroupError::Log(Error::UnknownCodec { .. }));
+    GroupView::salvage(log).map_or_else(|e| !lacks_codec(&e), |(_, all)| !all.iter().any(lacks_codec))
+}
+
+fn kind_by_first(records: usize, dir: &Path, log: &LogView) -> Kind {
     if files_of_raft(dir).is_some() {
         return Kind::Raft;
     }
-    let is_of_a_group = |segment: &SegmentReader| {
-        let first = segment.salvage().find_map(Result::ok).and_then(|head| head.label);
-        first.is_some_and(|label| LABEL_KINDS.contains(&label.kind))
+    let has_group_record = |segment: &SegmentReader| {
+        let mut heads = segment.salvage().filter_map(Result::ok).take(records);
+        heads.any(|head| head.label.is_some_and(|label| LABEL_KINDS.contains(&label.kind)))
     };
-    match log.segments().iter().any(is_of_a_group) {
+    match log.segments().iter().any(has_group_record) {
         true if has_groups_of_raft(log) => Kind::Raft,
         true => Kind::Groups,
         false => Kind::Records,
@@ -150,7 +169,12 @@ pub(crate) fn openraft_codec(view: &GroupView, group: u64) -> Option<&str> {
 /// Whether the groups are voting replicas, for which losing acknowledged data is unsafe.
 pub(crate) fn are_replicas(kind: Kind, log: &LogView) -> bool {
     let are_openraft = |view: &GroupView| view.groups().iter().any(|id| openraft_codec(view, *id).is_some());
-    kind == Kind::Raft || GroupView::salvage(log).is_ok_and(|(view, _)| are_openraft(&view))
+    // Groups that this build cannot interpret may be replicas.
+    let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
+    kind == Kind::Raft
+        || !has_raft_layer
+        || !can_read_groups(log)
+        || GroupView::salvage(log).map_or(true, |(view, _)| are_openraft(&view))
 }
 
 /// Reconstructs the log's groups, if it has any, skipping corrupt records. Also returns their

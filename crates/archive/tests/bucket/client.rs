@@ -1,4 +1,5 @@
-//! A client of S3 without TLS. `object_store` does all of it but the transport and the hashes, for which it would build C code.
+//! An S3 client without TLS. It replaces the transport and hashes of `object_store`, which would
+//! build C code.
 
 use std::time::Duration;
 
@@ -20,9 +21,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout_at};
 
 /// How long an answer may take, on any machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The bucket of this name at this address. It never tries again, so that whoever uses it has to.
+/// Connects to a bucket. The client never retries, so every fault reaches the archive.
 pub fn bucket(address: &str, name: &str, [key, secret]: [&str; 2]) -> AmazonS3 {
     let backoff = BackoffConfig {
         init_backoff: Duration::from_millis(1),
@@ -60,12 +61,12 @@ struct Connections(Client<Tcp, HttpRequestBody>);
 #[async_trait]
 impl HttpService for Connections {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         let late = |e| HttpError::new(HttpErrorKind::Timeout, e);
         let answer = timeout_at(end, self.0.request(request)).await.map_err(late)?;
         let (head, mut body) =
             answer.map_err(|e| HttpError::new(HttpErrorKind::Interrupted, e))?.into_parts();
-        // The beginning of a body that breaks off is given out before the error, as other transports do.
+        // Like other transports, deliver the start of a truncated body before the error.
         let mut frames = Vec::new();
         while let Some(frame) = timeout_at(end, body.frame()).await.map_err(late).transpose() {
             let frame = frame.and_then(|f| f.map_err(|e| HttpError::new(HttpErrorKind::Interrupted, e)));

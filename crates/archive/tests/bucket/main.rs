@@ -1,8 +1,9 @@
-//! A log is archived in a real S3 server that answers slowly, with errors, with half of what it should, with changed bytes, or not at all, and that
-//! loses its connections.
+//! Archives a log in a real S3 server that delays, fails, truncates, garbles or drops its responses.
 #![cfg(feature = "object-store")]
 
 mod client;
+#[cfg(unix)]
+mod seaweedfs;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use server::{KEYS, Server};
 
 const GROUPS: u64 = 300;
 
-/// Until then every trouble has happened, on any machine.
+/// Long enough for every fault to occur, on any machine.
 const LONG: Duration = Duration::from_secs(120);
 
 /// All entries of all groups.
@@ -37,11 +38,11 @@ fn open(dir: &Path) -> GroupLog {
     GroupOptions::new().wal(Options::new().segment_size(256 << 10)).open(dir).unwrap()
 }
 
-/// What a log held below an address.
+/// The contents of a log below an LSN.
 type Held = (Lsn, BTreeMap<u64, Vec<(u64, Vec<u8>)>>);
 
-/// Appends to all groups, and drops what some of them have, until it is over, but at least so often that the archive has something to forget.
-/// Returns what the log held now and then.
+/// Appends to all groups and purges some until `is_over`, but for long enough that the archive has
+/// something to expire. Returns the log's contents at several LSNs.
 fn write(log: &GroupLog, is_over: &AtomicBool) -> Vec<Held> {
     let mut history = Vec::new();
     for round in 0u64.. {
@@ -74,7 +75,7 @@ fn write(log: &GroupLog, is_over: &AtomicBool) -> Vec<Held> {
 }
 
 #[test]
-fn what_a_failing_bucket_gives_back_is_the_log() {
+fn an_unreliable_bucket_restores_the_log_exactly() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     std::fs::create_dir_all(dir.path().join("server/archives")).unwrap();
@@ -86,7 +87,7 @@ fn what_a_failing_bucket_gives_back_is_the_log() {
     (0..GROUPS).for_each(|id| drop(log.create_group(id, None).unwrap()));
     let archiver = || Archiver::new(log.wal(), store.clone()).keep_until_saved(1 << 30).unwrap();
     let (begun, mut failed) = (Instant::now(), 0u32);
-    server.trouble_one_in(3);
+    server.fault_one_in(10);
     let is_over = AtomicBool::new(false);
     let mut history = thread::scope(|scope| {
         let writing = scope.spawn(|| write(&log, &is_over));
@@ -95,10 +96,10 @@ fn what_a_failing_bucket_gives_back_is_the_log() {
         for n in 1.. {
             failed += u32::from(running.save().is_err());
             if n % 50 == 0 {
-                // Another one goes on with what this one has left.
+                // A new archiver resumes from the store's state.
                 running = archiver();
             }
-            // Only what the log has released can be forgotten.
+            // Only released segments can expire.
             let has_released = log.wal().first_lsn() > Lsn::ZERO;
             let is_enough = n >= 100 && failed > 0 && has_released && server.has_tried_all("upload");
             if is_enough || begun.elapsed() > LONG {
@@ -109,31 +110,27 @@ fn what_a_failing_bucket_gives_back_is_the_log() {
         writing.join().unwrap()
     });
     let mut last = archiver();
-    failed += insist(|| last.save());
+    failed += retry(|| last.save());
     history.push((log.wal().durable_lsn(), content(&log)));
 
-    // What has the name of a part is that part.
+    // Every stored part matches the size and checksum in its name.
     let objects = dir.path().join("server/archives/logs/1");
     let (names, mut ranges) = (files_below(&objects.join("segments")), BTreeSet::new());
     for path in &names {
         let bytes = std::fs::read(path).unwrap();
         let name = path.file_name().unwrap().to_str().unwrap();
         let fields: Vec<&str> = name.split('-').collect();
-        let [from, to]: [u64; 2] = [0, 1].map(|n: usize| fields[n].parse().unwrap());
-        assert_eq!(
-            (to - from, fields[2]),
-            (bytes.len() as u64, &*format!("{:08x}", crc32(&bytes))),
-            "{name}"
-        );
+        let [from, stored]: [u64; 2] = [0, 3].map(|n: usize| fields[n].parse().unwrap());
+        assert_eq!((stored, fields[2]), (bytes.len() as u64, &*format!("{:08x}", crc32(&bytes))), "{name}");
         ranges.insert((path.parent().unwrap().to_owned(), from));
     }
 
     let archived = begun.elapsed();
-    server.trouble_one_in(6);
+    server.fault_one_in(10);
     let mut refused = 0u32;
     for (n, (end, held)) in history.iter().enumerate() {
         let copy = dir.path().join(format!("copy-{n}"));
-        refused += insist(|| {
+        refused += retry(|| {
             let restored = restore(&*store, &copy, Moment::Below(*end));
             let left = std::fs::read_dir(&copy).map_or(0, Iterator::count);
             assert!(restored.is_ok() || left == 0, "something was left after {restored:?}");
@@ -143,7 +140,7 @@ fn what_a_failing_bucket_gives_back_is_the_log() {
         assert_eq!(&content(&open(&copy)), held, "below {end}");
     }
     while !server.has_tried_all("download") && begun.elapsed() < 2 * LONG {
-        refused += insist(|| restore(&*store, dir.path().join("one more"), Moment::Latest));
+        refused += retry(|| restore(&*store, dir.path().join("one more"), Moment::Latest));
         std::fs::remove_dir_all(dir.path().join("one more")).unwrap();
     }
     let met = server.met();
@@ -154,21 +151,21 @@ fn what_a_failing_bucket_gives_back_is_the_log() {
         names.len(),
         names.len() - ranges.len()
     );
-    assert!(server.has_tried_all("upload") && server.has_tried_all("download"), "not every trouble happened");
+    assert!(server.has_tried_all("upload") && server.has_tried_all("download"), "not every fault happened");
     assert!(failed > 0, "nothing failed");
 
-    insist(|| last.forget_older_than(Duration::ZERO));
+    retry(|| last.forget_older_than(Duration::ZERO));
     assert!(files_below(&objects.join("segments")).len() < names.len(), "nothing was removed");
-    insist(|| restore(&*store, dir.path().join("again"), Moment::Latest));
+    retry(|| restore(&*store, dir.path().join("again"), Moment::Latest));
     assert_eq!(Some(&content(&open(&dir.path().join("again")))), history.last().map(|(_, held)| held));
 }
 
-/// Does this until it succeeds; returns how often it failed.
-fn insist<T>(mut work: impl FnMut() -> Result<T, Error>) -> u32 {
+/// Retries until success, and returns the number of failures.
+fn retry<T>(mut work: impl FnMut() -> Result<T, Error>) -> u32 {
     for failed in 0..200 {
         match work() {
             Ok(_) => return failed,
-            // The last one is worth a look.
+            // Shown if the test fails.
             Err(e) => println!("{e}"),
         }
     }

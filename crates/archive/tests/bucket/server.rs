@@ -1,4 +1,4 @@
-//! An S3 server on loopback that can be trusted with nothing but what it has acknowledged.
+//! An S3 server on loopback that injects faults, but keeps every object that it acknowledged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,9 +21,9 @@ use tokio::runtime::Handle;
 
 pub const KEYS: [&str; 2] = ["somebody", "a secret"];
 
-/// What can happen to a request.
+/// A fault that is injected into one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum Fault {
     /// The answer takes its time.
     Slow,
     /// Nothing is done.
@@ -44,25 +44,25 @@ pub enum Trouble {
     Silence,
 }
 
-impl Trouble {
-    const ALL: [Trouble; 9] = [
-        Trouble::Slow,
-        Trouble::Refused,
-        Trouble::DoneAndDenied,
-        Trouble::DoneAndLost,
-        Trouble::HalfARequest,
-        Trouble::ChangedRequest,
-        Trouble::HalfAnAnswer,
-        Trouble::ChangedAnswer,
-        Trouble::Silence,
+impl Fault {
+    const ALL: [Fault; 9] = [
+        Fault::Slow,
+        Fault::Refused,
+        Fault::DoneAndDenied,
+        Fault::DoneAndLost,
+        Fault::HalfARequest,
+        Fault::ChangedRequest,
+        Fault::HalfAnAnswer,
+        Fault::ChangedAnswer,
+        Fault::Silence,
     ];
 
     /// Whether it can happen to a request of this kind.
     fn can_hit(self, kind: Kind) -> bool {
         match self {
-            Trouble::HalfARequest | Trouble::ChangedRequest => kind == "upload",
+            Fault::HalfARequest | Fault::ChangedRequest => kind == "upload",
             // A list has no checksum but that of the connection.
-            Trouble::ChangedAnswer => kind == "download",
+            Fault::ChangedAnswer => kind == "download",
             _ => true,
         }
     }
@@ -72,10 +72,10 @@ impl Trouble {
 pub struct Server {
     service: S3Service,
     random: Mutex<u64>,
-    /// About one request in so many has a trouble; 0 for none.
+    /// About one request in this many gets a fault; 0 disables faults.
     one_in: AtomicUsize,
-    /// How often each trouble hit an upload or another request.
-    met: Mutex<BTreeMap<(Trouble, Kind), u32>>,
+    /// How often each fault hit an upload or another request.
+    met: Mutex<BTreeMap<(Fault, Kind), u32>>,
 }
 
 /// Whether it is an upload, a download or another request.
@@ -112,19 +112,19 @@ impl Server {
         (server, address)
     }
 
-    /// From now on about one request in so many has a trouble.
-    pub fn trouble_one_in(&self, requests: usize) {
+    /// Injects a fault into about one of every `requests` requests.
+    pub fn fault_one_in(&self, requests: usize) {
         self.one_in.store(requests, Ordering::Relaxed);
     }
 
-    pub fn met(&self) -> BTreeMap<(Trouble, Kind), u32> {
+    pub fn met(&self) -> BTreeMap<(Fault, Kind), u32> {
         self.met.lock().unwrap().clone()
     }
 
-    /// Whether every trouble that can hit requests of this kind has done so.
+    /// Whether every fault that can hit requests of this kind has done so.
     pub fn has_tried_all(&self, kind: Kind) -> bool {
         let met = self.met.lock().unwrap();
-        Trouble::ALL.into_iter().all(|trouble| !trouble.can_hit(kind) || met.contains_key(&(trouble, kind)))
+        Fault::ALL.into_iter().all(|fault| !fault.can_hit(kind) || met.contains_key(&(fault, kind)))
     }
 
     fn draw(&self, n: usize) -> usize {
@@ -133,7 +133,7 @@ impl Server {
         usize::try_from(*random >> 33).unwrap() % n
     }
 
-    fn trouble(&self, of: &Request<Incoming>) -> Option<Trouble> {
+    fn fault(&self, of: &Request<Incoming>) -> Option<Fault> {
         let one_in = self.one_in.load(Ordering::Relaxed);
         if one_in == 0 || self.draw(one_in) > 0 {
             return None;
@@ -144,12 +144,12 @@ impl Server {
             Method::GET if !is_list => "download",
             _ => "other",
         };
-        // Each in its turn, so that none is left out.
+        // Round robin, so that every fault occurs.
         let mut met = self.met.lock().unwrap();
-        let times = |trouble: &Trouble| met.get(&(*trouble, kind)).copied().unwrap_or(0);
-        let trouble = Trouble::ALL.into_iter().filter(|trouble| trouble.can_hit(kind)).min_by_key(times)?;
-        *met.entry((trouble, kind)).or_default() += 1;
-        Some(trouble)
+        let times = |fault: &Fault| met.get(&(*fault, kind)).copied().unwrap_or(0);
+        let fault = Fault::ALL.into_iter().filter(|fault| fault.can_hit(kind)).min_by_key(times)?;
+        *met.entry((fault, kind)).or_default() += 1;
+        Some(fault)
     }
 
     async fn pass(&self, request: Request<s3s::Body>) -> io::Result<Answer> {
@@ -157,13 +157,13 @@ impl Server {
     }
 
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Answer> {
-        let trouble = self.trouble(&request);
+        let fault = self.fault(&request);
         let lost = || io::Error::from(io::ErrorKind::ConnectionAborted);
         let failed = |status| Ok(Response::builder().status(status).body(s3s::Body::empty()).unwrap());
-        match trouble {
-            Some(Trouble::Slow) => tokio::time::sleep(Duration::from_millis(20)).await,
-            Some(Trouble::Refused) => return failed(StatusCode::SERVICE_UNAVAILABLE),
-            Some(Trouble::Silence) => {
+        match fault {
+            Some(Fault::Slow) => tokio::time::sleep(Duration::from_millis(20)).await,
+            Some(Fault::Refused) => return failed(StatusCode::SERVICE_UNAVAILABLE),
+            Some(Fault::Silence) => {
                 tokio::time::sleep(Duration::from_millis(250)).await;
                 return Err(lost());
             }
@@ -171,22 +171,22 @@ impl Server {
         }
         let (head, body) = request.into_parts();
         let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        let body = match trouble {
-            Some(Trouble::HalfARequest) => broken_off(&bytes),
-            Some(Trouble::ChangedRequest) => self.changed(&bytes).into(),
+        let body = match fault {
+            Some(Fault::HalfARequest) => broken_off(&bytes),
+            Some(Fault::ChangedRequest) => self.changed(&bytes).into(),
             _ => bytes.into(),
         };
         let answer = self.pass(Request::from_parts(head, body)).await;
-        match trouble {
-            Some(Trouble::DoneAndDenied) => return failed(StatusCode::INTERNAL_SERVER_ERROR),
-            Some(Trouble::DoneAndLost | Trouble::HalfARequest) => return Err(lost()),
+        match fault {
+            Some(Fault::DoneAndDenied) => return failed(StatusCode::INTERNAL_SERVER_ERROR),
+            Some(Fault::DoneAndLost | Fault::HalfARequest) => return Err(lost()),
             _ => {}
         }
         let (head, body) = answer?.into_parts();
         let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        let body = match trouble {
-            Some(Trouble::HalfAnAnswer) => broken_off(&bytes),
-            Some(Trouble::ChangedAnswer) => self.changed(&bytes).into(),
+        let body = match fault {
+            Some(Fault::HalfAnAnswer) => broken_off(&bytes),
+            Some(Fault::ChangedAnswer) => self.changed(&bytes).into(),
             _ => bytes.into(),
         };
         Ok(Response::from_parts(head, body))
@@ -200,7 +200,7 @@ impl Server {
     }
 }
 
-/// Half of this, and then an error.
+/// A body that fails after half of these bytes.
 fn broken_off(bytes: &[u8]) -> s3s::Body {
     let half = Frame::data(Bytes::copy_from_slice(&bytes[..bytes.len() / 2]));
     let frames = [Ok(half), Err(io::Error::from(io::ErrorKind::ConnectionReset))];

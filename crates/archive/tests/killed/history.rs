@@ -1,4 +1,4 @@
-//! What a log holds after so many batches: the same for whoever writes it and for whoever checks it.
+//! The expected contents of the log after a number of batches, shared by writer and checker.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use seawall::groups::{EntryKind, GroupLog, Position, State, WriteBatch};
 
 pub const GROUPS: u64 = 1000;
 
-/// All groups after so many batches. Group 0 gets an entry with each of them, whose index is the number of the batch.
+/// The state of all groups. Every batch appends one entry to group 0, so its last index counts them.
 #[derive(Default)]
 pub struct History {
     pub batches: u64,
@@ -17,7 +17,7 @@ pub struct History {
 #[derive(Default)]
 struct Held {
     first: u64,
-    /// What each payload is made of.
+    /// The seed of each payload.
     entries: VecDeque<u64>,
 }
 
@@ -43,7 +43,7 @@ impl History {
         history
     }
 
-    /// The next batch, which is written too if there is one to write.
+    /// Advances by one batch, and also fills `batch` if one is given.
     pub fn next(&mut self, mut batch: Option<&mut WriteBatch>) {
         self.batches += 1;
         let number = self.batches;
@@ -105,7 +105,7 @@ impl History {
         }
     }
 
-    /// Whether a log holds this, entry by entry.
+    /// Compares a log with this state, entry by entry.
     pub fn compare(&self, log: &GroupLog) -> Result<(), String> {
         if log.groups().len() != self.groups.len() {
             return Err(format!("{} groups instead of {}", log.groups().len(), self.groups.len()));

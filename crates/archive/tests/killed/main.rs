@@ -1,5 +1,5 @@
-//! A process that writes to a thousand groups and archives them is killed at any point. What comes back from the archive is the log as it was: at the
-//! last moment that was saved, and at any second before.
+//! A process that writes to a thousand groups and archives them is killed at arbitrary points. The
+//! archive then restores the log exactly: at the latest restore point, and at earlier seconds.
 //!
 //! `SEAWALL_KILLS=1000 cargo test -p seawall-archive --test killed` is the long form.
 
@@ -21,7 +21,7 @@ use seawall_archive::{Archiver, Directory, Error, Moment, restore};
 const DIR: &str = "SEAWALL_TEST_ARCHIVER_KILLED_DIR";
 const START: u64 = 1_700_000_000;
 
-/// Each batch has a second of its own.
+/// Each batch is written in its own second.
 fn second(batch: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(START + batch)
 }
@@ -32,32 +32,32 @@ fn open(dir: &Path, clock: &Arc<AtomicU64>) -> GroupLog {
     GroupOptions::new().wal(options).open(dir).unwrap()
 }
 
-/// Not a test: the process that is killed. It tells which batches are certainly in the archive.
+/// Not a test: the process to be killed. It prints which batches are certainly archived.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
-    // Somebody may be waiting for what a thread that panics would have said.
-    let tell = std::panic::take_hook();
+    // Abort on a panic, or the parent would wait for ever for this thread's output.
+    let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        report(panic);
         std::process::abort();
     }));
     let (dir, clock) = (Path::new(&dir), Arc::new(AtomicU64::new(0)));
-    // The clock is behind until it is known how far the log has come.
+    // The clock is behind until the number of batches in the log is known.
     let log = open(&dir.join("log"), &clock);
     let mut history = History::up_to(history::batches(&log));
-    clock.store(history.batches, Ordering::Relaxed);
+    clock.store(history.batches + 1, Ordering::Relaxed);
     let store = Arc::new(Directory::open(dir.join("archive")).unwrap());
     let mut archiver = Archiver::new(log.wal(), store).keep_until_saved(1 << 30).unwrap();
     let done = &AtomicU64::new(history.batches);
     thread::scope(|scope| {
         scope.spawn(move || {
-            for step in 1u64.. {
+            for run in 1u64.. {
                 let before = done.load(Ordering::Acquire);
                 archiver.save().unwrap();
-                // As a whole, because the process may die in the middle of it.
+                // One write, so that a kill cannot leave half a line.
                 std::io::stdout().write_all(format!("\nsaved {before}\n").as_bytes()).unwrap();
-                if step.is_multiple_of(8) {
+                if run.is_multiple_of(8) {
                     archiver.forget_older_than(Duration::from_secs(400)).unwrap();
                 }
             }
@@ -75,7 +75,7 @@ fn child() {
     });
 }
 
-/// Runs a child for so long after it has saved `enough`; returns the last batch that it said to be saved.
+/// Kills a child `time` after it has saved batch `enough`. Returns the last batch reported as saved.
 fn run_and_kill(dir: &Path, enough: u64, time: Duration) -> u64 {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "child", "--nocapture", "--test-threads=1"]).env(DIR, dir);

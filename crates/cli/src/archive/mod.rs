@@ -1,43 +1,78 @@
-//! `seawall archive`: what `seawall-archive` has saved of a log.
+//! `seawall archive`: inspects and restores the archives that `seawall-archive` writes.
 
-mod place;
+#[cfg(feature = "cloud")]
+mod cloud;
+mod location;
+mod print;
 mod replicas;
 pub(crate) mod restore;
 mod status;
 mod verify;
 
-use std::path::PathBuf;
+use serde_json::json;
 
 use crate::exit::Health;
 use crate::failure::Failure;
+use crate::output::say;
+use crate::time;
+use location::Location;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Show which log it is of, since when, up to when, and how large it is
+    /// Show the time ranges that can be restored, the timelines, and the size
+    ///
+    /// Checks that the objects exist; only `verify` reads them.
+    ///
+    /// Exit status: 0 the archive is in order; 1 an object is missing, the current timeline is
+    /// contested, or the last run is older than --max-age; 2 the archive is empty or could not be
+    /// read.
     Status {
-        /// The directory of the archive
-        archive: PathBuf,
+        #[command(flatten)]
+        location: Location,
+        /// Exit with status 1 unless the archiver completed a run within this time, such as 10m
+        #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+        max_age: Option<u64>,
     },
-    /// Read everything in it, compare it with its checksums, and say what can be restored
+    /// Read every object, check its checksum, and show the time ranges that can be restored
     ///
-    /// Exit status: 0 every moment can be restored; 1 it is damaged; 2 it could not be read.
+    /// Exit status: 0 every restore point can be restored; 1 the archive is damaged; 2 it could not
+    /// be read.
     Verify {
-        /// The directory of the archive
-        archive: PathBuf,
+        #[command(flatten)]
+        location: Location,
     },
-    /// Make a log again, as it was at any second
+    /// Restore the log as it was at a given second or LSN
     ///
-    /// All groups and streams come back as they were together. Each byte is compared with its checksum. An interrupted command is
-    /// repeated with the same arguments.
+    /// All groups and streams are restored to the same instant, and every byte is checked against
+    /// its checksum. If the command is interrupted, run it again with the same arguments.
     ///
-    /// Exit status: 0 the log is restored; 1 the archive is damaged; 2 the command could not be carried out.
+    /// Exit status: 0 the log is restored; 1 the archive is damaged; 2 the command could not be
+    /// carried out, or the archive does not have the requested time or LSN.
     Restore(restore::Args),
+    /// Declare which timeline is in production, when `status` shows several as contested
+    ///
+    /// Nothing is deleted, and the command can be repeated with another timeline.
+    Promote {
+        #[command(flatten)]
+        location: Location,
+        /// The number of the timeline
+        timeline: u32,
+    },
 }
 
 pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
     match command {
-        Command::Status { archive } => status::run(archive, as_json),
-        Command::Verify { archive } => verify::run(archive, as_json),
+        Command::Status { location, max_age } => status::run(&*location.open()?, *max_age, as_json),
+        Command::Verify { location } => verify::run(&*location.open()?, as_json),
         Command::Restore(args) => restore::run(args, as_json),
+        Command::Promote { location, timeline } => {
+            seawall_archive::promote(&*location.open()?, *timeline)?;
+            if as_json {
+                say!("{:#}", json!({ "timeline": timeline }));
+            } else {
+                say!("timeline {timeline} is now the current one");
+            }
+            Ok(Health::Good)
+        }
     }
 }

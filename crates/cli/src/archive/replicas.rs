@@ -1,4 +1,8 @@
-//! What the replicas in a restored log may do. Raft counts on every vote and every acknowledgement, and a restored replica has forgotten some.
+//! Checks the Raft members in a restored log.
+//!
+//! Safety does not depend on this module: the restore has already left a mark that makes the members
+//! wait when the log is opened. Opening the log here finds missing snapshots early, and counts the
+//! groups for the operator.
 
 use std::path::Path;
 
@@ -9,58 +13,74 @@ use crate::failure::Failure;
 use crate::usage::{Kind, kind};
 use crate::view;
 
-/// What became of the replicas of Raft groups in a restored log.
+/// The outcome for the Raft groups of a restored log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Replicas {
-    /// Number of groups that do not vote until they are up to date.
+    /// The number of groups that do not vote until they have caught up.
     pub(super) waiting: usize,
-    /// Number of groups that this node is no member of.
+    /// The number of groups that were removed because this node is not a member.
     pub(super) removed: usize,
+    /// The log has groups that this build cannot read, so they were not counted.
+    pub(super) are_unreadable: bool,
 }
 
-/// Prepares the replicas in a log that nobody has used since it was restored. `cluster` is the node that it is for if all nodes begin anew with
-/// this log.
-pub(super) fn prepare(at: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
-    match (kind(at, &view::open_damaged(at)?), cluster) {
-        (Kind::Raft, _) => prepare_groups(at, cluster),
-        (_, None) => Ok(Replicas::default()),
-        (_, Some(_)) => {
-            Err(Failure::Undone("--whole-cluster is for logs of Raft groups, and this is none".to_owned()))
+/// `is_raft` is the kind that the archive recorded, if any. `cluster` is the node that the log is
+/// for, if the whole cluster is being restored.
+pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -> Result<Replicas, Failure> {
+    let log = view::open_damaged(dir)?;
+    let kind = if is_raft == Some(false) { Kind::Records } else { kind(dir, &log) };
+    let is_raft = is_raft.unwrap_or(kind == Kind::Raft);
+    let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
+    let is_readable = || has_raft_layer && crate::usage::can_read_groups(&log);
+    if (is_raft || kind == Kind::Groups) && !is_readable() {
+        return match cluster {
+            None => Ok(Replicas { are_unreadable: true, ..Replicas::default() }),
+            Some(_) => Err(Failure::Undone(
+                "--whole-cluster must read the Raft groups, and this build lacks the log's codec or the Raft \
+                 layer. Restore from the application instead, as the guide's chapter on archives shows"
+                    .to_owned(),
+            )),
+        };
+    }
+    drop(log);
+    match cluster {
+        _ if is_raft => prepare_groups(dir, cluster),
+        None => Ok(Replicas::default()),
+        Some(_) => {
+            Err(Failure::Undone("--whole-cluster is for logs of Raft groups, and this is not one".to_owned()))
         }
     }
 }
 
-/// Otherwise its replicas would vote.
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
 fn prepare_groups(_: &Path, _: Option<u64>) -> Result<Replicas, Failure> {
-    Err(Failure::Undone("this build has no Raft layer, which a log of Raft groups needs".to_owned()))
+    Err(Failure::Undone(crate::disabled::hint("the Raft layer", "raft-protobuf")))
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn prepare_groups(at: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
-    let log = RaftOptions::new().wal(view::options()).open(at)?;
+fn prepare_groups(dir: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
+    let log = RaftOptions::new().wal(view::options()).allow_other_records(true).open(dir)?;
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
     groups.iter().try_for_each(check_snapshot)?;
-    let replicas = match cluster {
-        Some(node) => Replicas { removed: remove_foreign(&log, &groups, node)?, waiting: 0 },
-        None => Replicas { removed: 0, waiting: log.declare_restored()?.len() },
-    };
+    let removed = cluster.map_or(Ok(0), |node| remove_foreign(&log, &groups, node))?;
+    let is_waiting = |group: &&GroupStorage| cluster.is_none() && group.recovered().forgotten.is_some();
+    let waiting = groups.iter().filter(is_waiting).count();
     log.close()?;
-    Ok(replicas)
+    Ok(Replicas { waiting, removed, are_unreadable: false })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn check_snapshot(group: &GroupStorage) -> Result<(), Failure> {
     group.snapshot_source().map(drop).map_err(|e| {
         Failure::Undone(format!(
-            "group {} needs a snapshot that the archive does not have, because the node ended before it was saved. Choose another second, or one of the moments \
-             that were saved: {e}",
+            "group {} needs a snapshot that was replaced before it was archived. Choose a time from the \
+             ranges that `seawall archive status` shows: {e}",
             group.id()
         ))
     })
 }
 
-/// Removes the groups that this node is no member of.
+/// Removes the groups that this node is not a member of.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn remove_foreign(log: &RaftLog, groups: &[GroupStorage], node: u64) -> Result<usize, Failure> {
     let is_member = |group: &&GroupStorage| {
@@ -72,14 +92,15 @@ fn remove_foreign(log: &RaftLog, groups: &[GroupStorage], node: u64) -> Result<u
     let foreign: Vec<u64> = groups.iter().filter(|group| !is_member(group)).map(GroupStorage::id).collect();
     if foreign.len() == groups.len() {
         return Err(Failure::Undone(format!(
-            "node {node} is a member of none of these groups: look at them with `seawall groups`"
+            "node {node} is a member of none of these groups: list them with `seawall groups`"
         )));
     }
     foreign.iter().try_for_each(|id| log.remove_group(*id))?;
-    let has_forgotten = |group: &&GroupStorage| is_member(group) && group.recovered().forgotten.is_some();
-    if let Some(group) = groups.iter().find(has_forgotten) {
+    let has_lost_data = |group: &&GroupStorage| is_member(group) && group.recovered().forgotten.is_some();
+    if let Some(group) = groups.iter().find(has_lost_data) {
         return Err(Failure::Undone(format!(
-            "in group {} the archived node itself was waiting for others at that moment: take the archive of another node, or another time",
+            "in group {} the archived node was itself catching up after a data loss: use another node's \
+             archive, or another time",
             group.id()
         )));
     }

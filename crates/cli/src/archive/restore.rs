@@ -1,4 +1,4 @@
-//! `seawall archive restore`, and `seawall restore`, which it was called first.
+//! `seawall archive restore`, and its older name `seawall restore`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -6,11 +6,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use indicatif::HumanBytes;
 use seawall::Lsn;
 use seawall::error::quoted;
-use seawall_archive::{Moment, Plan, Store, moments};
-use serde_json::json;
+use seawall_archive::{Moment, Plan, Restored, Store, moments};
+use serde_json::{Value, json};
 
-use super::place::{document, failed, moment, open, watched};
-use super::replicas::prepare;
+use super::location::Location;
+use super::print::{failed, point, point_json, with_progress};
+use super::replicas::{Replicas, prepare};
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::new_log::NewLog;
@@ -19,146 +20,166 @@ use crate::time;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The directory of the archive
-    archive: PathBuf,
+    #[command(flatten)]
+    location: Location,
     /// The directory of the restored log: missing or empty
     dir: PathBuf,
     #[command(flatten)]
-    how: How,
+    options: Options,
 }
 
-/// As the command was called first, when it listed the moments as well.
+/// The arguments of `seawall restore`, which can also list the restore points.
 #[derive(clap::Args)]
 pub(crate) struct EarlierArgs {
-    /// The directory of the archive
-    archive: PathBuf,
-    /// The directory of the restored log: missing or empty; without it, the moments that were saved are listed
+    #[command(flatten)]
+    location: Location,
+    /// The directory of the restored log: missing or empty; without it, the restore points are listed
     dir: Option<PathBuf>,
     #[command(flatten)]
-    how: How,
+    options: Options,
 }
 
 #[derive(clap::Args)]
-struct How {
-    /// Restore the log as it was at the end of this second, in UTC, such as "2026-12-21 03:00:00"; otherwise the last moment
+struct Options {
+    /// Restore the log as it was at the end of this second, instead of the latest restore point
+    ///
+    /// For example "2026-12-21 03:00:00" (UTC), 2026-12-21T04:00:00+01:00, @1797822000, or "10
+    /// minutes ago".
     #[arg(long, value_name = "TIME", value_parser = time::parse, requires = "dir")]
     at: Option<u64>,
-    /// Restore only what is below this address
+    /// Restore the records below this LSN; give the first LSN of a batch, or the batch is split
     #[arg(long, value_name = "LSN", requires = "dir", conflicts_with = "at")]
     below: Option<u64>,
-    /// For Raft groups whose nodes are ALL restored from this archive, as of the same time: the log is for this NODE, and its replicas may vote at
-    /// once. Otherwise they wait until the other members have brought them up to date. The guide has the steps: "archives"
+    /// Restore from this timeline instead of the current one
+    #[arg(long, value_name = "NUMBER", requires = "dir")]
+    timeline: Option<u32>,
+    /// Restore the log for this NODE of a Raft cluster whose nodes are ALL restored from this
+    /// archive, to the same time
+    ///
+    /// Its members vote at once. Without this option they wait until the other members have brought
+    /// them up to date. The guide's chapter on archives has the steps.
     #[arg(long, value_name = "NODE", requires = "dir")]
     whole_cluster: Option<u64>,
-    /// Only show what would be done
+    /// Show the plan without writing anything
     #[arg(long, requires = "dir")]
     dry_run: bool,
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    restore(&args.archive, &args.dir, &args.how, as_json)
+    restore(&args.location, &args.dir, &args.options, as_json)
 }
 
 pub(crate) fn run_earlier(args: &EarlierArgs, as_json: bool) -> Result<Health, Failure> {
     match &args.dir {
-        Some(dir) => restore(&args.archive, dir, &args.how, as_json),
-        None => list(&open(&args.archive)?, as_json),
+        Some(dir) => restore(&args.location, dir, &args.options, as_json),
+        None => list(&*args.location.open()?, as_json),
     }
 }
 
-fn restore(archive: &Path, dir: &Path, how: &How, as_json: bool) -> Result<Health, Failure> {
-    let store = &open(archive)?;
-    let wanted = match (how.at, how.below) {
-        (Some(at), _) => Moment::At(UNIX_EPOCH + Duration::from_secs(at)),
+fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) -> Result<Health, Failure> {
+    let store = &*location.open()?;
+    let moment = match (options.at, options.below) {
+        (Some(second), _) => Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999)),
         (_, Some(lsn)) => Moment::Below(Lsn::new(lsn)),
         _ => Moment::Latest,
     };
-    let mut plan = Plan::new(store, wanted).map_err(|e| failed(store, e))?;
-    if let Some(node) = how.whole_cluster {
+    if let Some(second) = options.at.filter(|_| !as_json) {
+        say!("restoring to {}", time::utc(second));
+    }
+    let plan =
+        options.timeline.map_or_else(|| Plan::new(store, moment), |n| Plan::on_timeline(store, n, moment));
+    let mut plan = plan.map_err(|e| failed(store, e))?;
+    if let Some(node) = options.whole_cluster {
         plan = plan.for_node(node);
     }
-    if let Some(room) = room(dir).filter(|room| *room < plan.bytes()) {
-        let (needed, room) = (HumanBytes(plan.bytes()), HumanBytes(room));
-        warn(&format!("{} has room for {room}, and {needed} may be needed", dir.display()));
+    if let Some(free) = free_space(dir).filter(|free| *free < plan.bytes()) {
+        let (needed, free) = (HumanBytes(plan.bytes()), HumanBytes(free));
+        warn(&format!("{} has {free} free, and up to {needed} is needed", dir.display()));
     }
-    if how.dry_run {
-        return dry_run(&plan, dir, as_json);
+    if !as_json {
+        say!("the archive ends at {}", point(plan.archive_end()));
+        say!("reading the restore point of timeline {} saved at {}", plan.timeline(), point(plan.saved()));
     }
-    // Nobody sees it before it is whole and its replicas know what they may do. It belongs to whoever the archive belongs to.
-    let new = NewLog::beside(dir, &archive.join("moments"), ".restoring")?;
-    let restored = watched("restoring", as_json, |progress| plan.restore(new.at(), progress));
+    let mut document = json!({
+        "segments": plan.segments(), "bytes": plan.bytes(), "done": false, "from": point_json(plan.saved()),
+        "timeline": plan.timeline(), "archive_end": point_json(plan.archive_end()), "at": options.at,
+    });
+    if options.dry_run {
+        return dry_run(&plan, dir, as_json.then_some(&document));
+    }
+    // The log is built under a temporary name, so nobody opens it before it has been checked.
+    let new = NewLog::beside(dir, &location.permissions_template(), ".restoring")?;
+    let restored = with_progress("restoring", as_json, |progress| plan.restore(new.at(), progress));
     let restored = restored.map_err(|e| failed(store, e))?;
-    let replicas = prepare(new.at(), how.whole_cluster)?;
+    let replicas = prepare(new.at(), plan.is_raft(), options.whole_cluster)?;
     new.place()?;
-    let (end, segments, bytes) = (restored.end.get(), restored.segments, restored.bytes);
-    if as_json {
-        let document = json!({
-            "end_lsn": end, "segments": segments, "bytes": bytes, "done": true, "from": document(plan.saved()),
-            "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
-        });
+    let result = json!({
+        "end_lsn": restored.end.get(), "segments": restored.segments, "bytes": restored.bytes, "done": true,
+        "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
+        "marked_restored": options.whole_cluster.is_none(),
+    });
+    match (document.as_object_mut(), result) {
+        (Some(fields), Value::Object(result)) if as_json => {
+            fields.extend(result);
+            say!("{document:#}");
+        }
+        _ => print_result(dir, restored, replicas),
+    }
+    Ok(Health::Good)
+}
+
+fn print_result(dir: &Path, restored: Restored, replicas: Replicas) {
+    let Restored { end, segments, bytes, .. } = restored;
+    say!("{}: {segments} segments with {bytes} bytes, up to LSN {end}", dir.display());
+    if replicas.waiting > 0 {
+        say!(
+            "{} Raft groups have other voters: this member neither votes nor campaigns in them until it has \
+             caught up. If no other node is left, see --whole-cluster",
+            replicas.waiting
+        );
+    }
+    if replicas.are_unreadable {
+        say!(
+            "This build cannot read the log's groups. The log is marked as restored: once the application \
+             opens it, its Raft members neither vote nor campaign until they have caught up"
+        );
+    }
+    if replicas.removed > 0 {
+        say!("{} groups were left out, because this node is not a member of them", replicas.removed);
+    }
+    say!("To check the result:\n  seawall inspect {0}\n  seawall verify {0}", quoted(dir));
+}
+
+fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) -> Result<Health, Failure> {
+    // The remains of an interrupted restore have no superblock, and are no obstacle.
+    if dir.join("superblock").exists() {
+        let why = "it is not empty; a new log needs a missing or an empty directory";
+        return Err(Failure::Undone(format!("{}: {why}", dir.display())));
+    }
+    if let Some(document) = json {
         say!("{document:#}");
     } else {
-        say!("{}: {segments} segments with {bytes} bytes, up to LSN {end}", dir.display());
-        if replicas.waiting > 0 {
-            say!(
-                "{} Raft groups have other voters: their replicas here follow, but neither vote nor campaign until they have again what they acknowledged \
-                 after that moment. If no other node is left, see --whole-cluster",
-                replicas.waiting
-            );
-        }
-        if replicas.removed > 0 {
-            say!("{} groups are left out, because this node is no member of them", replicas.removed);
-        }
-        say!("Look at it, and check it:\n  seawall inspect {0}\n  seawall verify {0}", quoted(dir));
+        let (segments, bytes) = (plan.segments(), HumanBytes(plan.bytes()));
+        say!("{}: up to {segments} segments with {bytes} would be restored", dir.display());
+        say!("nothing was written; leave out --dry-run to restore");
     }
     Ok(Health::Good)
 }
 
-fn dry_run(plan: &Plan<'_>, dir: &Path, as_json: bool) -> Result<Health, Failure> {
-    let mut there = std::fs::read_dir(dir).into_iter().flatten().map_while(Result::ok);
-    // What an interrupted restore has left is no hindrance.
-    if there.any(|entry| entry.file_name() == "superblock") {
-        return Err(taken(dir));
-    }
-    if as_json {
-        let document = json!({
-            "segments": plan.segments(), "bytes": plan.bytes(), "done": false, "from": document(plan.saved()),
-        });
-        say!("{document:#}");
-        return Ok(Health::Good);
-    }
-    say!(
-        "{}: up to {} segments with {} would be restored",
-        dir.display(),
-        plan.segments(),
-        HumanBytes(plan.bytes())
-    );
-    say!("from what was saved at {}", moment(plan.saved()));
-    say!("nothing was written; leave out --dry-run to do it");
-    Ok(Health::Good)
-}
-
-/// The free space where the directory is or will be.
-fn room(dir: &Path) -> Option<u64> {
+/// The free space on the file system that will hold the directory.
+fn free_space(dir: &Path) -> Option<u64> {
     let dir = std::path::absolute(dir).ok()?;
     fs2::available_space(dir.ancestors().find(|above| above.is_dir())?).ok()
 }
 
-fn taken(dir: &Path) -> Failure {
-    Failure::Undone(format!(
-        "{}: it is not empty; a new log needs a missing or an empty directory",
-        dir.display()
-    ))
-}
-
 fn list(store: &dyn Store, as_json: bool) -> Result<Health, Failure> {
-    let moments = moments(store)?;
+    let points = moments(store)?;
     if as_json {
-        say!("{:#}", json!({ "moments": moments.into_iter().map(document).collect::<Vec<_>>() }));
-    } else if moments.is_empty() {
+        say!("{:#}", json!({ "moments": points.into_iter().map(point_json).collect::<Vec<_>>() }));
+    } else if points.is_empty() {
         say!("nothing was saved yet");
     } else {
-        moments.into_iter().for_each(|saved| say!("{}", moment(saved)));
+        points.into_iter().for_each(|saved| say!("{}", point(saved)));
     }
     Ok(Health::Good)
 }

@@ -1,53 +1,63 @@
 //! `seawall archive status`.
 
-use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use indicatif::{HumanBytes, HumanDuration};
-use seawall_archive::{Status, status};
+use seawall_archive::{Status, Store, status};
 use serde_json::json;
 
-use super::place::{document, failed, moment, open};
+use super::print::{self, failed, point, point_json, seconds, utc};
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::say;
+use crate::style;
 
-pub(crate) fn run(archive: &Path, as_json: bool) -> Result<Health, Failure> {
-    let store = open(archive)?;
-    let status = status(&store).map_err(|e| failed(&store, e))?;
+pub(super) fn run(store: &dyn Store, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
+    let status = status(store).map_err(|e| failed(store, e))?;
+    let (now, until) = (seconds(SystemTime::now()), seconds(status.until));
+    // A time in the future proves nothing about the last run either.
+    let is_stale = max_age.is_some_and(|max_age| now.abs_diff(until) > max_age);
+    let is_ok = status.is_ok() && !is_stale;
     if as_json {
-        of_program(&status)
+        let document = json!({
+            "ok": is_ok, "stale": is_stale, "uuid": status.log, "owner": status.owner,
+            "first": point_json(status.first), "last": point_json(status.last), "until": until,
+            "moments": status.moments, "damaged": status.damaged,
+            "ranges": print::ranges_json(&status.ranges), "timelines": print::timelines_json(&status.timelines),
+            "bytes": status.bytes, "objects": status.objects, "last_bytes": status.last_bytes,
+            "snapshots": status.snapshots,
+        });
+        say!("{document:#}");
     } else {
-        of_person(&status)
+        let age = HumanDuration(Duration::from_secs(now.abs_diff(until)));
+        let age =
+            if until > now { format!("{age} ahead of this machine's clock") } else { format!("{age} ago") };
+        print_text(&status, &age);
+        if is_stale {
+            say!("{}", style::wrong(&format!("stale: the last run was {age}, which exceeds --max-age")));
+        }
     }
-    Ok(Health::Good)
+    Ok(if is_ok { Health::Good } else { Health::Damaged })
 }
 
-fn of_program(status: &Status) {
-    let document = json!({
-        "uuid": status.log, "owner": status.owner,
-        "first": document(status.first), "last": document(status.last), "moments": status.moments,
-        "bytes": status.bytes, "objects": status.objects, "last_bytes": status.last_bytes,
-        "snapshots": status.snapshots,
-    });
-    say!("{document:#}");
-}
-
-fn of_person(status: &Status) {
-    // The clock of the machine that saved it may be ahead.
-    let age = SystemTime::now().duration_since(status.last.1).unwrap_or_default();
+fn print_text(status: &Status, age: &str) {
     say!("log       {}", status.log);
     say!("owner     {}", status.owner.map_or("none".to_owned(), |owner| owner.to_string()));
-    say!("first     {}", moment(status.first));
-    say!("last      {}, {} ago", moment(status.last), HumanDuration(age));
-    say!("moments   {}; any second between the first and the last can be restored", status.moments);
+    say!("first     {}", point(status.first));
+    say!("last      {}", point(status.last));
+    say!("last run  {}, {age}", utc(status.until));
+    say!("points    {}", status.moments);
     if status.snapshots > 0 {
         say!("snapshots {}, of Raft groups", status.snapshots);
     }
-    say!(
-        "size      {} in {} objects; a restore of the last moment reads {}",
-        HumanBytes(status.bytes),
-        status.objects,
-        HumanBytes(status.last_bytes)
-    );
+    let (stored, restored) = (HumanBytes(status.bytes), HumanBytes(status.last_bytes));
+    say!("size      {stored} in {} parts; the last restore point expands to {restored}", status.objects);
+    print::coverage(&status.ranges, &status.timelines);
+    if status.damaged > 0 {
+        let (damaged, all) = (status.damaged, status.moments);
+        let text = format!(
+            "damaged: {damaged} of {all} restore points lack objects; `seawall archive verify` names them"
+        );
+        say!("{}", style::wrong(&text));
+    }
 }

@@ -1,34 +1,31 @@
 //! `seawall archive verify`.
 
-use std::path::Path;
-
 use anstyle::AnsiColor;
 use indicatif::HumanBytes;
-use seawall_archive::{Error, Report, verify};
+use seawall_archive::{Error, Report, Store, verify};
 use serde_json::{Value, json};
 
-use super::place::{document, failed, moment, open, watched};
+use super::print::{self, failed, point, point_json, with_progress};
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::style;
 
-/// As many lost moments are listed.
+/// Text output lists at most this many lost restore points.
 const SHOWN: usize = 10;
 
-pub(crate) fn run(archive: &Path, as_json: bool) -> Result<Health, Failure> {
-    let store = open(archive)?;
-    let report = watched("verifying", as_json, |progress| verify(&store, progress));
-    let report = report.map_err(|e| failed(&store, e))?;
+pub(super) fn run(store: &dyn Store, as_json: bool) -> Result<Health, Failure> {
+    let report = with_progress("verifying", as_json, |progress| verify(store, progress));
+    let report = report.map_err(|e| failed(store, e))?;
     if as_json {
-        of_program(&report)
+        print_json(&report);
     } else {
-        of_person(&report)
+        print_text(&report);
     }
     Ok(if report.is_ok() { Health::Good } else { Health::Damaged })
 }
 
-fn of_program(report: &Report) {
+fn print_json(report: &Report) {
     let problem = |e: &Error| match e {
         Error::Damaged { name, what } => json!({ "object": name, "what": what }),
         other => json!({ "object": Value::Null, "what": other.to_string() }),
@@ -36,14 +33,15 @@ fn of_program(report: &Report) {
     let document = json!({
         "ok": report.is_ok(), "moments": report.moments, "bytes": report.bytes,
         "problems": report.problems.iter().map(problem).collect::<Vec<_>>(),
-        "lost": report.lost.iter().copied().map(document).collect::<Vec<_>>(),
-        "last": report.last.map(document),
+        "lost": report.lost.iter().copied().map(point_json).collect::<Vec<_>>(),
+        "last": report.last.map(point_json),
+        "ranges": print::ranges_json(&report.ranges), "timelines": print::timelines_json(&report.timelines),
     });
     say!("{document:#}");
 }
 
-fn of_person(report: &Report) {
-    say!("{} moments, {} read", report.moments, HumanBytes(report.bytes));
+fn print_text(report: &Report) {
+    say!("{} restore points, {} checked", report.moments, HumanBytes(report.bytes));
     for problem in &report.problems {
         let text = match problem {
             Error::Damaged { name, what } => format!("{name}: {what}"),
@@ -51,24 +49,19 @@ fn of_person(report: &Report) {
         };
         say!("{}", style::wrong(&text));
     }
+    print::coverage(&report.ranges, &report.timelines);
     if report.is_ok() {
-        say!("{}", style::in_colour("whole: every moment can be restored", AnsiColor::Green));
+        say!("{}", style::in_colour("intact: every restore point can be restored", AnsiColor::Green));
         return;
     }
-    say!(
-        "{}",
-        style::wrong(&format!(
-            "damaged: {} of {} moments cannot be restored",
-            report.lost.len(),
-            report.moments
-        ))
-    );
-    report.lost.iter().take(SHOWN).for_each(|lost| say!("  {}", moment(*lost)));
-    if let Some(more) = report.lost.len().checked_sub(SHOWN).filter(|more| *more > 0) {
-        say!("  and {more} more");
+    let (lost, all) = (report.lost.len(), report.moments);
+    say!("{}", style::wrong(&format!("damaged: {lost} of {all} restore points cannot be restored")));
+    report.lost.iter().take(SHOWN).for_each(|lost| say!("  {}", point(*lost)));
+    if lost > SHOWN {
+        say!("  and {} more", lost - SHOWN);
     }
     match report.last {
-        Some(last) => say!("the last one that can: {}", moment(last)),
+        Some(last) => say!("the last one that can: {}", point(last)),
         None => say!("none can be restored"),
     }
 }

@@ -46,7 +46,9 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
     }
     let mut surveys: Vec<Survey> = Vec::new();
     for dir in &args.dirs {
-        if view::open_damaged(dir).is_ok_and(|log| usage::kind(dir, &log) == Kind::Groups) {
+        // If the codec is missing, the kind is unknown, and the survey names the real problem.
+        let is_foreign = |log| usage::kind(dir, &log) == Kind::Groups && usage::can_read_groups(&log);
+        if view::open_damaged(dir).is_ok_and(is_foreign) {
             let why = format!(
                 "{} holds groups of another protocol: this is for groups of the raft crate",
                 dir.display()

@@ -1,19 +1,22 @@
-//! `seawall archive`: what is in an archive, whether it is whole, and what a restore would do.
+//! `seawall archive`: status, verification, dry runs, and requests that the archive cannot meet.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::restore::archive;
 use crate::tool_support::{edit, seawall, text};
+use seawall::Wal;
+use seawall_archive::{Archiver, Directory};
 use tempfile::TempDir;
 
-/// A part of the archived log.
+/// The newest part of the archived log.
 pub(crate) fn a_part(archive: &Path) -> PathBuf {
     let segment = std::fs::read_dir(archive.join("segments")).unwrap().next().unwrap().unwrap().path();
     std::fs::read_dir(segment).unwrap().map(|part| part.unwrap().path()).max().unwrap()
 }
 
 #[test]
-fn what_is_in_it() {
+fn status_shows_the_restorable_range() {
     let archive = archive();
     let output = seawall(&["archive", "status", archive.path().to_str().unwrap()]);
     assert!(output.status.success(), "{}", text(&output));
@@ -21,8 +24,9 @@ fn what_is_in_it() {
         "first     2023-11-14 22:22:20 UTC  up to LSN ",
         "last      2023-11-14 23:12:20 UTC  up to LSN ",
         " years ago",
-        "moments   6; any second",
-        " in 6 objects; a restore of the last moment reads ",
+        "points    6",
+        "  2023-11-14 22:13:20 UTC to 2023-11-14 23:12:20 UTC",
+        " in 6 parts; ",
     ] {
         assert!(text(&output).contains(said), "{said}: {}", text(&output));
     }
@@ -43,12 +47,16 @@ fn what_is_in_it() {
 }
 
 #[test]
-fn damage_is_named_with_what_it_costs() {
+fn verify_names_the_damage_and_what_it_costs() {
     let archive = archive();
     let verify = || seawall(&["archive", "verify", archive.path().to_str().unwrap()]);
     let whole = verify();
-    assert!(whole.status.success() && text(&whole).contains("whole: every moment"), "{}", text(&whole));
-    // The last of six parts, which only the last moment needs.
+    assert!(
+        whole.status.success() && text(&whole).contains("intact: every restore point"),
+        "{}",
+        text(&whole)
+    );
+    // The last of six parts, which only the last restore point needs.
     let part = a_part(archive.path());
     edit(&part, |bytes| bytes[100] ^= 1);
     let damaged = verify();
@@ -56,28 +64,31 @@ fn damage_is_named_with_what_it_costs() {
     let name = part.file_name().unwrap().to_str().unwrap().to_owned();
     for said in [
         &*format!("{name}: not what was saved"),
-        "damaged: 1 of 6 moments cannot be restored",
+        "damaged: 1 of 6 restore points cannot be restored",
+        "  2023-11-14 22:13:20 UTC to 2023-11-14 23:03:19 UTC",
         "the last one that can: 2023-11-14 23:02:20 UTC",
     ] {
         assert!(text(&damaged).contains(said), "{said}: {}", text(&damaged));
     }
-    // As it says, the moment before can be.
+    // The reported range is restorable to its last second.
     let above = TempDir::new().unwrap();
     let restore = |new: &str, at: &str| {
         let new = above.path().join(new);
         seawall(&["archive", "restore", archive.path().to_str().unwrap(), new.to_str().unwrap(), "--at", at])
     };
     assert_eq!(restore("last", "2023-11-14 23:12:20").status.code(), Some(1));
-    let before = restore("before", "2023-11-14 23:01:20");
+    let before = restore("before", "2023-11-14 23:03:19");
     assert!(before.status.success(), "{}", text(&before));
     std::fs::remove_file(&part).unwrap();
+    let status = seawall(&["archive", "status", archive.path().to_str().unwrap()]);
+    assert!(status.status.code() == Some(1) && text(&status).contains("1 of 6"), "{}", text(&status));
     let missing = verify();
     assert!(text(&missing).contains("not complete"), "{}", text(&missing));
-    assert!(text(&missing).contains("damaged: 1 of 6 moments"), "{}", text(&missing));
+    assert!(text(&missing).contains("damaged: 1 of 6 restore points"), "{}", text(&missing));
 }
 
 #[test]
-fn a_dry_run_says_what_would_be_done_and_does_nothing() {
+fn a_dry_run_shows_the_plan_and_writes_nothing() {
     let (archive, above) = (archive(), TempDir::new().unwrap());
     let (of, new) = (archive.path().to_str().unwrap(), above.path().join("new"));
     let args = ["archive", "restore", of, new.to_str().unwrap(), "--at", "2023-11-14 22:40"];
@@ -96,5 +107,67 @@ fn a_dry_run_says_what_would_be_done_and_does_nothing() {
         let refused = seawall(again);
         assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
         assert!(text(&refused).contains("is not empty"), "{}", text(&refused));
+    }
+}
+
+/// Runs the tool, and checks its exit status and a fragment of its output.
+#[track_caller]
+pub(crate) fn expect(args: &[&str], status: i32, fragment: &str) {
+    let output = seawall(args);
+    assert_eq!(output.status.code(), Some(status), "{args:?}: {}", text(&output));
+    assert!(text(&output).contains(fragment), "{args:?}: {}", text(&output));
+}
+
+#[test]
+fn a_restore_says_which_instant_it_understood_and_where_the_archive_ends() {
+    let (archive, above) = (archive(), TempDir::new().unwrap());
+    let new = above.path().join("new");
+    let restore = ["archive", "restore", archive.path().to_str().unwrap(), new.to_str().unwrap()];
+    let end = "the archive ends at 2023-11-14 23:12:20 UTC";
+    for beyond in [["--at", "2023-11-17 23:12:20"], ["--at", "10 minutes ago"], ["--below", "99999999"]] {
+        expect(&[&restore[..], &beyond].concat(), 2, end);
+        assert!(!new.exists());
+    }
+    let at = ["--at", "2023-11-14T23:40:00+01:00", "--dry-run"];
+    expect(&[&restore[..], &at].concat(), 0, "restoring to 2023-11-14 22:40:00 UTC");
+    expect(&restore, 0, end);
+}
+
+#[test]
+fn monitoring_sees_stale_and_contested_archives() {
+    let old = archive();
+    expect(&["archive", "status", old.path().to_str().unwrap(), "--max-age", "1h"], 1, "stale");
+
+    let above = TempDir::new().unwrap();
+    let [archive, trial, copy] =
+        ["archive", "trial", "copy"].map(|name| above.path().join(name).display().to_string());
+    let start = |dir: &Path| {
+        let wal = Wal::open(dir).unwrap();
+        wal.append(b"a record").unwrap();
+        let mut archiver = Archiver::new(&wal, Arc::new(Directory::open(&archive).unwrap()));
+        archiver.save().unwrap();
+        archiver
+    };
+    let _production = start(&above.path().join("log"));
+    expect(&["archive", "status", &archive, "--max-age", "1h"], 0, "last run");
+    expect(&["archive", "restore", &archive, &trial], 0, "timeline 1");
+    let _tester = start(Path::new(&trial));
+    expect(&["archive", "status", &archive], 1, "timeline 2 (contested, branched from 1");
+    expect(&["archive", "restore", &archive, &copy], 2, "--timeline");
+    expect(&["archive", "restore", &archive, &copy, "--timeline", "2", "--dry-run"], 0, "timeline 2");
+    expect(&["archive", "promote", &archive, "3"], 2, "no timeline 3");
+    expect(&["archive", "promote", &archive, "1"], 0, "timeline 1");
+    expect(&["archive", "status", &archive], 0, "timeline 2 (side");
+}
+
+#[test]
+fn a_missing_feature_is_named() {
+    expect(&["archive", "status", "ftp://host/archive"], 2, "s3://, gs:// or az://");
+    expect(&["archive", "status", ".", "--endpoint", "http://127.0.0.1:1"], 2, "--endpoint needs");
+    #[cfg(not(feature = "cloud"))]
+    expect(&["archive", "status", "s3://bucket/prefix"], 2, "--features cloud");
+    #[cfg(not(feature = "import-raft-engine"))]
+    for rest in [&[][..], &["--help"], &["old", "new", "--dry-run"]] {
+        expect(&[&["import-raft-engine"], rest].concat(), 2, "--features import-raft-engine");
     }
 }

@@ -308,15 +308,20 @@ fn an_archive() {
     let (archive, above) = (crate::restore::archive(), TempDir::new().unwrap());
     let [one, two] = ["one", "two"].map(|new| above.path().join(new).to_str().unwrap().to_owned());
     let found = [documents(&["restore", at(&archive)]), documents(&["restore", at(&archive), &one])];
-    check("restore", found.into_iter().flatten(), [], &[]);
+    check("restore", found.into_iter().flatten(), [(".at", json!(1))], &[]);
     let restore = ["archive", "restore", at(&archive), &two];
     let found = [documents(&[&restore[..], &["--dry-run"]].concat()), documents(&restore)];
-    check("archive restore", found.into_iter().flatten(), [], &[]);
+    check("archive restore", found.into_iter().flatten(), [(".at", json!(1))], &[]);
+    // A restored log starts a second timeline, which has a parent.
+    let store = std::sync::Arc::new(seawall_archive::Directory::open(archive.path()).unwrap());
+    let part = crate::archive::a_part(archive.path());
+    seawall_archive::Archiver::new(&seawall::Wal::open(&two).unwrap(), store).save().unwrap();
+    check("archive promote", documents(&["archive", "promote", at(&archive), "2"]), [], &[]);
     // A log need not have an owner.
     let status = documents(&["archive", "status", at(&archive)]);
     check("archive status", status, [(".owner", json!(3))], &[]);
     let mut found = documents(&["archive", "verify", at(&archive)]);
-    edit(&crate::archive::a_part(archive.path()), |bytes| bytes[100] ^= 1);
+    edit(&part, |bytes| bytes[100] ^= 1);
     found.extend(documents(&["archive", "verify", at(&archive)]));
     check("archive verify", found, [(".last", Value::Null)], &[]);
 }

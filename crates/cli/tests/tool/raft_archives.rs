@@ -1,12 +1,16 @@
-//! Raft groups come back from archives by the steps of the guide's chapter: a single member, a whole cluster, and the only replica that is left.
+//! Restores Raft groups by the steps in the guide: one member, a whole cluster, and a sole survivor.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::archive::expect;
 use crate::tool_support::{contents, seawall, text};
-use seawall::raft::NodeError;
+use raft::eraftpb::ConfState;
+use seawall::Options;
+use seawall::raft::{NodeError, RaftOptions};
 use seawall_archive::{Archiver, Directory, Error, Moment, restore};
+use seawall_test_support::codec::xor;
 use seawall_test_support::node::{GROUP, Group, Member};
 use tempfile::TempDir;
 
@@ -29,7 +33,7 @@ impl Cluster {
         Cluster { group, archivers }
     }
 
-    /// Adds these commands. Each node then has a new snapshot, which replaces the one before, and no entries up to it.
+    /// Proposes these commands. Halfway through, each node saves a snapshot and compacts its log.
     fn run(&mut self, commands: std::ops::Range<u8>) {
         let middle = commands.start + commands.end.abs_diff(commands.start) / 2;
         for n in commands {
@@ -61,7 +65,7 @@ fn steps(section: &str, above: &Path) -> Vec<Vec<String>> {
     let chapter = std::fs::read_to_string(chapter).unwrap();
     let (_, section) = chapter.split_once(&format!("\n## {section}\n")).unwrap();
     let section = section.split("\n## ").next().unwrap();
-    let time = first_moment(above);
+    let time = first_restore_point(above);
     let word = |word: &str| {
         word.replace("/mnt/backup/", &format!("{}/backup/", above.display()))
             .replace("/restore/", &format!("{}/restore/", above.display()))
@@ -73,8 +77,8 @@ fn steps(section: &str, above: &Path) -> Vec<Vec<String>> {
     commands.map(words).collect()
 }
 
-/// The first moment that was saved of node 1.
-fn first_moment(above: &Path) -> String {
+/// The time of node 1's first restore point.
+fn first_restore_point(above: &Path) -> String {
     let moments = text(&seawall(&["restore", above.join("backup/node-1").to_str().unwrap()]));
     moments.split("  up to").next().unwrap().to_owned()
 }
@@ -93,7 +97,7 @@ fn restored(above: &Path, id: u64) -> PathBuf {
 }
 
 #[test]
-fn a_whole_cluster_begins_anew_as_it_was_at_a_time() {
+fn a_whole_cluster_is_restored_to_a_point_in_time() {
     let above = TempDir::new().unwrap();
     std::fs::create_dir(above.path().join("restore")).unwrap();
     let mut cluster = Cluster::new(above.path());
@@ -101,7 +105,7 @@ fn a_whole_cluster_begins_anew_as_it_was_at_a_time() {
     cluster.save();
     let expected = cluster.group.commands(2);
     assert_eq!(expected.len(), 20);
-    // What is written in later seconds is left out, and the snapshot that it replaced comes back.
+    // Later writes are left out, and the snapshot that they replaced is restored.
     std::thread::sleep(Duration::from_millis(1100));
     cluster.run(20..60);
     cluster.save();
@@ -124,7 +128,7 @@ fn a_whole_cluster_begins_anew_as_it_was_at_a_time() {
 }
 
 #[test]
-fn a_snapshot_that_was_replaced_between_two_steps_comes_back() {
+fn a_snapshot_that_was_replaced_between_two_runs_is_restored() {
     let above = TempDir::new().unwrap();
     let mut cluster = Cluster::new(above.path());
     cluster.run(0..20);
@@ -143,7 +147,7 @@ fn a_snapshot_that_was_replaced_between_two_steps_comes_back() {
     restore(&store, &dir, Moment::At(time)).unwrap();
     let mut member = Member::found(2, dir);
     member.settle();
-    // Those after its snapshot are committed as far as it knew.
+    // The member applies the entries after its snapshot that it knew to be committed.
     let commands: Vec<_> = member.commands.values().cloned().collect();
     assert!(commands.len() > 30 && expected.starts_with(&commands), "{commands:?}");
 }
@@ -180,13 +184,13 @@ fn a_single_member_does_not_vote_before_it_is_up_to_date() {
 }
 
 #[test]
-fn the_only_replica_that_is_left_goes_on_alone() {
+fn the_last_surviving_member_continues_alone() {
     let above = TempDir::new().unwrap();
     std::fs::create_dir(above.path().join("restore")).unwrap();
     let mut cluster = Cluster::new(above.path());
     cluster.run(0..20);
     cluster.save();
-    // The archive of the log below has no snapshots.
+    // Archiving the underlying `Wal` would leave out the snapshots.
     let store = Arc::new(Directory::open(above.path().join("other")).unwrap());
     let refused = Archiver::new(cluster.group.member(1).log().wal(), store).save();
     assert!(matches!(refused, Err(Error::LeavesOutSnapshots)), "{refused:?}");
@@ -209,4 +213,68 @@ fn the_only_replica_that_is_left_goes_on_alone() {
         seawall(&["archive", "restore", archive, nowhere.to_str().unwrap(), "--whole-cluster", "9"]);
     assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
     assert!(text(&refused).contains("a member of none") && !nowhere.exists(), "{}", text(&refused));
+}
+
+/// A log with a group of three voters, after one record of the application's own.
+fn member_with_own_record(options: &RaftOptions, dir: &Path, archive: &Path) {
+    let log = options.clone().open(dir).unwrap();
+    log.wal().append(b"the application's own").unwrap();
+    let mut members = ConfState::default();
+    members.voters = NODES.to_vec();
+    log.create_group(GROUP, members).unwrap();
+    Archiver::new(&log, Arc::new(Directory::open(archive).unwrap())).save().unwrap();
+}
+
+#[test]
+fn a_restored_member_is_marked_whatever_its_codec_and_whoever_restores_it() {
+    for (wal, said) in
+        [(Options::new(), "1 Raft groups"), (Options::new().codec(xor(7)), "marked as restored")]
+    {
+        let (above, options) = (TempDir::new().unwrap(), RaftOptions::new().node_id(3).wal(wal));
+        let [log, archive, by_tool, by_library] =
+            ["log", "archive", "by tool", "by library"].map(|name| above.path().join(name));
+        member_with_own_record(&options, &log, &archive);
+        expect(&["archive", "restore", archive.to_str().unwrap(), by_tool.to_str().unwrap()], 0, said);
+        restore(&Directory::open(&archive).unwrap(), &by_library, Moment::Latest).unwrap();
+        for dir in [by_tool, by_library] {
+            let is_waiting =
+                |log: &seawall::raft::RaftLog, id| log.group(id).unwrap().recovered().forgotten.is_some();
+            let log = options.clone().open(&dir).unwrap();
+            assert!(is_waiting(&log, GROUP), "{dir:?}");
+            // The mark applies once: a group that is created later is not affected.
+            log.create_group(GROUP + 1, log.group(GROUP).unwrap().conf_state()).unwrap();
+            drop(log);
+            let log = options.clone().open(&dir).unwrap();
+            assert!(is_waiting(&log, GROUP) && !is_waiting(&log, GROUP + 1), "{dir:?}");
+        }
+    }
+}
+
+#[test]
+fn a_raft_log_is_recognized_without_its_snapshot_directory() {
+    let plain = (Options::new(), 0, "1 group");
+    for (wal, status, said) in [plain, (Options::new().codec(xor(7)), 2, "codec 300")] {
+        let above = TempDir::new().unwrap();
+        let log = above.path().join("log");
+        member_with_own_record(&RaftOptions::new().node_id(3).wal(wal), &log, &above.path().join("archive"));
+        std::fs::remove_dir(log.join("snapshots")).unwrap();
+        let dir = log.to_str().unwrap();
+        expect(&["verify", dir], status, said);
+        let said = if status == 0 { "" } else { said };
+        expect(&["recover", dir, "--all-groups"], status, said);
+        expect(&["repair", dir, "--drop-groups"], status, said);
+    }
+}
+
+/// `recover` opens the log, which applies the mark. Undoing it must not leave the member unmarked.
+#[test]
+fn the_mark_survives_an_undone_recovery() {
+    let (above, options) = (TempDir::new().unwrap(), RaftOptions::new().node_id(3));
+    let (archive, dir) = (above.path().join("archive"), above.path().join("restored"));
+    member_with_own_record(&options, &above.path().join("log"), &archive);
+    restore(&Directory::open(&archive).unwrap(), &dir, Moment::Latest).unwrap();
+    let at = dir.to_str().unwrap();
+    expect(&["recover", at, "--all-groups", "--voters", "3", "--yes"], 0, "");
+    expect(&["repair", at, "--undo", "--yes"], 0, "");
+    assert!(options.open(&dir).unwrap().group(GROUP).unwrap().recovered().forgotten.is_some());
 }

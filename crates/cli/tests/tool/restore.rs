@@ -1,4 +1,4 @@
-//! `seawall restore`: from an archive to a log, as of a time.
+//! `seawall restore`: restores a log from an archive to a point in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,9 +34,9 @@ pub(crate) fn archive() -> TempDir {
 fn a_log_is_restored_as_it_was_at_a_time() {
     let (archive, above) = (archive(), TempDir::new().unwrap());
     let of = archive.path().to_str().unwrap();
-    let moments = text(&seawall(&["restore", of]));
-    assert_eq!(moments.lines().count(), 6, "{moments}");
-    assert!(moments.starts_with("2023-11-14 22:22:20 UTC  up to LSN "), "{moments}");
+    let points = text(&seawall(&["restore", of]));
+    assert_eq!(points.lines().count(), 6, "{points}");
+    assert!(points.starts_with("2023-11-14 22:22:20 UTC  up to LSN "), "{points}");
     for (at, records) in [(None, 60), (Some("2023-11-14 22:13:20"), 1), (Some("2023-11-14T22:40:00Z"), 27)] {
         let new = above.path().join(records.to_string());
         let mut args = vec!["restore", of, new.to_str().unwrap()];
@@ -62,7 +62,7 @@ fn a_log_is_restored_as_it_was_at_a_time() {
     let segment = std::fs::read_dir(parts).unwrap().next().unwrap().unwrap().path();
     let part = std::fs::read_dir(segment).unwrap().next().unwrap().unwrap().path();
     let mut bytes = std::fs::read(&part).unwrap();
-    bytes[9000] ^= 1;
+    bytes[100] ^= 1;
     std::fs::write(&part, bytes).unwrap();
     let damaged = seawall(&["restore", of, above.path().join("damaged").to_str().unwrap()]);
     assert!(

@@ -1,0 +1,267 @@
+//! The catalog: a validated listing of an archive's restore points.
+//!
+//! Some servers answer with an empty or truncated listing while they start or stop. Each prefix
+//! therefore has a sentinel that sorts last. A listing that lacks its sentinel, although the object
+//! can be read, is never used.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::files::FileRef;
+use crate::layout::identity::{CATALOG, Claim, IDENTITY, Identity, Promotion};
+use crate::layout::legacy;
+use crate::layout::manifest::{Lineage, Manifest};
+use crate::layout::parts::Parts;
+use crate::layout::point::{Link, POINTS, Point};
+use crate::mutant::Mutant;
+use crate::store::Client;
+
+/// Attempts to get a usable listing.
+const ATTEMPTS: usize = 3;
+
+/// The number of corrupt manifests at the end of a timeline that are skipped to find its lineage.
+const MAX_SKIPPED: usize = 64;
+
+pub(crate) struct Catalog<'a> {
+    client: Client<'a>,
+    /// `None` for an empty archive, for layout 1, and if the object is missing or corrupt.
+    identity: Option<Identity>,
+    /// Sorted by id.
+    points: Vec<Point>,
+    /// Manifests that a later heartbeat for the same restore point has replaced.
+    superseded: Vec<Point>,
+    /// The newest readable manifest of each timeline.
+    heads: BTreeMap<u32, Manifest>,
+    claims: Vec<u64>,
+    promotion: Option<Promotion>,
+    has_sentinels: bool,
+}
+
+/// Lists a prefix. Also returns whether the sentinel exists.
+fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<(Vec<String>, bool)> {
+    for _ in 0..ATTEMPTS {
+        let names = client.list(prefix)?;
+        let is_listed = names.iter().any(|name| name == sentinel);
+        if is_listed || Mutant::TrustListing.is_on() || client.get(sentinel)?.is_none() {
+            return Ok((names, is_listed));
+        }
+    }
+    let why = format!("the listing is incomplete: it lacks {sentinel}, which exists");
+    Err(Error::store("list", prefix)(io::Error::other(why)))
+}
+
+/// Whether a name that cannot be parsed looks like a manifest, rather than like a stray file that a
+/// file manager or a copy tool has left.
+fn looks_like_a_manifest(name: &str) -> bool {
+    let rest = name.strip_prefix(POINTS).or_else(|| name.strip_prefix(legacy::PREFIX));
+    rest.is_some_and(|rest| {
+        rest.contains('-') && rest.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    })
+}
+
+impl<'a> Catalog<'a> {
+    pub(crate) fn load(client: Client<'a>) -> Result<Catalog<'a>> {
+        let mut catalog = Catalog::list(client)?;
+        // A running archiver may replace the newest manifest between the listing and the read.
+        for _ in 1..ATTEMPTS {
+            if catalog.read_heads()? {
+                return Ok(catalog);
+            }
+            catalog = Catalog::list(client)?;
+        }
+        catalog.read_heads()?;
+        Ok(catalog)
+    }
+
+    fn list(client: Client<'a>) -> Result<Catalog<'a>> {
+        let identity = tolerate_damage(Identity::read(client))?.ok();
+        let (names, has_identity) = list_checked(client, CATALOG, IDENTITY)?;
+        let (old_names, has_guard) = list_checked(client, legacy::PREFIX, legacy::GUARD)?;
+        let (mut keys, mut listed, mut claims, mut promotion) = (Vec::new(), Vec::new(), Vec::new(), None);
+        for name in names.iter().chain(&old_names).filter(|name| *name != legacy::GUARD) {
+            if let Some(point) = Point::parse(name) {
+                listed.push(point);
+            } else if let Some(key) = legacy::Key::parse(name) {
+                keys.push(key);
+            } else if looks_like_a_manifest(name) {
+                return Err(Error::NewerLayout { name: name.clone() });
+            } else {
+                claims.extend(Claim::epoch_of(name));
+                promotion = promotion.max(Promotion::parse(name));
+            }
+        }
+        listed.sort_unstable_by_key(|point| (point.id, point.until_ms, point.lease == 0));
+        let (mut points, mut superseded) = (legacy::points(keys), Vec::new());
+        for (newest, older) in listed.chunk_by(|a, b| a.id == b.id).filter_map(<[Point]>::split_last) {
+            points.push(*newest);
+            superseded.extend_from_slice(older);
+        }
+        claims.sort_unstable();
+        let (heads, has_sentinels) = (BTreeMap::new(), has_identity && has_guard);
+        Ok(Catalog { client, identity, points, superseded, heads, claims, promotion, has_sentinels })
+    }
+
+    /// Returns `false` if a listed manifest has disappeared.
+    fn read_heads(&mut self) -> Result<bool> {
+        let (mut heads, mut all_exist) = (BTreeMap::new(), true);
+        for timeline in self.timelines() {
+            for point in
+                self.timeline(timeline).iter().rev().filter(|p| !p.is_fork_record()).take(MAX_SKIPPED)
+            {
+                match tolerate_damage(self.manifest(point))? {
+                    Ok(manifest) => {
+                        heads.insert(timeline, manifest);
+                        break;
+                    }
+                    Err(e) => all_exist &= !e.is_missing(),
+                }
+            }
+        }
+        self.heads = heads;
+        Ok(all_exist)
+    }
+
+    pub(crate) fn client(&self) -> Client<'a> {
+        self.client
+    }
+
+    /// The identity object, if it is intact.
+    pub(crate) fn stored_identity(&self) -> Option<&Identity> {
+        self.identity.as_ref()
+    }
+
+    /// The identity, recovered from a manifest if necessary. In layout 1, its `archive` is 0.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        self.identity.clone().or_else(|| {
+            let head = self.heads.values().max_by_key(|head| head.archive)?;
+            Some(Identity { archive: head.archive, log: head.contents.superblock.uuid.to_string() })
+        })
+    }
+
+    /// Whether both listings are known to be complete. Nothing may be deleted otherwise.
+    pub(crate) fn has_sentinels(&self) -> bool {
+        self.has_sentinels
+    }
+
+    pub(crate) fn points(&self) -> &[Point] {
+        &self.points
+    }
+
+    pub(crate) fn superseded(&self) -> &[Point] {
+        &self.superseded
+    }
+
+    /// The epochs of the listed claims, ascending.
+    pub(crate) fn claims(&self) -> &[u64] {
+        &self.claims
+    }
+
+    pub(crate) fn promotion(&self) -> Option<Promotion> {
+        self.promotion
+    }
+
+    /// The timelines that have restore points, ascending.
+    pub(crate) fn timelines(&self) -> Vec<u32> {
+        let timelines = self.points.chunk_by(|a, b| a.id.timeline == b.id.timeline);
+        timelines.filter_map(|points| Some(points.first()?.id.timeline)).collect()
+    }
+
+    pub(crate) fn timeline(&self, timeline: u32) -> &[Point] {
+        let from = self.points.partition_point(|point| point.id.timeline < timeline);
+        let to = self.points.partition_point(|point| point.id.timeline <= timeline);
+        self.points.get(from..to).unwrap_or_default()
+    }
+
+    /// The latest restore point of a timeline.
+    pub(crate) fn latest(&self, timeline: u32) -> Option<&Point> {
+        let points = self.timeline(timeline);
+        points.iter().rfind(|point| !point.is_fork_record()).or(points.last())
+    }
+
+    /// The newest readable manifest of a timeline.
+    pub(crate) fn head(&self, timeline: u32) -> Option<&Manifest> {
+        self.heads.get(&timeline)
+    }
+
+    pub(crate) fn lineage(&self, timeline: u32) -> Lineage {
+        self.head(timeline).map(|head| head.lineage).unwrap_or_default()
+    }
+
+    /// The position of one of this catalog's restore points.
+    pub(crate) fn position(&self, point: &Point) -> usize {
+        self.points.partition_point(|other| (other.id, other.legacy) < (point.id, point.legacy))
+    }
+
+    /// The restore point from which the log continued to this one, on the same timeline.
+    pub(crate) fn previous(&self, point: &Point) -> Option<&Point> {
+        let earlier = self.points.get(..self.position(point))?;
+        match point.legacy.filter(|_| point.is_fork_record()) {
+            Some(fork) => earlier.get(legacy::source_of(fork, earlier)?),
+            None => earlier.last().filter(|previous| previous.id.timeline == point.id.timeline),
+        }
+    }
+
+    /// The first restore point after this one, on any timeline.
+    pub(crate) fn next(&self, point: &Point) -> Option<&Point> {
+        self.points.get(self.position(point) + 1)
+    }
+
+    pub(crate) fn manifest(&self, point: &Point) -> Result<Manifest> {
+        if let Some(head) =
+            self.heads.get(&point.id.timeline).filter(|head| head.point.name() == point.name())
+        {
+            return Ok(head.clone());
+        }
+        match point.legacy {
+            Some(key) => self.legacy_manifest(point, key),
+            None => self.client.read(&point.name(), |bytes| Manifest::decode(point, &bytes)),
+        }
+    }
+
+    /// Reads a layout-1 manifest, and works out its link from the manifest before it.
+    fn legacy_manifest(&self, point: &Point, key: legacy::Key) -> Result<Manifest> {
+        let mut contents = key.read(self.client)?;
+        let previous = self.previous(point).and_then(|previous| previous.legacy);
+        let previous = previous.map(|key| tolerate_damage(key.read(self.client))).transpose()?;
+        let first_pages = |segment: &FileRef| {
+            let parts = Parts::list(self.client, &[&segment.key])?.needed_for(segment)?;
+            parts.first().map_or(Ok(Vec::new()), |part| part.read(self.client, &segment.key))
+        };
+        let linked = contents.link_to(previous.and_then(Result::ok).as_ref(), first_pages);
+        let link = if tolerate_damage(linked)?.unwrap_or(false) { point.link } else { Link::Gap };
+        Ok(Manifest {
+            point: Point { link, ..*point },
+            archive: 0,
+            is_raft: (!contents.side_files.is_empty()).then_some(true),
+            lineage: Lineage::default(),
+            tail: None,
+            contents,
+        })
+    }
+
+    /// Reads the manifests of `points` in parallel, and calls `visit` for each restore point, or for
+    /// each stretch of them that shares a file set, with the manifest of the last one. With `every`,
+    /// all manifests are read.
+    pub(crate) fn visit(
+        &self,
+        points: &[Point],
+        every: bool,
+        mut visit: impl FnMut(&[Point], Result<Manifest>),
+    ) -> Result<()> {
+        let is_same = |a: &Point, b: &Point| !every && a.legacy.is_none() && a.file_set == b.file_set;
+        let mut pending: Vec<&[Point]> = points.chunk_by(is_same).collect();
+        // Manifests can be large, so only a bounded number is in memory at a time.
+        while !pending.is_empty() {
+            let batch = pending.split_off(pending.len().saturating_sub(64));
+            let lasts: Vec<&Point> = batch.iter().filter_map(|stretch| stretch.last()).collect();
+            let manifests = self.client.map(&lasts, |point| tolerate_damage(self.manifest(point)))?;
+            for (stretch, manifest) in batch.into_iter().zip(manifests) {
+                let (rest, last) = stretch.split_at(if manifest.is_ok() { 0 } else { stretch.len() - 1 });
+                visit(last, manifest);
+                pending.extend(Some(rest).filter(|rest| !rest.is_empty()));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! Maps seconds to restore points. `restore`, `status` and `verify` all use this map, so they cannot
+//! disagree about what is restorable.
+//!
+//! ```text
+//!   previous point              first_write        time              until
+//!   ─────────────┤ still quiet ├──── link, cut ────┤──── this point ────┤
+//! ```
+//!
+//! Timestamps come from the log's clock, which may be wrong. The order of restore points never
+//! depends on them. Where the clock stepped back, two stretches of history can claim the same
+//! second; such a second is refused rather than guessed. A long interval that contains the times of
+//! other restore points was a jump of the clock, not elapsed time, and claims nothing.
+
+use crate::catalog::Catalog;
+use crate::layout::point::{Link, Point};
+use crate::mutant::Mutant;
+use crate::timelines::Succession;
+
+/// No interval between two runs that is longer than this many seconds is taken for elapsed time.
+pub(crate) const LONGEST_INTERVAL: u64 = 90 * 86_400;
+
+/// The seconds `from..=to`, and how to restore them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span<'a> {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) point: &'a Point,
+    /// Whether the seconds lie in the point's link, so that later blocks must be cut off.
+    pub(crate) is_cut: bool,
+}
+
+/// The restore points of these timelines, in order.
+pub(crate) fn points_of<'a>(catalog: &'a Catalog<'_>, timelines: &[u32]) -> Vec<&'a Point> {
+    let points = timelines.iter().flat_map(|timeline| catalog.timeline(*timeline));
+    points.filter(|point| !point.is_fork_record()).collect()
+}
+
+/// The longest interval between two runs that is in line with the others: four times the median.
+pub(crate) fn usual_interval(points: &[&Point]) -> u64 {
+    let pairs = points.iter().zip(points.iter().skip(1));
+    let mut intervals: Vec<u64> = pairs.filter_map(|(a, b)| b.time.checked_sub(a.until())).collect();
+    intervals.sort_unstable();
+    4 * intervals.get(intervals.len().saturating_sub(1) / 2).map_or(1, |median| (*median).max(1))
+}
+
+/// The spans of one timeline, sorted and disjoint.
+pub(crate) fn of_timeline<'a>(catalog: &'a Catalog<'_>, timeline: u32) -> Vec<Span<'a>> {
+    spans(&points_of(catalog, &[timeline]), None)
+}
+
+/// The spans of whichever timeline was current at each second. While the current timeline is
+/// contested, they end where the first rival began.
+pub(crate) fn of_mainline<'a>(catalog: &'a Catalog<'_>, succession: &Succession) -> Vec<Span<'a>> {
+    let promoted = catalog.promotion().map(|promotion| promotion.timeline);
+    let mut spans = spans(&points_of(catalog, succession.mainline()), promoted);
+    for rival in succession.rivals() {
+        let first =
+            catalog.timeline(*rival).first().map_or(0, |point| point.first_write.unwrap_or(point.time));
+        truncate(&mut spans, first.min(catalog.lineage(*rival).started));
+    }
+    spans
+}
+
+fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
+    let usual = usual_interval(points);
+    // A promoted timeline ran beside the one that it replaced, which is no sign of a wrong clock.
+    let takeover = points.iter().find(|point| Some(point.id.timeline) == promoted);
+    let is_replaced = |point: &Point, time: u64| {
+        takeover.is_some_and(|first| point.id < first.id && time >= first.first_write.unwrap_or(first.time))
+    };
+    let readings = points.iter().flat_map(|point| [(point, point.time), (point, point.until())]);
+    let mut times: Vec<u64> =
+        readings.filter(|(point, time)| !is_replaced(point, *time)).map(|(_, time)| time).collect();
+    times.sort_unstable();
+    let is_jump = |from: u64, to: u64| {
+        let next = times.get(times.partition_point(|time| *time <= from));
+        to.saturating_sub(from) > usual && next.is_some_and(|next| *next < to) && !Mutant::TrustClock.is_on()
+    };
+    // `stretch` holds the spans since the clock last stepped back.
+    let (mut all, mut stretch, mut previous) = (Vec::new(), Vec::new(), None::<&Point>);
+    for point in points.iter().copied() {
+        let same_timeline = previous.filter(|previous| previous.id.timeline == point.id.timeline);
+        let first_write = point.first_write.filter(|_| point.link != Link::Gap);
+        let takes_over = same_timeline.is_none() && promoted == Some(point.id.timeline);
+        let is_too_long = same_timeline.is_some_and(|previous| {
+            point.time.saturating_sub(previous.until()) > LONGEST_INTERVAL && !Mutant::TrustClock.is_on()
+        });
+        let first_write = first_write.filter(|_| !is_too_long).filter(|first| {
+            // The start of a layout-1 archive is not known, and is not a reading of the clock.
+            let is_placeholder = previous.is_none() && point.legacy.is_some();
+            takes_over || is_placeholder || !is_jump(same_timeline.map_or(*first, Point::until), point.time)
+        });
+        let mut start = first_write.unwrap_or(point.time);
+        match (previous, same_timeline) {
+            (_, Some(previous)) if point.time >= previous.until() => {
+                start = start.max(previous.until());
+                // If the base is higher, restore points in between have been lost.
+                if first_write.is_some() && point.base <= previous.end && point.legacy.is_none() {
+                    push(&mut stretch, previous.until() + 1, start, previous, false);
+                }
+            }
+            (Some(previous), None) if takes_over || start >= previous.until() => {}
+            _ => all.append(&mut stretch),
+        }
+        push(&mut stretch, start, point.time, point, true);
+        push(&mut stretch, point.time, point.until() + 1, point, false);
+        previous = Some(point);
+    }
+    all.append(&mut stretch);
+    without_overlaps(all)
+}
+
+/// Appends the seconds `from..end`. They replace earlier spans of the stretch, because a restore
+/// yields the state at the end of a second.
+fn push<'a>(stretch: &mut Vec<Span<'a>>, from: u64, end: u64, point: &'a Point, is_cut: bool) {
+    if from < end {
+        truncate(stretch, from);
+        stretch.push(Span { from, to: end - 1, point, is_cut });
+    }
+}
+
+/// Drops all seconds from `end` on.
+fn truncate(spans: &mut Vec<Span<'_>>, end: u64) {
+    spans.truncate(spans.partition_point(|span| span.from < end));
+    if let Some(last) = spans.last_mut() {
+        last.to = last.to.min(end - 1);
+    }
+}
+
+/// Sorts the spans, and removes every second that more than one of them claims.
+fn without_overlaps(mut spans: Vec<Span<'_>>) -> Vec<Span<'_>> {
+    spans.sort_by_key(|span| span.from);
+    // `free` is the first second that no earlier span reaches.
+    let (mut result, mut free) = (Vec::<Span<'_>>::new(), 0);
+    for span in spans {
+        if Mutant::TrustClock.is_on() {
+            push(&mut result, span.from, span.to + 1, span.point, span.is_cut);
+            continue;
+        }
+        if let Some(last) = result.last().copied().filter(|last| last.to >= span.from) {
+            truncate(&mut result, span.from);
+            push(&mut result, last.from.max(span.to + 1), last.to + 1, last.point, last.is_cut);
+        }
+        push(&mut result, span.from.max(free), span.to + 1, span.point, span.is_cut);
+        free = free.max(span.to + 1);
+    }
+    result
+}

@@ -1,0 +1,84 @@
+//! The names under which a log's files are archived.
+//!
+//! A restored log can reuse a file name for different bytes, so a *key* adds the segment's salt or
+//! the snapshot's checksum. A key and an offset therefore determine a byte for ever, whichever
+//! timeline uploads it.
+
+use seawall::format::DATA_START;
+use seawall::format::segment::parse_file_name;
+use seawall::{Lsn, SegmentId};
+
+use super::identity::MAX_NUMBER;
+
+/// The prefix of segment files.
+pub(crate) const SEGMENTS: &str = "segments/";
+/// The prefix of side files: the snapshots of Raft groups.
+pub(crate) const SIDE_FILES: &str = "files/";
+
+/// The first `len` bytes of an archived file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FileRef {
+    pub(crate) key: String,
+    pub(crate) len: u64,
+}
+
+/// Whether a component of a key is safe to use as a file name. Manifests decide where a restore
+/// writes, and come from outside the process.
+fn is_plain(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
+    name.bytes().all(is_allowed) && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+}
+
+/// The file name within a key.
+pub(crate) fn file_name(key: &str) -> &str {
+    let name = key.rsplit_once('/').map_or(key, |(_, name)| name);
+    name.rsplit_once('.').map_or(name, |(file, _)| file)
+}
+
+impl FileRef {
+    pub(crate) fn segment(name: &str, salt: u64, len: u64) -> FileRef {
+        FileRef { key: format!("{SEGMENTS}{name}.{salt:016x}"), len }
+    }
+
+    pub(crate) fn side_file(directory: &str, name: &str, checksum: u32, len: u64) -> FileRef {
+        FileRef { key: format!("{SIDE_FILES}{directory}/{name}.{checksum:08x}"), len }
+    }
+
+    /// Parses `key length`, for a segment or for a side file.
+    pub(crate) fn parse(line: &str, is_segment: bool) -> Option<FileRef> {
+        let (key, len) = line.split_once(' ')?;
+        let file = FileRef { key: key.to_owned(), len: len.parse().ok().filter(|len| *len < 1 << 48)? };
+        let is_valid = if is_segment {
+            let (id, first) = parse_file_name(file.name())?;
+            let in_range = id.get() < MAX_NUMBER && first.get() < MAX_NUMBER && file.len >= DATA_START;
+            key.strip_prefix(SEGMENTS).is_some_and(is_plain) && in_range
+        } else {
+            let (directory, name) = key.strip_prefix(SIDE_FILES)?.split_once('/')?;
+            is_plain(directory) && is_plain(name)
+        };
+        is_valid.then_some(file)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        file_name(&self.key)
+    }
+
+    /// The subdirectory of a side file.
+    pub(crate) fn directory(&self) -> Option<&str> {
+        Some(self.key.strip_prefix(SIDE_FILES)?.split_once('/')?.0)
+    }
+
+    pub(crate) fn segment_id(&self) -> Option<SegmentId> {
+        parse_file_name(self.name()).map(|(id, _)| id)
+    }
+
+    /// The first LSN of a segment.
+    pub(crate) fn first_lsn(&self) -> Lsn {
+        parse_file_name(self.name()).map_or(Lsn::ZERO, |(_, first)| first)
+    }
+
+    /// The LSN at which this prefix of a segment ends.
+    pub(crate) fn end_lsn(&self) -> Lsn {
+        self.first_lsn().plus(self.len.saturating_sub(DATA_START))
+    }
+}

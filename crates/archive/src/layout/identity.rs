@@ -1,0 +1,103 @@
+//! The small objects that identify an archive and arbitrate between its writers.
+
+use super::text::{self, LAYOUT};
+use crate::error::Result;
+use crate::store::{Client, random};
+
+/// The prefix of everything except parts and layout-1 manifests.
+pub(crate) const CATALOG: &str = "catalog/";
+
+/// The identity object. It sorts last in [`CATALOG`], so an empty or truncated listing lacks it.
+pub(crate) const IDENTITY: &str = "catalog/version";
+
+const CLAIMS: &str = "catalog/claims/";
+const PROMOTIONS: &str = "catalog/promotions/";
+
+/// Epochs, run numbers and LSNs in names stay below this, so that arithmetic on them cannot
+/// overflow.
+pub(crate) const MAX_NUMBER: u64 = 1 << 63;
+
+/// Says which archive this is, and of which log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    /// Random, and never 0.
+    pub(crate) archive: u128,
+    /// The log's UUID.
+    pub(crate) log: String,
+}
+
+impl Identity {
+    pub(crate) fn new(log: String) -> Identity {
+        Identity { archive: u128::from(random()) << 64 | u128::from(random() | 1), log }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        text::encode(&format!("archive {:032x}\nlog {}\n", self.archive, self.log))
+    }
+
+    pub(crate) fn read(client: Client<'_>) -> Result<Identity> {
+        client.read(IDENTITY, |bytes| {
+            text::decode(IDENTITY, &bytes, LAYOUT, |lines| {
+                Some(Identity { archive: lines.hex("archive")?, log: lines.take("log")?.to_owned() })
+            })
+        })
+    }
+}
+
+/// An archiver's right to write to a timeline. Claims are numbered by *epoch* and created with a
+/// conditional put, so each epoch has one owner, and one read shows whether anyone has come since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) timeline: u32,
+    /// The highest timeline allocated so far.
+    pub(crate) newest: u32,
+}
+
+impl Claim {
+    pub(crate) fn name(epoch: u64) -> String {
+        format!("{CLAIMS}{epoch:010}")
+    }
+
+    pub(crate) fn epoch_of(name: &str) -> Option<u64> {
+        name.strip_prefix(CLAIMS)?.parse().ok().filter(|epoch| *epoch < MAX_NUMBER)
+    }
+
+    /// Returns whether the epoch was free.
+    pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
+        let body = format!("timeline {}\nnewest {}\nnonce {:016x}\n", self.timeline, self.newest, random());
+        client.put_if_absent(&Claim::name(epoch), &text::encode(&body))
+    }
+
+    pub(crate) fn read(client: Client<'_>, epoch: u64) -> Result<Claim> {
+        let name = Claim::name(epoch);
+        client.read(&name, |bytes| {
+            text::decode(&name, &bytes, LAYOUT, |lines| {
+                let claim = Claim { timeline: lines.number("timeline")?, newest: lines.number("newest")? };
+                lines.hex("nonce").map(|_| claim)
+            })
+        })
+    }
+}
+
+/// An operator's decision that a timeline is the one in production. The name says everything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Promotion {
+    /// Only the promotion with the highest serial number counts.
+    pub(crate) serial: u32,
+    /// The decision covers all timelines up to this one.
+    pub(crate) newest: u32,
+    pub(crate) timeline: u32,
+}
+
+impl Promotion {
+    pub(crate) fn name(self) -> String {
+        format!("{PROMOTIONS}{:06}-{}-{}", self.serial, self.newest, self.timeline)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Promotion> {
+        let mut fields = name.strip_prefix(PROMOTIONS)?.split('-').map(|field| field.parse().ok());
+        let promotion =
+            Promotion { serial: fields.next()??, newest: fields.next()??, timeline: fields.next()?? };
+        fields.next().is_none().then_some(promotion)
+    }
+}

@@ -1,0 +1,289 @@
+//! Manifests: the files that make up a restore point.
+//!
+//! A manifest is self-contained. It also names the files that were needed since the previous
+//! restore point, so no restore depends on a second manifest.
+
+use std::collections::BTreeSet;
+
+use seawall::Lsn;
+use seawall::format::segment::{Generation, Predecessor, SegmentHeader};
+use seawall::format::superblock::Superblock;
+use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
+
+use super::files::FileRef;
+use super::identity::MAX_NUMBER;
+use super::point::{Point, PointId};
+use super::text::{self, LAYOUT, Lines};
+use crate::error::Result;
+
+/// The files of a restore point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) superblock: Superblock,
+    /// The log's segments, oldest first.
+    pub(crate) segments: Vec<FileRef>,
+    /// The snapshots that the log refers to.
+    pub(crate) side_files: Vec<FileRef>,
+    /// Snapshots that were replaced since the previous restore point.
+    pub(crate) replaced: Vec<FileRef>,
+    /// Segments that were released since the previous restore point, oldest first.
+    pub(crate) released: Vec<FileRef>,
+}
+
+/// The last block that has records. Crash recovery may move it to another file, so it is recognized
+/// by its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tail {
+    pub(crate) start: Lsn,
+    pub(crate) end: Lsn,
+    pub(crate) fingerprint: u32,
+    /// The digest of the restore point's very last block, which may be a marker after this one.
+    pub(crate) last_digest: u32,
+}
+
+/// Where a timeline branched off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Parent {
+    pub(crate) point: PointId,
+    /// Both timelines have the same records below this LSN.
+    pub(crate) fork: Lsn,
+    /// Where the new timeline's own blocks can begin: `fork` plus padding.
+    pub(crate) end: Lsn,
+}
+
+/// The origin of a timeline, and what its writer has seen of other timelines. Every manifest repeats
+/// this, so it outlives the expiry of older objects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// The second in which the timeline began.
+    pub(crate) started: u64,
+    pub(crate) parent: Option<Parent>,
+    /// The writer found another copy of the log writing to its previous timeline.
+    pub(crate) is_split: bool,
+    /// The highest timeline that appeared while this one's writer held its lease.
+    pub(crate) seen_while_alive: u32,
+    /// The highest timeline that appeared while this one's writer was stopped or silent.
+    pub(crate) seen_on_return: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Manifest {
+    pub(crate) point: Point,
+    /// The archive's identity; 0 in layout 1.
+    pub(crate) archive: u128,
+    /// Whether the log is a `RaftLog`. Layout 1 did not record that.
+    pub(crate) is_raft: Option<bool>,
+    pub(crate) lineage: Lineage,
+    pub(crate) tail: Option<Tail>,
+    pub(crate) contents: Contents,
+}
+
+impl Contents {
+    /// The files that the restore point itself needs.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &FileRef> + Clone {
+        self.segments.iter().chain(&self.side_files)
+    }
+
+    /// The additional files that states before the restore point need.
+    pub(crate) fn earlier(&self) -> impl Iterator<Item = &FileRef> + Clone {
+        self.released.iter().chain(&self.replaced)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &FileRef> + Clone {
+        self.current().chain(self.earlier())
+    }
+
+    /// Fills in the files that `previous` had and this restore point no longer has. Returns `false`,
+    /// and changes nothing, if records between the two are missing. `first_pages` reads the
+    /// beginning of the oldest segment.
+    pub(crate) fn link_to(
+        &mut self,
+        previous: Option<&Contents>,
+        first_pages: impl FnOnce(&FileRef) -> Result<Vec<u8>>,
+    ) -> Result<bool> {
+        let Some(first) = self.segments.first() else { return Ok(true) };
+        let before = previous.map_or(&[][..], |previous| &previous.segments);
+        let mut released: Vec<FileRef> =
+            before.iter().filter(|segment| segment.first_lsn() < first.first_lsn()).cloned().collect();
+        // Crash recovery may have replaced the file, but then at the same LSN.
+        let is_known = before.iter().any(|segment| segment.first_lsn() == first.first_lsn());
+        if !is_known && first.first_lsn() > Lsn::ZERO {
+            let (Some(last), Some(expected)) = (released.last_mut(), predecessor_in(&first_pages(first)?))
+            else {
+                return Ok(false);
+            };
+            let len = expected.end.distance_from(last.first_lsn());
+            match len.filter(|_| last.segment_id() == Some(expected.id) && expected.end <= last.end_lsn()) {
+                Some(len) => last.len = DATA_START + len,
+                None => return Ok(false),
+            }
+        }
+        self.released = released;
+        // A restored log may have reused a name; the later file counts.
+        let mut names: BTreeSet<String> =
+            self.side_files.iter().chain(&self.replaced).map(|file| file.name().to_owned()).collect();
+        let earlier = previous.into_iter().flat_map(|previous| &previous.side_files);
+        self.replaced.extend(earlier.filter(|file| names.insert(file.name().to_owned())).cloned());
+        Ok(true)
+    }
+
+    /// Computes [`Point::file_set`] for a log that ends at `end`.
+    pub(crate) fn file_set(&self, end: Lsn) -> u32 {
+        let mut normalized = self.clone();
+        if let Some(last) = normalized.segments.last_mut() {
+            last.len = end.get().wrapping_sub(last.len);
+        }
+        crc32(normalized.encode_files().as_bytes())
+    }
+
+    fn encode_files(&self) -> String {
+        let lists = [
+            ("segment", &self.segments),
+            ("beside", &self.side_files),
+            ("earlier", &self.replaced),
+            ("released", &self.released),
+        ];
+        let lines = lists.into_iter().flat_map(|(word, files)| files.iter().map(move |file| (word, file)));
+        lines.map(|(word, file)| format!("{word} {} {}\n", file.key, file.len)).collect()
+    }
+
+    fn encode(&self) -> String {
+        let hex: String =
+            trim_zeros(&self.superblock.encode()).iter().map(|byte| format!("{byte:02x}")).collect();
+        format!("superblock {hex}\n{}", self.encode_files())
+    }
+
+    /// Parses the part of a manifest that both layouts share.
+    pub(super) fn parse(lines: &mut Lines<'_>) -> Option<Contents> {
+        let mut page = [0; PAGE];
+        for (byte, digits) in page.iter_mut().zip(lines.take("superblock")?.as_bytes().chunks(2)) {
+            *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
+        }
+        let mut files = |word: &str, is_segment: bool| -> Option<Vec<FileRef>> {
+            std::iter::from_fn(|| lines.take(word)).map(|line| FileRef::parse(line, is_segment)).collect()
+        };
+        Some(Contents {
+            superblock: Superblock::decode(&page).ok()?,
+            segments: files("segment", true)?,
+            side_files: files("beside", false)?,
+            replaced: files("earlier", false)?,
+            released: files("released", true)?,
+        })
+    }
+}
+
+/// Reads a segment's predecessor from the first two pages of its file.
+pub(crate) fn predecessor_in(bytes: &[u8]) -> Option<Predecessor> {
+    let (generation, rest) = bytes.split_first_chunk::<PAGE>()?;
+    let uuid = Generation::decode(generation).ok()?.uuid;
+    SegmentHeader::decode(rest.first_chunk::<PAGE>()?, uuid).ok()?.predecessor
+}
+
+impl Manifest {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let Lineage { started, parent, is_split, seen_while_alive, seen_on_return } = self.lineage;
+        let kind = match self.is_raft {
+            Some(true) => "raft",
+            Some(false) => "plain",
+            None => "unknown",
+        };
+        let parent = parent.map(|Parent { point: PointId { timeline, epoch, run }, fork, end }| {
+            format!("parent {timeline} {epoch} {run} {} {}\n", fork.get(), end.get())
+        });
+        let tail = self.tail.map(|Tail { start, end, fingerprint, last_digest }| {
+            format!("tail {} {} {fingerprint} {last_digest}\n", start.get(), end.get())
+        });
+        text::encode(&format!(
+            "point {}\narchive {:032x}\nkind {kind}\ntimeline {started} {} {seen_while_alive} {seen_on_return}\n{}{}{}",
+            self.point.name(),
+            self.archive,
+            u8::from(is_split),
+            parent.unwrap_or_default(),
+            tail.unwrap_or_default(),
+            self.contents.encode(),
+        ))
+    }
+
+    /// Decodes the manifest of `point`. A manifest that was copied to another name is corrupt.
+    pub(crate) fn decode(point: &Point, bytes: &[u8]) -> Result<Manifest> {
+        let name = point.name();
+        text::decode(&name, bytes, LAYOUT, |lines| Manifest::parse(lines).filter(|m| m.point == *point))
+    }
+
+    pub(crate) fn parse(lines: &mut Lines<'_>) -> Option<Manifest> {
+        let lsn = |raw: u64| (raw < MAX_NUMBER).then_some(Lsn::new(raw));
+        let (point, archive) = (Point::parse(lines.take("point")?)?, lines.hex("archive")?);
+        let is_raft = match lines.take("kind")? {
+            "raft" => Some(true),
+            "plain" => Some(false),
+            "unknown" => None,
+            _ => return None,
+        };
+        let [started, is_split, alive, returned] = lines.optional("timeline")??;
+        let parent = match lines.optional("parent")? {
+            Some([timeline, epoch, run, fork, end]) => {
+                let point = PointId { timeline: timeline.try_into().ok()?, epoch, run };
+                Some(Parent { point, fork: lsn(fork)?, end: lsn(end)? })
+            }
+            None => None,
+        };
+        let tail = match lines.optional("tail")? {
+            Some([start, end, fingerprint, digest]) => {
+                let (fingerprint, last_digest) = (fingerprint.try_into().ok()?, digest.try_into().ok()?);
+                Some(Tail { start: lsn(start)?, end: lsn(end)?, fingerprint, last_digest })
+            }
+            None => None,
+        };
+        let (seen_while_alive, seen_on_return) = (alive.try_into().ok()?, returned.try_into().ok()?);
+        let lineage = Lineage { started, parent, is_split: is_split != 0, seen_while_alive, seen_on_return };
+        Some(Manifest { point, archive, is_raft, lineage, tail, contents: Contents::parse(lines)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use seawall::LogUuid;
+
+    use super::*;
+
+    #[test]
+    fn a_manifest_round_trips_and_every_change_is_detected() {
+        let segment = |id: u64| FileRef::segment(&format!("{id:020}-{:016x}.seg", id << 20), id, 8192);
+        let manifest = Manifest {
+            point: Point::parse("catalog/points/0002-000003-00000004-0-1000-c-5-6-7000-60-00000009").unwrap(),
+            archive: 77,
+            is_raft: Some(true),
+            lineage: Lineage {
+                parent: Some(Parent { point: PointId::default(), fork: Lsn::new(8), end: Lsn::new(16) }),
+                ..Lineage::default()
+            },
+            tail: Some(Tail { start: Lsn::ZERO, end: Lsn::new(4096), fingerprint: 1, last_digest: 2 }),
+            contents: Contents {
+                superblock: Superblock::of_new_log(LogUuid::from_bytes([5; 16])),
+                segments: vec![segment(2), segment(3)],
+                side_files: vec![FileRef::side_file("snapshots", "a.snap", 9, 100)],
+                replaced: vec![FileRef::side_file("snapshots", "b.snap", 9, 0)],
+                released: vec![segment(1)],
+            },
+        };
+        let (bytes, point) = (manifest.encode(), manifest.point);
+        assert_eq!(Manifest::decode(&point, &bytes).unwrap(), manifest);
+        Manifest::decode(&Point { time: 7, ..point }, &bytes).unwrap_err();
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(
+                matches!(Manifest::decode(&point, &changed), Err(crate::Error::Damaged { .. })),
+                "byte {at}"
+            );
+            Manifest::decode(&point, &bytes[..at]).unwrap_err();
+        }
+    }
+
+    #[test]
+    fn a_file_cannot_leave_the_restored_directory() {
+        for key in ["files/../b.snap.1", "files/snapshots/...1", "files/snapshots/a\\b.1", "files/a/b/c.1"] {
+            assert_eq!(FileRef::parse(&format!("{key} 1"), false), None, "{key}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Restore points, as described by the names of their manifests.
+//!
+//! The name carries everything needed to choose a restore point, so one listing is enough to map a
+//! time or an LSN to a manifest.
+
+use std::time::SystemTime;
+
+use seawall::Lsn;
+
+use super::identity::MAX_NUMBER;
+use super::legacy;
+use crate::time::{LAST_SECOND, at_second};
+
+pub(crate) const POINTS: &str = "catalog/points/";
+
+/// Orders restore points without reference to a clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PointId {
+    pub(crate) timeline: u32,
+    /// The writer's claim; 0 in layout 1.
+    pub(crate) epoch: u64,
+    /// Counts the writer's runs.
+    pub(crate) run: u64,
+}
+
+/// Whether the states between a restore point and its predecessor can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Link {
+    Complete,
+    /// All records are archived, but a snapshot that was replaced in between may not be. A restore
+    /// is allowed, but `status` does not promise it.
+    Unproven,
+    /// The log released records before they were archived.
+    Gap,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Point {
+    pub(crate) id: PointId,
+    /// The link covers the LSNs from here to `end`.
+    pub(crate) base: Lsn,
+    pub(crate) end: Lsn,
+    pub(crate) link: Link,
+    /// The second of the link's first record. `None` if the link cannot be cut by time, because the
+    /// timestamps of its blocks contradict each other or the restore points around them.
+    pub(crate) first_write: Option<u64>,
+    /// The second in which the log was captured.
+    pub(crate) time: u64,
+    /// The last time at which the log was seen to still end at `end`, in milliseconds.
+    pub(crate) until_ms: u64,
+    /// For how many seconds the writer may stay silent and still be alive; 0 once it has stopped.
+    pub(crate) lease: u64,
+    /// Equal for manifests that differ only in the length of their last segment.
+    pub(crate) file_set: u32,
+    pub(crate) legacy: Option<legacy::Key>,
+}
+
+impl Point {
+    /// [`Point::until_ms`] in seconds.
+    pub(crate) fn until(&self) -> u64 {
+        self.until_ms / 1000
+    }
+
+    /// The form in which the public API reports a restore point.
+    pub(crate) fn summary(&self) -> (Lsn, SystemTime) {
+        (self.end, at_second(self.time))
+    }
+
+    /// Whether this only records where a log was restored to, as layout 1 did. The log may never
+    /// have run from there, so it is not a candidate for any time or for the latest restore point.
+    pub(crate) fn is_fork_record(&self) -> bool {
+        self.legacy.is_some_and(|key| key.restored_from.is_some())
+    }
+
+    pub(crate) fn name(&self) -> String {
+        if let Some(key) = self.legacy {
+            return key.name();
+        }
+        let Point { id: PointId { timeline, epoch, run }, time, until_ms, lease, file_set, .. } = *self;
+        let link = match self.link {
+            Link::Complete => 'c',
+            Link::Unproven => 'u',
+            Link::Gap => 'g',
+        };
+        let (base, end, first_write) = (self.base.get(), self.end.get(), self.first_write.unwrap_or(0));
+        format!(
+            "{POINTS}{timeline:04}-{epoch:06}-{run:08}-{base:x}-{end:x}-{link}-{first_write}-{time}-{until_ms}-\
+             {lease}-{file_set:08x}"
+        )
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Point> {
+        let fields: Vec<&str> = name.strip_prefix(POINTS)?.split('-').collect();
+        let [timeline, epoch, run, base, end, link, first_write, time, until_ms, lease, file_set] =
+            fields.as_slice()
+        else {
+            return None;
+        };
+        let number = |field: &str, radix| u64::from_str_radix(field, radix).ok().filter(|n| *n < MAX_NUMBER);
+        let point = Point {
+            id: PointId {
+                timeline: timeline.parse().ok()?,
+                epoch: number(epoch, 10)?,
+                run: number(run, 10)?,
+            },
+            base: Lsn::new(number(base, 16)?),
+            end: Lsn::new(number(end, 16)?),
+            link: match *link {
+                "c" => Link::Complete,
+                "u" => Link::Unproven,
+                "g" => Link::Gap,
+                _ => return None,
+            },
+            first_write: Some(number(first_write, 10)?).filter(|second| *second != 0),
+            time: number(time, 10)?,
+            until_ms: number(until_ms, 10)?,
+            lease: number(lease, 10)?,
+            file_set: u32::from_str_radix(file_set, 16).ok()?,
+            legacy: None,
+        };
+        let in_order = [point.first_write.unwrap_or(0), point.time, point.until(), LAST_SECOND].is_sorted();
+        (in_order && point.id.timeline > 0 && point.id.epoch > 0 && point.name() == name).then_some(point)
+    }
+}

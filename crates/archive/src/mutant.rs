@@ -1,0 +1,63 @@
+//! Negative controls for the model test: each [`Mutant`] disables one safeguard.
+//!
+//! Without the feature `mutants`, which only this package's tests enable, none can be selected and
+//! the checks compile to nothing.
+
+/// A safeguard to disable.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// Accept a listing that lacks its sentinel.
+    TrustListing,
+    /// Do not check that the store still holds the same archive.
+    SkipIdentity,
+    /// Do not look for missing parts.
+    SkipPresenceCheck,
+    /// Do not look for corrupt parts.
+    SkipScrub,
+    /// Continue a timeline that another copy of the log has written to.
+    SkipFence,
+    /// Treat the newest timeline as the current one.
+    NewestTimelineWins,
+    /// Do not mark a restored log.
+    SkipRestoredMark,
+    /// Treat a panic in `Store::put` as success.
+    SwallowPanic,
+    /// Restore the latest point for a time past the end of the archive.
+    RoundDownPastEnd,
+    /// Treat a gap as a complete link.
+    IgnoreGaps,
+    /// Drop the whole block that contains a requested LSN.
+    RoundToBlock,
+    /// Report ranges without checking that their parts exist.
+    StatusIgnoresParts,
+    /// Resolve a second that two clock readings claim, instead of refusing it.
+    TrustClock,
+    /// Count clock jumps toward the age of restore points.
+    AgeByClock,
+    /// Skip expiry after a failed run.
+    ExpireOnlyAfterSuccess,
+}
+
+#[cfg(feature = "mutants")]
+thread_local! {
+    static SELECTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+}
+
+impl Mutant {
+    /// Selects the mutant for the current thread.
+    #[cfg(feature = "mutants")]
+    pub fn select(mutant: Option<Mutant>) {
+        SELECTED.set(mutant);
+    }
+
+    #[cfg(feature = "mutants")]
+    pub(crate) fn is_on(self) -> bool {
+        SELECTED.get() == Some(self)
+    }
+
+    #[cfg(not(feature = "mutants"))]
+    pub(crate) const fn is_on(self) -> bool {
+        false
+    }
+}

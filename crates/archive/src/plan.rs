@@ -1,0 +1,176 @@
+//! Restore plans: resolves a time or an LSN to a manifest and a place to cut the log.
+
+use std::time::SystemTime;
+
+use seawall::Lsn;
+
+use crate::catalog::Catalog;
+use crate::coverage::{self, Span};
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::manifest::Manifest;
+use crate::layout::point::{Link, Point};
+use crate::mutant::Mutant;
+use crate::time::{at_second, millis, seconds};
+use crate::timelines::Succession;
+
+/// Layout 1 read the clock before it captured the log, so a restore point can contain blocks that
+/// are up to this many seconds newer than its time.
+const LEGACY_OVERSHOOT: u64 = 60;
+
+/// The state of the log to restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Moment {
+    /// The latest restore point of the current timeline.
+    #[default]
+    Latest,
+    /// The records that were durable at the end of this second, by the log's clock, on the timeline
+    /// that was current then.
+    ///
+    /// If the archiver ran during that second and the records after its run cannot be restored, as at
+    /// the end of the archive, this is the state that it captured. A batch from `Wal::write` counts
+    /// from the second of its sync. A log of format version 1 has no timestamps, and is restored as
+    /// it was at the next run.
+    At(SystemTime),
+    /// The records whose LSN is below this one, in the history of the current timeline.
+    ///
+    /// The log does not record where batches end, so an LSN inside a batch splits it. Use the LSN of
+    /// a batch's first record, or the end of its ticket.
+    Below(Lsn),
+}
+
+/// Where a restored log ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cut {
+    /// Before the first record at or above this LSN.
+    Lsn(Lsn),
+    /// Before the first block that is newer than `second`. Blocks below `base` belong to an earlier
+    /// restore point, so a timestamp above `ceiling` on one of them is wrong and is ignored.
+    Time { second: u64, base: Lsn, ceiling: u64 },
+}
+
+/// The restore point to read, and where to cut it.
+pub(crate) struct Target {
+    pub(crate) manifest: Manifest,
+    pub(crate) cut: Option<Cut>,
+    /// The latest restore point of the timeline that was asked for.
+    pub(crate) latest: Point,
+}
+
+pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Moment) -> Result<Target> {
+    let succession = Succession::of(catalog);
+    let last = timeline.or(succession.mainline().last().copied()).ok_or(Error::NoMoment)?;
+    let latest = catalog.latest(last).ok_or(Error::NoSuchTimeline { timeline: last })?;
+    let check_uncontested = || timeline.map_or_else(|| succession.current(), Ok);
+    let (point, cut) = match moment {
+        Moment::Latest => check_uncontested().map(|_| (latest, None))?,
+        Moment::Below(lsn) => check_uncontested().and_then(|_| below(catalog, latest, lsn))?,
+        Moment::At(time) => {
+            let spans = match timeline {
+                Some(timeline) => coverage::of_timeline(catalog, timeline),
+                None => coverage::of_mainline(catalog, &succession),
+            };
+            if spans.last().is_none_or(|last| last.to < seconds(time)) {
+                check_uncontested()?;
+            }
+            at(catalog, &spans, latest, time)?
+        }
+    };
+    let manifest = catalog.manifest(point)?;
+    match manifest.point.link {
+        Link::Gap if cut.is_some() => Err(gap_before(catalog, point)),
+        _ => Ok(Target { manifest, cut, latest: *latest }),
+    }
+}
+
+fn beyond_end(latest: &Point) -> Error {
+    Error::BeyondEnd { end: latest.end, until: at_second(latest.until()) }
+}
+
+fn gap_before(catalog: &Catalog<'_>, point: &Point) -> Error {
+    match catalog.previous(point) {
+        Some(previous) => Error::Gap { before: previous.end, after: point.end },
+        None => Error::NoMoment,
+    }
+}
+
+fn at<'a>(
+    catalog: &'a Catalog<'_>,
+    spans: &[Span<'a>],
+    latest: &'a Point,
+    time: SystemTime,
+) -> Result<(&'a Point, Option<Cut>)> {
+    let second = seconds(time);
+    let (earlier, later) = spans.split_at(spans.partition_point(|span| span.to < second));
+    match (earlier.last(), later.first()) {
+        (_, Some(span)) if span.from <= second => within(catalog, span, second),
+        // A restore "as of now" right after a run must not depend on when the clock ticks over.
+        (Some(_), None) if (latest.until_ms..latest.until_ms + 1000).contains(&millis(time)) => {
+            Ok((latest, None))
+        }
+        (Some(_), None) if Mutant::RoundDownPastEnd.is_on() => Ok((latest, None)),
+        (Some(_), None) => Err(beyond_end(latest)),
+        (None, _) => Err(Error::NoMoment),
+        (Some(before), Some(after)) => match catalog.previous(after.point) {
+            Some(previous) if after.point.link == Link::Gap && previous.until() < second => {
+                Err(gap_before(catalog, after.point))
+            }
+            _ => Err(Error::NotCovered { before: at_second(before.to), after: at_second(after.from) }),
+        },
+    }
+}
+
+fn within<'a>(catalog: &'a Catalog<'_>, span: &Span<'a>, second: u64) -> Result<(&'a Point, Option<Cut>)> {
+    let cut = |point: &Point| {
+        let previous = catalog.previous(point).filter(|p| point.legacy.is_some() && !p.is_fork_record());
+        let ceiling = previous.map_or(0, |previous| previous.time + LEGACY_OVERSHOOT);
+        Some(Cut::Time { second, base: point.base, ceiling })
+    };
+    if span.is_cut {
+        return Ok((span.point, cut(span.point)));
+    }
+    if let Some(next) = legacy_successor(catalog, span.point) {
+        let manifest = tolerate_damage(catalog.manifest(next))?;
+        if manifest.is_ok_and(|manifest| manifest.point.link == Link::Complete) {
+            return Ok((next, cut(next)));
+        }
+    }
+    Ok((span.point, None))
+}
+
+/// Layout 1 does not say whether the log was written again during the second of a run. This restore
+/// point would have those records, so it is used for that second if its link is complete.
+pub(crate) fn legacy_successor<'a>(catalog: &'a Catalog<'_>, point: &Point) -> Option<&'a Point> {
+    catalog
+        .next(point)
+        .filter(|next| next.legacy.is_some() && !next.is_fork_record() && next.time > point.time)
+}
+
+/// Walks back from `latest`, through parent timelines, to the restore point whose link has `lsn`.
+fn below<'a>(catalog: &'a Catalog<'_>, latest: &'a Point, mut lsn: Lsn) -> Result<(&'a Point, Option<Cut>)> {
+    if lsn > latest.end {
+        return Err(beyond_end(latest));
+    }
+    let mut point = latest;
+    loop {
+        if lsn == point.end {
+            return Ok((point, None));
+        }
+        if lsn > point.base {
+            return Ok((point, Some(Cut::Lsn(lsn))));
+        }
+        let mut previous = catalog.previous(point);
+        // The parent cannot stand in for restore points of this timeline that have expired.
+        if let (None, Some(parent)) = (previous, catalog.lineage(point.id.timeline).parent)
+            && parent.point.timeline < point.id.timeline
+            && lsn <= parent.end
+        {
+            lsn = lsn.min(parent.fork);
+            previous = catalog.timeline(parent.point.timeline).iter().rfind(|p| p.id <= parent.point);
+        }
+        point = match previous {
+            Some(previous) if lsn <= previous.end => previous,
+            Some(previous) => return Err(Error::Gap { before: previous.end, after: point.end }),
+            None => return Err(Error::NoMoment),
+        };
+    }
+}

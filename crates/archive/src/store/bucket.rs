@@ -1,0 +1,129 @@
+//! A store in a bucket, through the crate `object_store`.
+
+use std::io;
+use std::sync::{Arc, mpsc};
+
+use futures_util::TryStreamExt as _;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt as _, PutMode};
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use super::{Store, get_then_put};
+
+/// A store in S3, Google Cloud Storage, Azure, or anything else that the crate `object_store`
+/// supports.
+///
+/// Requests run on a private runtime with one thread, so a `Bucket` works with or without a runtime
+/// in the application, and keeps working while that runtime shuts down. Calls block: in async code,
+/// use [`Archiver::every`](crate::Archiver::every) or `tokio::task::spawn_blocking`.
+#[derive(Debug)]
+pub struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    prefix: String,
+    /// The error is reported by every call. `None` only during drop.
+    runtime: Option<io::Result<Runtime>>,
+}
+
+impl Bucket {
+    /// The store below `prefix` in this bucket. Give each log its own prefix.
+    #[must_use]
+    pub fn open(store: Arc<dyn ObjectStore>, prefix: impl Into<String>) -> Bucket {
+        let mut runtime = Builder::new_multi_thread();
+        runtime.worker_threads(1).thread_name("seawall-bucket").enable_all();
+        Bucket { store, prefix: prefix.into(), runtime: Some(runtime.build()) }
+    }
+
+    /// The same as [`Bucket::open`]. `runtime` is not used.
+    #[must_use]
+    pub fn new(store: Arc<dyn ObjectStore>, prefix: impl Into<String>, runtime: Handle) -> Bucket {
+        drop(runtime);
+        Bucket::open(store, prefix)
+    }
+
+    /// Runs a request on the private runtime, and waits for it. `block_on` would panic inside
+    /// another runtime.
+    fn run<T, F>(&self, request: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> io::Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    {
+        let runtime = match &self.runtime {
+            Some(Ok(runtime)) => runtime,
+            Some(Err(e)) => return Err(io::Error::other(format!("cannot start a runtime: {e}"))),
+            None => return Err(io::Error::other("the bucket is closed")),
+        };
+        let (sender, response) = mpsc::sync_channel(1);
+        let request = request(Arc::clone(&self.store));
+        runtime.spawn(async move { sender.send(request.await).is_ok() });
+        response.recv().map_err(|_| io::Error::other("the request panicked"))?.map_err(to_io_error)
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}/{name}", self.prefix))
+    }
+}
+
+impl Drop for Bucket {
+    fn drop(&mut self) {
+        // Dropping a runtime in the ordinary way panics inside an async task.
+        if let Some(Ok(runtime)) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+fn to_io_error(e: object_store::Error) -> io::Error {
+    use object_store::Error;
+    let kind = match e {
+        Error::NotFound { .. } => io::ErrorKind::NotFound,
+        Error::AlreadyExists { .. } | Error::Precondition { .. } => io::ErrorKind::AlreadyExists,
+        Error::NotImplemented { .. } | Error::NotSupported { .. } => io::ErrorKind::Unsupported,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, e)
+}
+
+impl Store for Bucket {
+    fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let (path, bytes) = (self.path(name), bytes.to_vec());
+        self.run(|store| async move { store.put(&path, bytes.into()).await }).map(drop)
+    }
+
+    fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let (path, payload) = (self.path(name), bytes.to_vec().into());
+        match self.run(|store| async move { store.put_opts(&path, payload, PutMode::Create.into()).await }) {
+            // Servers without conditional puts answer 501, which `object_store` does not classify.
+            Err(e) if e.kind() == io::ErrorKind::Unsupported || e.to_string().contains("Not Implemented") => {
+                get_then_put(self, name, bytes)
+            }
+            created => created.map(drop),
+        }
+    }
+
+    fn get(&self, name: &str) -> io::Result<Vec<u8>> {
+        let path = self.path(name);
+        self.run(|store| async move { store.get(&path).await?.bytes().await }).map(Vec::from)
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
+        let (below, root) = (self.path(prefix), self.path(""));
+        let paths: Vec<Path> = self.run(|store| async move {
+            store.list(Some(&below)).map_ok(|object| object.location).try_collect().await
+        })?;
+        let name =
+            |path: &Path| Some(path.as_ref().strip_prefix(root.as_ref())?.trim_start_matches('/').to_owned());
+        Ok(paths.iter().filter_map(name).collect())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let path = self.path(name);
+        match self.run(|store| async move { store.delete(&path).await }) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    fn location(&self) -> Option<String> {
+        Some(format!("{}/{}", self.store, self.path("")))
+    }
+}

@@ -1,0 +1,87 @@
+//! The object stores that hold an archive.
+
+#[cfg(feature = "object-store")]
+mod bucket;
+mod client;
+mod directory;
+
+use std::io;
+
+#[cfg(feature = "object-store")]
+pub use bucket::Bucket;
+pub(crate) use client::Client;
+pub use directory::Directory;
+
+/// A store of named objects, such as a bucket. Names look like relative paths.
+///
+/// An archiver writes from one thread at a time. Reads come from several threads at once, up to
+/// [`Store::max_concurrent_reads`], and may overlap with writes. A panic in a method is treated as
+/// an error of that call.
+pub trait Store: Send + Sync {
+    /// Stores an object atomically. The object is durable when this returns. An existing object of
+    /// this name was written with the same bytes.
+    ///
+    /// # Errors
+    /// Any error; the call is retried later. [`io::ErrorKind::TimedOut`] makes the archiver retry
+    /// with smaller objects.
+    fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+
+    /// Reads an object.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`]; any other error.
+    fn get(&self, name: &str) -> io::Result<Vec<u8>>;
+
+    /// Lists the names that begin with `prefix`, in any order. The archive's prefixes end in `/`.
+    ///
+    /// # Errors
+    /// Any error.
+    fn list(&self, prefix: &str) -> io::Result<Vec<String>>;
+
+    /// Removes an object. Removing a missing object is not an error.
+    ///
+    /// # Errors
+    /// Any error.
+    fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Stores an object only if the name is free (a conditional put). Archivers use this to fence
+    /// each other.
+    ///
+    /// The default reads and then writes, which leaves a short race between two archivers that
+    /// start at the same instant. Override it if the store has an atomic operation.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::AlreadyExists`]; any other error.
+    fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        get_then_put(self, name, bytes)
+    }
+
+    /// A string that identifies this store across restarts, such as a path or URL.
+    ///
+    /// A log remembers the locations of its archives, and refuses to start a new archive where it
+    /// had one: an empty mount point is not a first start. With the default, `None`, an empty store
+    /// found after a restart cannot be told from a second archive, and gets a full copy of the log.
+    fn location(&self) -> Option<String> {
+        None
+    }
+
+    /// The number of `get` and `list` calls that one operation may have in flight.
+    fn max_concurrent_reads(&self) -> usize {
+        16
+    }
+}
+
+/// A conditional put for stores that have no atomic one.
+fn get_then_put(store: &(impl Store + ?Sized), name: &str, bytes: &[u8]) -> io::Result<()> {
+    match store.get(name) {
+        Ok(_) => Err(io::ErrorKind::AlreadyExists.into()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => store.put(name, bytes),
+        Err(e) => Err(e),
+    }
+}
+
+/// A random number for identities and temporary names. The OS seeds `RandomState`.
+pub(crate) fn random() -> u64 {
+    use std::hash::{BuildHasher as _, RandomState};
+    RandomState::new().hash_one((std::time::SystemTime::now(), std::process::id()))
+}

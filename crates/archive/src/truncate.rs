@@ -1,0 +1,148 @@
+//! Truncates downloaded segments at the requested time or LSN.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use seawall::format::block::{BLOCK_HEADER, BlockHeader};
+use seawall::format::segment::{Generation, Predecessor, file_name};
+use seawall::format::{DATA_START, PAGE};
+use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
+use seawall::{Lsn, SplitBlock};
+
+use crate::error::{Error, Result};
+use crate::layout::files::FileRef;
+use crate::layout::manifest::predecessor_in;
+use crate::mutant::Mutant;
+use crate::plan::Cut;
+
+/// The segments that remain.
+pub(crate) struct Truncated {
+    /// Prefixes of archived files.
+    pub(crate) segments: Vec<FileRef>,
+    /// If the cut falls inside a block, a new segment with the records before it. Rewriting the block
+    /// in place would give an archived file two different contents.
+    pub(crate) split: Option<FileRef>,
+    /// The end of those records.
+    pub(crate) fork: Option<Lsn>,
+    /// The end of the log; `None` if it is empty.
+    pub(crate) end: Option<Lsn>,
+}
+
+/// Applies the cut, and leaves the newest segment as an open expects it.
+pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -> Result<Truncated> {
+    let (mut segments, mut split) = (Vec::new(), None);
+    for file in downloaded {
+        let segment = Segment::open(disk, file)?;
+        let Some(block) = cut.map(|cut| segment.first_excluded(cut)).transpose()?.flatten() else {
+            segments.push(file.clone());
+            continue;
+        };
+        segments.push(FileRef { len: segment.offset(block.lsn), ..file.clone() });
+        if let Some(Cut::Lsn(lsn)) = cut
+            && lsn > block.lsn.plus(BLOCK_HEADER as u64)
+            && !Mutant::RoundToBlock.is_on()
+        {
+            split = Some(segment.split(&block, lsn)?);
+        }
+        break;
+    }
+    segments.truncate(segments.iter().rposition(|file| file.len > DATA_START).map_or(0, |last| last + 1));
+    for file in downloaded.iter().skip(segments.len()) {
+        disk.remove(file.name()).map_err(Error::io("remove", disk.path_of(file.name())))?;
+    }
+    if let Some(last) = segments.last() {
+        Segment::open(disk, last)?.trim(split.is_none())?;
+    }
+    let fork = split.as_ref().map(|split| split.records_end);
+    let split = split.map(|split| write_split(disk, &split)).transpose()?;
+    let end = split.as_ref().or(segments.last()).map(FileRef::end_lsn);
+    if end.is_none() && cut.is_some() {
+        return Err(Error::NoMoment);
+    }
+    Ok(Truncated { segments, split, fork, end })
+}
+
+fn write_split(disk: &dyn Disk, split: &SplitBlock) -> Result<FileRef> {
+    let name = file_name(split.generation.id, split.generation.first_lsn);
+    let created = disk.create(&name).and_then(|file| write_all_at(&*file, &split.bytes, 0));
+    created.map_err(Error::io("write", disk.path_of(&name)))?;
+    let file = FileRef::segment(&name, split.generation.salt, split.bytes.len() as u64);
+    Segment::open(disk, &file)?.trim(true)?;
+    Ok(file)
+}
+
+/// A segment in the new directory.
+struct Segment<'a> {
+    archived: &'a FileRef,
+    file: Arc<dyn File>,
+    path: PathBuf,
+    generation: Generation,
+    predecessor: Option<Predecessor>,
+}
+
+impl<'a> Segment<'a> {
+    fn open(disk: &dyn Disk, archived: &'a FileRef) -> Result<Self> {
+        let path = disk.path_of(archived.name());
+        let file = disk.open(archived.name(), Access::ReadWrite).map_err(Error::io("open", &path))?;
+        let mut pages = [0; 2 * PAGE];
+        read_exact_at(&*file, &mut pages, 0).map_err(Error::io("read", &path))?;
+        let generation = pages.first_chunk().and_then(|page| Generation::decode(page).ok());
+        let generation = generation
+            .filter(|found| found.first_lsn == archived.first_lsn() && archived.len <= found.file_len())
+            .ok_or_else(|| Error::damaged(&archived.key, "not the beginning of a segment"))?;
+        Ok(Segment { archived, file, path, generation, predecessor: predecessor_in(&pages) })
+    }
+
+    fn offset(&self, lsn: Lsn) -> u64 {
+        DATA_START + lsn.distance_from(self.generation.first_lsn).unwrap_or(0)
+    }
+
+    fn broken(&self) -> Error {
+        Error::damaged(&self.archived.key, "not a chain of blocks")
+    }
+
+    /// The first block that is not wholly before the cut.
+    fn first_excluded(&self, cut: Cut) -> Result<Option<BlockHeader>> {
+        let (identity, end) = (self.generation.identity(), self.archived.end_lsn());
+        let mut at = match cut {
+            Cut::Lsn(lsn) | Cut::Time { base: lsn, ceiling: 0, .. } if end <= lsn => end,
+            _ => self.generation.first_lsn,
+        };
+        while at < end {
+            let mut bytes = [0; BLOCK_HEADER];
+            read_exact_at(&*self.file, &mut bytes, self.offset(at)).map_err(Error::io("read", &self.path))?;
+            let block = BlockHeader::decode(&bytes, &identity, at).map_err(|_| self.broken())?;
+            let time = u64::from(block.time);
+            let is_excluded = match cut {
+                Cut::Lsn(lsn) => block.records_end() > lsn,
+                Cut::Time { second, base, ceiling } => time > second && (at >= base || time <= ceiling),
+            };
+            at = block.end(self.generation.block_align);
+            if at > end {
+                return Err(self.broken());
+            }
+            if is_excluded {
+                return Ok(Some(block));
+            }
+        }
+        Ok(None)
+    }
+
+    fn split(&self, block: &BlockHeader, below: Lsn) -> Result<SplitBlock> {
+        let len =
+            usize::try_from(block.padded_len(self.generation.block_align)).map_err(|_| self.broken())?;
+        let mut bytes = vec![0; len];
+        read_exact_at(&*self.file, &mut bytes, self.offset(block.lsn))
+            .map_err(Error::io("read", &self.path))?;
+        SplitBlock::new(&self.generation, self.predecessor, block, bytes, below).ok_or_else(|| self.broken())
+    }
+
+    /// Drops everything after the last block. The newest segment then gets its full length.
+    fn trim(&self, is_newest: bool) -> Result<()> {
+        self.file.set_len(self.archived.len).map_err(Error::io("truncate", &self.path))?;
+        if is_newest {
+            self.file.set_len(self.generation.file_len()).map_err(Error::io("extend", &self.path))?;
+        }
+        self.file.sync_all().map_err(Error::io("fsync", &self.path))
+    }
+}

@@ -1,0 +1,70 @@
+//! The age of restore points, measured so that a wrong clock does not inflate it.
+//!
+//! An age is the sum of the steps that the clock took between runs. A step that is far longer than
+//! the others may be downtime or a wrong clock; nothing can tell which. It counts as zero, which at
+//! worst keeps restore points for one more retention period.
+
+use crate::coverage::{LONGEST_INTERVAL, usual_interval};
+use crate::layout::point::Point;
+use crate::mutant::Mutant;
+use crate::state::Outage;
+
+/// Automatic expiry always believes a step of this many seconds.
+pub(super) const AUTOMATIC: u64 = 3600;
+
+/// No longer step is ever believed. An explicit call believes every step up to this.
+pub(super) const EXPLICIT: u64 = LONGEST_INTERVAL;
+
+/// Converts readings of the clock to elapsed time.
+pub(super) struct Stopwatch {
+    usual: u64,
+    longest: u64,
+    /// Seconds that the clock has stepped back. A later jump forward only makes up for them.
+    setback: u64,
+}
+
+impl Stopwatch {
+    pub(super) fn new(points: &[&Point], believed: u64) -> Stopwatch {
+        let usual = usual_interval(points).min(EXPLICIT);
+        Stopwatch { usual, longest: usual.max(believed), setback: 0 }
+    }
+
+    fn step(&mut self, from: u64, to: u64) -> u64 {
+        self.setback = self.setback.saturating_add(from.saturating_sub(to));
+        let step = to.saturating_sub(from);
+        if step <= self.usual || Mutant::AgeByClock.is_on() {
+            return step;
+        }
+        // Ordinary downtime after a large setback is not the clock returning.
+        let made_up = if step >= self.setback / 2 { step.min(self.setback) } else { 0 };
+        self.setback -= made_up;
+        Some(step - made_up).filter(|step| *step <= self.longest).unwrap_or(0)
+    }
+
+    /// Returns the position of the newest restore point that is older than `age`, and brings `outage`
+    /// up to date.
+    pub(super) fn newest_expired(
+        mut self,
+        points: &[&Point],
+        outage: &mut Outage,
+        now: u64,
+        age: u64,
+    ) -> Option<usize> {
+        let (mut elapsed, mut clock) = (0, points.first()?.time);
+        let mut saved_at = Vec::with_capacity(points.len());
+        for point in points {
+            elapsed += self.step(clock, point.time);
+            saved_at.push(elapsed);
+            elapsed += point.until() - point.time;
+            clock = point.until();
+        }
+        if outage.since != clock {
+            *outage = Outage { since: clock, clock, elapsed: 0 };
+        }
+        let setback = outage.clock.saturating_sub(now);
+        outage.elapsed = outage.elapsed.saturating_add(self.step(outage.clock, now)).saturating_sub(setback);
+        outage.clock = now;
+        let cutoff = elapsed.saturating_add(outage.elapsed).checked_sub(age)?;
+        saved_at.partition_point(|at| *at < cutoff).checked_sub(1)
+    }
+}

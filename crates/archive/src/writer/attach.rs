@@ -1,0 +1,183 @@
+//! Attaches an archiver to an archive: checks both identities, chooses a timeline, and claims it.
+
+use std::io;
+
+use seawall::{Capture, Wal};
+
+use super::holds::Holds;
+use super::link::Previous;
+use super::session::Session;
+use crate::catalog::Catalog;
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::identity::{Claim, IDENTITY, Identity};
+use crate::layout::legacy;
+use crate::layout::manifest::{Lineage, Manifest, Parent};
+use crate::layout::point::PointId;
+use crate::layout::text;
+use crate::mutant::Mutant;
+use crate::state::{Outage, Record, State, hash_location};
+
+/// Inputs that do not come from the store or the log's directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Expectation {
+    /// The archive that this archiver has already written to.
+    pub(super) archive: Option<u128>,
+    /// An empty store may get a new archive, even where the log had one.
+    pub(super) may_start_anew: bool,
+}
+
+/// The restore points that the log may be continuing.
+struct Candidates {
+    /// The timeline that this directory wrote, if it may go on writing it.
+    own: Option<u32>,
+    /// The last restore point that this directory, or the one it was copied from, wrote.
+    last: Option<Manifest>,
+    origin: Option<Manifest>,
+    is_split: bool,
+}
+
+/// `now` is the second of the capture in `holds`, which must be newer than `catalog`.
+pub(super) fn attach(
+    catalog: &Catalog<'_>,
+    wal: &Wal,
+    holds: &Holds,
+    expectation: Expectation,
+    now: u64,
+) -> Result<Session> {
+    let (client, state) = (catalog.client(), State::of(&**wal.disk()));
+    let (location, directory) = (hash_location(client.location().as_deref()), state.directory_id()?);
+    let archive = establish_identity(catalog, wal, expectation, location)?;
+    let record = state.record(archive)?;
+    let candidates = Candidates::find(catalog, state, archive, record, directory)?;
+    let is_split = candidates.is_split;
+    let (own, previous, parent) = holds.with_capture(|capture| candidates.choose(capture))?;
+
+    let (last_epoch, newest) = last_claim(catalog, record)?;
+    let timeline = own.unwrap_or(newest.saturating_add(1));
+    let epoch = last_epoch + 1;
+    if !(Claim { timeline, newest: newest.max(timeline) }).create(client, epoch)? {
+        return Err(Error::Fenced { timeline });
+    }
+    let outage = record.map_or_else(Outage::default, |record| record.outage);
+    state.save(&Record { archive, location, directory, timeline, epoch, outage })?;
+
+    let head = catalog.head(timeline);
+    let lineage =
+        head.map_or(Lineage { started: now, parent, is_split, ..Lineage::default() }, |h| h.lineage);
+    let stale = catalog.superseded().iter().filter(|point| point.id.timeline == timeline);
+    let mut session = Session::new(archive, PointId { timeline, epoch, run: 0 }, lineage, previous, now);
+    session.discard_later(stale.map(|point| point.name()));
+    let is_alive =
+        head.is_some_and(|head| head.point.lease > 0 && now <= head.point.until() + head.point.lease);
+    session.observe(newest, is_alive);
+    // Without a parent, a new timeline's early records would claim seconds of the timelines before it.
+    if catalog.timelines().iter().any(|other| *other != timeline) {
+        session.distrust_unlinked_times();
+    }
+    Ok(session)
+}
+
+/// Returns the archive's id. Creates the identity and the guard where they are missing.
+fn establish_identity(
+    catalog: &Catalog<'_>,
+    wal: &Wal,
+    expected: Expectation,
+    location: u64,
+) -> Result<u128> {
+    let (client, state, log) = (catalog.client(), State::of(&**wal.disk()), wal.uuid().to_string());
+    let found = catalog.identity();
+    if let Some(Identity { log: archived, .. }) = found.clone().filter(|found| found.log != log) {
+        return Err(Error::OtherLog { archived, log });
+    }
+    let here = state.records()?.into_iter().find(|record| location != 0 && record.location == location);
+    let known = expected.archive.or(here.map(|record| record.archive));
+    let is_empty = found.is_none() && catalog.points().is_empty() && catalog.claims().is_empty();
+    let identity = match (found.filter(|found| found.archive != 0), known) {
+        (Some(found), _) => found,
+        (None, Some(archive)) if !is_empty => Identity { archive, log },
+        (None, Some(archive)) if !expected.may_start_anew && !Mutant::SkipIdentity.is_on() => {
+            return Err(Error::ArchiveMissing { record: state.path_of(archive) });
+        }
+        (None, _) => Identity::new(log),
+    };
+    if catalog.stored_identity().is_none() {
+        if tolerate_damage(Identity::read(client))?.is_err_and(|e| !e.is_missing()) {
+            client.remove(IDENTITY)?;
+        }
+        if !client.put_if_absent(IDENTITY, &identity.encode())? {
+            let why = io::Error::other("another archiver is creating an archive here");
+            return Err(Error::store("write", IDENTITY)(why));
+        }
+    }
+    if !catalog.has_sentinels() && client.get(legacy::GUARD)?.is_none() {
+        client.put(legacy::GUARD, &text::encode(""))?;
+    }
+    Ok(identity.archive)
+}
+
+/// The highest epoch and the highest timeline in use. Claims that the listing does not show yet are
+/// found by reading.
+fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32)> {
+    let ids = catalog.points().iter().map(|point| (point.id.epoch, point.id.timeline));
+    let listed = catalog.claims().last().map(|epoch| (*epoch, 0));
+    let known = ids.chain(record.map(|record| (record.epoch, record.timeline))).chain(listed);
+    let (mut epoch, mut newest) = known.fold((0, 0), |all, one| (one.0.max(all.0), one.1.max(all.1)));
+    let mut probe = epoch.max(1);
+    loop {
+        match tolerate_damage(Claim::read(catalog.client(), probe))? {
+            Err(e) if e.is_missing() && probe > epoch => return Ok((epoch, newest)),
+            claim => newest = claim.map_or(newest, |claim| claim.newest.max(newest)),
+        }
+        epoch = probe;
+        probe += 1;
+    }
+}
+
+impl Candidates {
+    fn find(
+        catalog: &Catalog<'_>,
+        state: State<'_>,
+        archive: u128,
+        record: Option<Record>,
+        directory: u64,
+    ) -> Result<Candidates> {
+        let has_legacy = catalog.points().first().is_some_and(|point| point.legacy.is_some());
+        let origin =
+            state.origin()?.filter(|origin| origin.archive == archive || (origin.archive == 0 && has_legacy));
+        // Layout 1 kept no records, so the first log to continue such an archive inherits it.
+        let inherits = has_legacy && origin.is_none() && catalog.points().iter().all(|p| p.legacy.is_some());
+        let Some((timeline, epoch)) = record.map(|r| (r.timeline, r.epoch)).or(inherits.then_some((1, 0)))
+        else {
+            return Ok(Candidates { own: None, last: None, origin, is_split: false });
+        };
+        let is_copy = record.is_some_and(|record| record.directory != directory);
+        let has_intruder = catalog.latest(timeline).is_some_and(|latest| latest.id.epoch > epoch);
+        if Mutant::SkipFence.is_on() {
+            return Ok(Candidates { own: Some(timeline), last: None, origin, is_split: false });
+        }
+        let last = match catalog.timeline(timeline).iter().rfind(|point| point.id.epoch <= epoch) {
+            Some(point) if has_intruder => tolerate_damage(catalog.manifest(point))?.ok(),
+            _ => catalog.head(timeline).filter(|_| !has_intruder).cloned(),
+        };
+        let own = (!is_copy && !has_intruder).then_some(timeline);
+        Ok(Candidates { own, last, origin, is_split: has_intruder && !is_copy })
+    }
+
+    /// Returns the timeline to continue, if any; the previous restore point; and the parent, in case
+    /// the timeline has no restore point yet.
+    fn choose(self, capture: &Capture) -> Result<(Option<u32>, Option<Previous>, Option<Parent>)> {
+        let own = self.own;
+        let has_last = self.last.is_some();
+        let continued = |manifest: Option<Manifest>| {
+            manifest.map_or(Ok(None), |manifest| Previous::if_continued(manifest, capture))
+        };
+        if let Some(previous) = continued(self.last)? {
+            let parent =
+                Parent { point: previous.manifest.point.id, fork: previous.base, end: previous.base };
+            return Ok((own, Some(previous), Some(parent)));
+        }
+        let origin = continued(self.origin)?;
+        let parent = origin.as_ref().and_then(|origin| origin.manifest.lineage.parent);
+        Ok((own.filter(|_| !has_last), origin, parent))
+    }
+}

@@ -1,0 +1,175 @@
+//! Keeps the log's data from being released until it is archived, up to a limit.
+//!
+//! A store can hang for hours, and the archiver with it. A watchdog thread therefore enforces the
+//! limit, and no lock is held during a call to the store.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use seawall::format::segment::parse_file_name;
+use seawall::{Capture, FilesBeside, Hold, Lsn, Source};
+
+use crate::error::{Error, Result};
+
+/// How often the watchdog checks the limit.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The snapshot files of a capture. None is removed while this exists.
+type SideFiles = Option<Box<dyn FilesBeside>>;
+
+pub(super) struct Holds {
+    shared: Arc<Shared>,
+    /// Exists if data is retained between runs.
+    watchdog: Option<Watchdog>,
+}
+
+struct Shared {
+    log: Arc<dyn Source>,
+    /// The most bytes to retain.
+    limit: u64,
+    held: Mutex<Held>,
+}
+
+#[derive(Default)]
+struct Held {
+    /// The state that the current run is archiving.
+    capture: Option<(Capture, SideFiles)>,
+    /// Retains everything that is not archived. The backlog is measured from the LSN.
+    backlog: Option<(Hold, Lsn)>,
+    /// Retains the snapshots that have been replaced since the restore point that ends at the LSN.
+    snapshots: Option<(Box<dyn FilesBeside>, Lsn)>,
+}
+
+struct Watchdog {
+    stop: Option<Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Holds {
+    /// Retains data only while a run is archiving it.
+    pub(super) fn during_runs(log: Arc<dyn Source>) -> Holds {
+        Holds { shared: Arc::new(Shared { log, limit: 0, held: Mutex::default() }), watchdog: None }
+    }
+
+    /// Retains all data until it is archived, up to `limit` bytes.
+    pub(super) fn until_archived(log: Arc<dyn Source>, limit: u64) -> Result<Holds> {
+        if limit == 0 {
+            return Ok(Holds::during_runs(log));
+        }
+        let backlog = Some((log.wal().hold(log.wal().first_lsn())?, log.wal().next_lsn()));
+        let shared = Arc::new(Shared { log, limit, held: Mutex::new(Held { backlog, ..Held::default() }) });
+        let watchdog = Some(Watchdog::start(Arc::clone(&shared)));
+        Ok(Holds { shared, watchdog })
+    }
+
+    /// Starts a run. Returns the LSN since which no snapshot has been removed, if there is one.
+    pub(super) fn begin(&self, capture: Capture, side_files: SideFiles) -> Option<Lsn> {
+        let mut held = self.shared.held();
+        held.capture = Some((capture, side_files));
+        held.snapshots.as_ref().map(|(_, since)| *since)
+    }
+
+    /// Reads from the capture of the current run.
+    pub(super) fn with_capture<T>(&self, read: impl FnOnce(&Capture) -> Result<T>) -> Result<T> {
+        match &self.shared.held().capture {
+            Some((capture, _)) => read(capture),
+            None => Err(self.shared.too_slow()),
+        }
+    }
+
+    /// Reads from the oldest captured segment that is still held.
+    pub(super) fn read_segment(&self, from: u64, about: u64) -> Result<Vec<u8>> {
+        self.with_capture(|capture| match capture.segments().next() {
+            Some(segment) => Ok(segment.read(from, about)?),
+            None => Err(self.shared.too_slow()),
+        })
+    }
+
+    /// Lets the log free that segment.
+    pub(super) fn release_segment(&self) {
+        if let Some((capture, _)) = &mut self.shared.held().capture {
+            capture.let_go_of_first();
+        }
+    }
+
+    /// Reads from the captured snapshot files.
+    pub(super) fn with_side_files<T>(&self, read: impl FnOnce(&dyn FilesBeside) -> Result<T>) -> Result<T> {
+        match &self.shared.held().capture {
+            Some((_, Some(files))) => read(&**files),
+            _ => Err(self.shared.too_slow()),
+        }
+    }
+
+    /// Ends a run that has archived everything below `end`.
+    pub(super) fn succeeded(&self, end: Lsn) -> Result<()> {
+        let mut held = self.shared.held();
+        if self.watchdog.is_some() {
+            // The new hold is taken before the old one is dropped, so nothing is released in between.
+            let wal = self.shared.log.wal();
+            held.backlog = Some((wal.hold(end.max(wal.first_lsn()))?, end));
+        }
+        let side_files = held.capture.take().and_then(|(_, side_files)| side_files);
+        held.snapshots = None;
+        side_files.iter().for_each(|files| files.let_go_of_earlier());
+        held.snapshots = side_files.filter(|_| self.watchdog.is_some()).map(|files| (files, end));
+        Ok(())
+    }
+
+    /// Ends a run that has failed.
+    pub(super) fn failed(&self) {
+        self.shared.held().capture = None;
+        if self.watchdog.is_some() {
+            self.shared.enforce_limit();
+        }
+    }
+}
+
+impl Shared {
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn too_slow(&self) -> Error {
+        Error::TooSlow { most: self.limit }
+    }
+
+    fn enforce_limit(&self) {
+        let (mut held, wal) = (self.held(), self.log.wal());
+        let snapshots = held.snapshots.as_ref().map_or(0, |(files, _)| files.kept_bytes());
+        let backlog = held.backlog.as_ref().and_then(|(_, from)| wal.next_lsn().distance_from(*from));
+        if backlog.unwrap_or(0) + snapshots > self.limit {
+            (held.backlog, held.snapshots) = (None, None);
+        }
+        // Bytes that the log has released, and that only the capture still pins.
+        let pinned = held.capture.as_ref().and_then(|(capture, side_files)| {
+            let (_, first) = parse_file_name(capture.segments().next()?.name())?;
+            let snapshots = side_files.as_ref().map_or(0, |files| files.kept_bytes());
+            Some(wal.first_lsn().distance_from(first).unwrap_or(0) + snapshots)
+        });
+        if pinned.is_some_and(|pinned| pinned > self.limit) {
+            held.capture = None;
+        }
+    }
+}
+
+impl Watchdog {
+    fn start(shared: Arc<Shared>) -> Watchdog {
+        let (stop, stopped) = channel::<()>();
+        let thread = std::thread::spawn(move || {
+            while stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                shared.enforce_limit();
+            }
+        });
+        Watchdog { stop: Some(stop), thread: Some(thread) }
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        // The thread has a handle on the log, which must be gone before the log can be reopened.
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}

@@ -1,0 +1,124 @@
+//! Relates a capture of the log to the previous restore point: whether the log continues it, and
+//! which states between the two can be restored.
+
+use seawall::{Capture, CapturedBlock, Lsn};
+
+use crate::error::Result;
+use crate::layout::files::FileRef;
+use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
+use crate::layout::point::Link;
+use crate::mutant::Mutant;
+
+/// A block is timestamped before its fsync, so it can be this many seconds older than a restore
+/// point that does not contain it.
+const FSYNC_SLACK: u64 = 60;
+
+/// The previous restore point, and the LSN up to which the log still has its blocks.
+#[derive(Clone, Debug)]
+pub(super) struct Previous {
+    pub(super) manifest: Manifest,
+    pub(super) base: Lsn,
+}
+
+/// The properties of the link to a new restore point.
+pub(super) struct Linked {
+    pub(super) link: Link,
+    pub(super) first_write: Option<u64>,
+    pub(super) tail: Option<Tail>,
+}
+
+pub(super) fn segments_of(capture: &Capture) -> Vec<FileRef> {
+    capture
+        .segments()
+        .map(|segment| FileRef::segment(segment.name(), segment.salt(), segment.len()))
+        .collect()
+}
+
+fn first_pages(capture: &Capture) -> Result<Vec<u8>> {
+    capture.segments().next().map_or(Ok(Vec::new()), |segment| Ok(segment.read(0, 1)?))
+}
+
+impl Previous {
+    /// Returns `None` if the log has diverged from the restore point: it was restored, rolled back
+    /// or repaired.
+    pub(super) fn if_continued(manifest: Manifest, capture: &Capture) -> Result<Option<Previous>> {
+        Ok(base_of(&manifest, capture)?.map(|base| Previous { manifest, base }))
+    }
+}
+
+fn base_of(manifest: &Manifest, capture: &Capture) -> Result<Option<Lsn>> {
+    let (segments, end) = (segments_of(capture), manifest.point.end);
+    let Some(last) = manifest.contents.segments.last() else { return Ok(Some(end)) };
+    if segments.iter().any(|segment| segment.key == last.key && segment.len >= last.len) {
+        return Ok(Some(end));
+    }
+    let Some(first) = segments.first().map(FileRef::first_lsn) else { return Ok(None) };
+    let Some(tail) = manifest.tail else { return Ok((first >= end).then_some(end)) };
+    if tail.start >= first {
+        // Crash recovery copies the last blocks to a new segment, and may drop trailing markers.
+        return Ok((capture.fingerprint(tail.start)? == Some(tail.fingerprint)).then_some(tail.end));
+    }
+    // The records were released, so only the header of the oldest segment can tell.
+    Ok(match predecessor_in(&first_pages(capture)?) {
+        Some(before) if before.end == end => (before.digest == tail.last_digest).then_some(end),
+        Some(before) if before.end < tail.end => None,
+        Some(before) if before.end < end => Some(tail.end),
+        _ => Some(end),
+    })
+}
+
+/// Adds the link's files to `contents`, and describes the link. `now` is the second of the capture.
+/// `snapshots_since` is the LSN since which replaced snapshots have been retained.
+pub(super) fn link(
+    capture: &Capture,
+    contents: &mut Contents,
+    previous: Option<&Previous>,
+    (now, snapshots_since): (u64, Option<Lsn>),
+) -> Result<Linked> {
+    let before = previous.map(|previous| &previous.manifest);
+    let has_same_snapshots = contents.replaced.is_empty()
+        && contents.side_files == before.map_or(&[][..], |before| &before.contents.side_files);
+    let has_all_snapshots =
+        has_same_snapshots || before.is_some_and(|b| Some(b.point.end) == snapshots_since);
+    let link = match contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))? {
+        false if !Mutant::IgnoreGaps.is_on() => Link::Gap,
+        _ if has_all_snapshots => Link::Complete,
+        _ => Link::Unproven,
+    };
+    let earliest = before.map_or(0, |before| before.point.until());
+    let mut times = Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_ordered: true };
+    let (mut last_block, mut last_with_records) = (None, None);
+    capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
+        // Format version 1 has no timestamps. Its links are restored whole.
+        times.add(&block, if block.time == 0 { now.min(earliest + 1) } else { block.time.into() });
+        last_block = Some(block);
+        last_with_records = Some(block).filter(|block| block.has_records).or(last_with_records);
+    })?;
+    let mut tail = before.and_then(|before| before.tail);
+    if let Some(block) = last_with_records {
+        let (start, end) = (block.lsn, block.end);
+        tail =
+            capture.fingerprint(start)?.map(|fingerprint| Tail { start, end, fingerprint, last_digest: 0 });
+    }
+    let tail =
+        tail.map(|tail| Tail { last_digest: last_block.map_or(tail.last_digest, |b| b.digest), ..tail });
+    let is_timed = times.are_ordered && times.last <= now && earliest <= now && link != Link::Gap;
+    let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > 0);
+    Ok(Linked { link, first_write, tail })
+}
+
+/// Checks that the timestamps of a link's blocks never decrease.
+struct Timestamps {
+    /// The timestamp of the first block with records.
+    first: Option<u64>,
+    last: u64,
+    are_ordered: bool,
+}
+
+impl Timestamps {
+    fn add(&mut self, block: &CapturedBlock, time: u64) {
+        self.are_ordered &= time >= self.last;
+        self.last = time;
+        self.first = self.first.or(block.has_records.then_some(time));
+    }
+}

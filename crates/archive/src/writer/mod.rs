@@ -1,0 +1,22 @@
+//! The writing side: copies a running log to a store.
+//!
+//! ```text
+//!  one run:  check the archive ── capture the log ── check and upload parts ── commit a manifest
+//!                 (session)          (holds)                (upload)             (link, session)
+//! ```
+//!
+//! Parts go first and the manifest last, so a restore point appears only when all of its data is in
+//! the store. Expiry removes in the opposite order.
+
+mod age;
+mod archiver;
+mod attach;
+mod expiry;
+mod holds;
+mod link;
+mod running;
+mod session;
+mod upload;
+
+pub use archiver::{Archiver, Saved};
+pub use running::Running;

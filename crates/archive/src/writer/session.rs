@@ -1,0 +1,205 @@
+//! An archiver's claim on a timeline, and the manifests that it commits under that claim.
+//!
+//! Nothing here is trusted for longer than one run. Each run reads back the identity and the latest
+//! manifest, and looks for newer claims. If anything has changed, the archiver attaches again.
+
+use seawall::Lsn;
+
+use super::link::{Linked, Previous};
+use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::identity::{Claim, Identity};
+use crate::layout::manifest::{Contents, Lineage, Manifest};
+use crate::layout::point::{Point, PointId};
+use crate::mutant::Mutant;
+use crate::store::Client;
+
+/// The archiver attaches again after this many seconds, which lists the catalog and all live files.
+/// A step of the clock that is longer than this is therefore never hidden inside a heartbeat.
+const MAX_SESSION: u64 = 3600;
+
+pub(super) struct Session {
+    archive: u128,
+    /// The id that was last used for a manifest.
+    id: PointId,
+    attached_at: u64,
+    /// The highest claim that has been examined.
+    last_claim: u64,
+    lineage: Lineage,
+    previous: Option<Previous>,
+    /// Whether `previous` is this session's own, and no later manifest may have reached the store.
+    is_settled: bool,
+    trusts_unlinked_times: bool,
+    /// Replaced heartbeats. They are removed one run later, so that a concurrent listing always
+    /// shows at least one version of the restore point.
+    stale: Vec<String>,
+}
+
+/// A captured state of the log whose parts are in the store.
+pub(super) struct Draft {
+    pub(super) contents: Contents,
+    pub(super) linked: Linked,
+    pub(super) end: Lsn,
+    pub(super) now_ms: u64,
+    pub(super) lease: u64,
+    pub(super) is_raft: bool,
+}
+
+impl Session {
+    pub(super) fn new(
+        archive: u128,
+        id: PointId,
+        lineage: Lineage,
+        previous: Option<Previous>,
+        now: u64,
+    ) -> Self {
+        Session {
+            archive,
+            id,
+            attached_at: now,
+            last_claim: id.epoch,
+            lineage,
+            previous,
+            is_settled: false,
+            trusts_unlinked_times: true,
+            stale: Vec::new(),
+        }
+    }
+
+    pub(super) fn archive(&self) -> u128 {
+        self.archive
+    }
+
+    pub(super) fn id(&self) -> PointId {
+        self.id
+    }
+
+    pub(super) fn previous(&self) -> Option<&Previous> {
+        self.previous.as_ref()
+    }
+
+    pub(super) fn discard_later(&mut self, names: impl Iterator<Item = String>) {
+        self.stale.extend(names);
+    }
+
+    /// A first restore point without a predecessor will not be cut by time.
+    pub(super) fn distrust_unlinked_times(&mut self) {
+        self.trusts_unlinked_times = false;
+    }
+
+    /// Records that timelines up to `newest` exist, and whether this writer held its lease when it
+    /// found out.
+    pub(super) fn observe(&mut self, newest: u32, is_alive: bool) {
+        let Lineage { seen_while_alive, seen_on_return, .. } = &mut self.lineage;
+        if newest > self.id.timeline.max(*seen_while_alive).max(*seen_on_return) {
+            *(if is_alive { seen_while_alive } else { seen_on_return }) = newest;
+        }
+    }
+
+    fn own_head(&self) -> Option<&Manifest> {
+        let manifest = self.previous.as_ref().map(|previous| &previous.manifest);
+        manifest.filter(|m| {
+            (m.point.id.timeline, m.point.id.epoch) == (self.id.timeline, self.id.epoch) && m.point.id.run > 0
+        })
+    }
+
+    /// Whether the store still holds this archive.
+    pub(super) fn has_identity(&self, client: Client<'_>) -> Result<bool> {
+        let found = tolerate_damage(Identity::read(client))?;
+        Ok(found.is_ok_and(|identity| identity.archive == self.archive) || Mutant::SkipIdentity.is_on())
+    }
+
+    /// Whether the session can be used for another run.
+    pub(super) fn is_valid(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+        if now.abs_diff(self.attached_at) > MAX_SESSION || !self.has_identity(client)? {
+            return Ok(false);
+        }
+        if let Some(Manifest { point, .. }) = self.own_head() {
+            let stored = client.read(&point.name(), |bytes| Manifest::decode(point, &bytes));
+            if tolerate_damage(stored)?.is_err() {
+                return Ok(false);
+            }
+        }
+        self.holds_claim(client, now)
+    }
+
+    /// Reads the claims made since the last call. Returns `false` if one is for this timeline.
+    fn holds_claim(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+        loop {
+            match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
+                Ok(claim) if claim.timeline != self.id.timeline || Mutant::SkipFence.is_on() => {
+                    let is_alive =
+                        self.own_head().is_none_or(|head| now <= head.point.until() + head.point.lease);
+                    self.observe(claim.newest, is_alive);
+                    self.last_claim += 1;
+                }
+                claim => return Ok(claim.is_err_and(|e| e.is_missing())),
+            }
+        }
+    }
+
+    /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
+    /// previous manifest with a later `until`.
+    pub(super) fn commit(&mut self, client: Client<'_>, draft: Draft) -> Result<()> {
+        if !self.holds_claim(client, draft.now_ms / 1000)? {
+            return Err(Error::Fenced { timeline: self.id.timeline });
+        }
+        self.stale.drain(..).for_each(|name| client.discard(&name));
+        let unchanged = self.own_head().filter(|head| {
+            self.is_settled
+                && (head.point.end, head.lineage) == (draft.end, self.lineage)
+                && head.point.until_ms <= draft.now_ms
+                && head.contents.current().eq(draft.contents.current())
+        });
+        let (manifest, replaced) = match unchanged {
+            Some(head) if head.point.until_ms == draft.now_ms => return Ok(()),
+            Some(head) => {
+                let point = Point { until_ms: draft.now_ms, lease: draft.lease, ..head.point };
+                (Manifest { point, ..head.clone() }, Some(head.point.name()))
+            }
+            None => (self.next_manifest(draft), None),
+        };
+        // If the put fails, the manifest may have arrived all the same.
+        self.is_settled = false;
+        client.put(&manifest.point.name(), &manifest.encode())?;
+        self.is_settled = true;
+        self.stale.extend(replaced);
+        self.previous = Some(Previous { base: manifest.point.end, manifest });
+        Ok(())
+    }
+
+    fn next_manifest(&mut self, draft: Draft) -> Manifest {
+        let Draft { contents, linked: Linked { link, first_write, tail }, end, now_ms, lease, is_raft } =
+            draft;
+        self.id.run += 1;
+        let point = Point {
+            id: self.id,
+            base: self.previous.as_ref().map_or(Lsn::ZERO, |previous| previous.base),
+            end,
+            link,
+            first_write: first_write.filter(|_| self.previous.is_some() || self.trusts_unlinked_times),
+            time: now_ms / 1000,
+            until_ms: now_ms,
+            lease,
+            file_set: contents.file_set(end),
+            legacy: None,
+        };
+        Manifest {
+            point,
+            archive: self.archive,
+            is_raft: Some(is_raft),
+            lineage: self.lineage,
+            tail,
+            contents,
+        }
+    }
+
+    /// Ends the lease, so that a restored log can take over without waiting for it.
+    pub(super) fn release(&self, client: Client<'_>) -> Result<()> {
+        let Some(head) = self.own_head().filter(|_| self.is_settled) else { return Ok(()) };
+        if self.has_identity(client)? {
+            let released = Manifest { point: Point { lease: 0, ..head.point }, ..head.clone() };
+            client.put(&released.point.name(), &released.encode())?;
+        }
+        Ok(())
+    }
+}

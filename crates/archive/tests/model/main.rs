@@ -1,0 +1,68 @@
+//! A seeded model test in which the store, the clock and the operator misbehave.
+//!
+//! The oracle: every second that `status` reports restores to exactly what the log held then, every
+//! other second is refused, and the data of a successful `save` can be restored.
+//!
+//! The long form is `SEAWALL_HISTORIES=100000 cargo test --release -p seawall-archive --test model`.
+//! `SEAWALL_SEED` sets the first seed.
+
+mod node;
+mod store;
+mod truth;
+mod world;
+
+use seawall_archive::Mutant;
+use world::{Tally, Trouble, World};
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
+#[test]
+fn the_archive_never_reports_more_than_it_can_restore() {
+    let (first, histories) = (setting("SEAWALL_SEED", 0), setting("SEAWALL_HISTORIES", 300));
+    let mut tally = Tally::new();
+    let failures = (first..first + histories).filter_map(|seed| World::run(seed, None, &mut tally).err());
+    let failures: Vec<String> = failures.take(12).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    println!("{histories} histories: {tally:#?}");
+    assert!(histories < 300 || tally.len() == 21, "some kinds of trouble never happened: {tally:#?}");
+}
+
+/// Each safeguard is needed: without it, the oracle fails for some history.
+#[test]
+fn every_negative_control_is_detected() {
+    use Mutant::*;
+    let controls = [
+        (TrustListing, Trouble::StoreFault, "the latest restore point has"),
+        (SkipIdentity, Trouble::Unmount, "empty mount point"),
+        (SkipPresenceCheck, Trouble::Lifecycle, "a successful run cannot be restored"),
+        (SkipScrub, Trouble::Corruption, "a successful run cannot be restored"),
+        (SkipFence, Trouble::ClonedDisk, "the latest restore point has"),
+        (NewestTimelineWins, Trouble::TrialRestore, "the trial took over"),
+        (SkipRestoredMark, Trouble::RestoreInPlace, "not marked"),
+        (SwallowPanic, Trouble::StoreFault, "a successful run cannot be restored"),
+        (RoundDownPastEnd, Trouble::Restart, "is restored, outside of"),
+        (IgnoreGaps, Trouble::Restart, " has ["),
+        (RoundToBlock, Trouble::Restart, "below "),
+        (StatusIgnoresParts, Trouble::Lifecycle, "is refused"),
+        (TrustClock, Trouble::WrongClock, " has ["),
+        (AgeByClock, Trouble::WrongClock, "expired after"),
+        (ExpireOnlyAfterSuccess, Trouble::FullStore, "a full store still has"),
+    ];
+    let mut undetected = Vec::new();
+    for (mutant, trouble, symptom) in controls {
+        Mutant::select(Some(mutant));
+        let fails = |seed: &u64| {
+            World::run(*seed, Some(trouble), &mut Tally::new()).is_err_and(|why| why.contains(symptom))
+        };
+        let Some(seed) = (0..300).find(fails) else {
+            undetected.push(mutant);
+            continue;
+        };
+        Mutant::select(None);
+        World::run(seed, Some(trouble), &mut Tally::new()).unwrap();
+        println!("{mutant:?} is detected by seed {seed}");
+    }
+    assert_eq!(undetected, []);
+}

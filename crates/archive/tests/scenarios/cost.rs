@@ -1,0 +1,92 @@
+//! Bytes and requests. `benches/archive.rs` measures the time.
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Barrier};
+
+use seawall::io::sim::{Rng, SimDisk};
+use seawall::{Compression, Wal};
+use seawall_archive::{Moment, restore, status};
+
+use crate::world::{World, noise};
+
+fn open(world: &World, compression: Compression) -> Wal {
+    let options = world.options().segment_size(8 << 20).first_segment_size(8 << 20).compression(compression);
+    options.open_on(Arc::new(SimDisk::new())).unwrap()
+}
+
+/// Counts the calls of this operation, and their bytes.
+fn count(world: &World, counted: &'static str) -> impl Fn() -> (usize, usize) + use<> {
+    let totals = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
+    let shared = Arc::clone(&totals);
+    world.store.set(move |op, _, size| {
+        shared[0].fetch_add(usize::from(op == counted), Ordering::Relaxed);
+        shared[1].fetch_add(size, Ordering::Relaxed);
+        Ok(None)
+    });
+    move || (totals[0].load(Ordering::Relaxed), totals[1].load(Ordering::Relaxed))
+}
+
+#[test]
+fn small_commits_upload_at_most_three_times_their_payload() {
+    let (world, mut rng) = (World::new(), Rng::new(1));
+    let (wal, puts) = (open(&world, Compression::Never), count(&world, "put"));
+    let mut archiver = world.archiver(&wal);
+    for second in 0..32 {
+        world.set_clock(second);
+        (0..40).for_each(|_| _ = wal.append(noise(&mut rng, 100)).unwrap());
+        archiver.save().unwrap();
+    }
+    println!("{} bytes for a payload of {}", puts().1, 32 * 4000);
+    assert!(puts().1 <= 32 * (3 * 4000 + 1000), "{:?}", puts());
+    assert_eq!(status(&*world.store).unwrap().objects, 2, "small parts are merged");
+}
+
+#[test]
+fn compressible_data_is_compressed() {
+    for compression in [Compression::Never, Compression::Always] {
+        let (world, mut rng) = (World::new(), Rng::new(2));
+        let (wal, puts) = (open(&world, compression), count(&world, "put"));
+        (0..16).for_each(|_| _ = wal.append(noise(&mut rng, 8 << 10).repeat(8)).unwrap());
+        world.archiver(&wal).save().unwrap();
+        println!("{compression:?}: {} bytes for a payload of {}", puts().1, 1 << 20);
+        assert!(puts().1 < (1 << 20) / 6, "{compression:?}: {:?}", puts());
+    }
+}
+
+#[test]
+fn a_restore_makes_few_requests_and_makes_them_in_parallel() {
+    let world = World::new();
+    let wal = open(&world, Compression::Never);
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, 0..160);
+    let gets = count(&world, "get");
+    restore(&*world.store, world.dir("counted"), Moment::Latest).unwrap();
+    assert!(gets().0 <= 16, "{} requests for 160 runs", gets().0);
+    // The first four reads of parts return only once all four are in flight.
+    let (barrier, arrived) = (Barrier::new(4), AtomicUsize::new(0));
+    world.store.set(move |op, name, _| {
+        if op == "get" && name.starts_with("segments/") && arrived.fetch_add(1, Ordering::Relaxed) < 4 {
+            barrier.wait();
+        }
+        Ok(None)
+    });
+    restore(&*world.store, world.dir("parallel"), Moment::Latest).unwrap();
+}
+
+#[test]
+fn a_slow_link_makes_progress() {
+    for kind in [io::ErrorKind::TimedOut, io::ErrorKind::Other] {
+        let (world, mut rng) = (World::new(), Rng::new(3));
+        let wal = open(&world, Compression::Never);
+        // One block, larger than what 30 s allow at 20 kbit/s.
+        let record = noise(&mut rng, 1 << 20);
+        wal.append(&record).unwrap();
+        world.store.set(move |_, _, size| if size > 75_000 { Err(kind.into()) } else { Ok(None) });
+        let mut archiver = world.archiver(&wal);
+        let failures = (0..20).take_while(|_| archiver.save().is_err()).count();
+        assert!(failures <= if kind == io::ErrorKind::TimedOut { 0 } else { 19 }, "{failures}");
+        let copy = world.restore_and_open("copy", Moment::Latest);
+        assert!(copy.iter().next().unwrap().unwrap().payload() == record);
+    }
+}

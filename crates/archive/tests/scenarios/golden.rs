@@ -1,0 +1,145 @@
+//! Archives that released versions wrote, in `tests/golden`. Never change these files.
+//!
+//! `plain` is the same history in both layouts: a record in each of the seconds 1 to 20, saved every
+//! five seconds; then a restore to second 17, and records in the seconds 101 to 106. `plain/log` is
+//! that restored log.
+
+use std::path::Path;
+
+use seawall_archive::{Error, Moment, Plan, Store, status, verify};
+
+use crate::world::{World, all, at, seconds_in};
+
+fn copy_tree(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        match entry.path().is_dir() {
+            true => copy_tree(&entry.path(), &to.join(entry.file_name())),
+            false => drop(std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
+        }
+    }
+}
+
+pub fn golden(name: &str) -> World {
+    let world = World::new();
+    copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name), &world.dir(""));
+    world
+}
+
+fn check_history(world: &World) {
+    assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
+    for second in (1..=20).chain(101..=106) {
+        let expected = if second > 100 { all((1..=17).chain(101..=second)) } else { all(1..=second) };
+        let restored = world.as_of(second).unwrap();
+        let released = if second < 13 { 0 } else { 12 };
+        assert!(
+            expected.ends_with(&restored) && restored.len() + released >= expected.len(),
+            "{second}: {restored:?}"
+        );
+    }
+}
+
+#[test]
+fn both_layouts_restore_every_second() {
+    for (name, first) in [("layout-1/plain", 5), ("layout-2/plain", 1)] {
+        let world = golden(name);
+        check_history(&world);
+        assert_eq!(world.ranges(), [(first, 20), (101, 106)], "{name}");
+        assert!(matches!(world.as_of(107), Err(Error::BeyondEnd { .. })));
+        let (end, _) = seawall_archive::moments(&*world.store).unwrap()[1];
+        assert_eq!(world.restored(Moment::Below(end)).unwrap(), all(1..=10), "{name}");
+    }
+}
+
+#[test]
+fn a_gap_in_layout_1_is_reported() {
+    let world = golden("layout-1/gap");
+    assert_eq!(world.ranges(), [(2, 2), (20, 22)]);
+    assert!(matches!(world.as_of(10), Err(Error::Gap { .. })));
+    assert_eq!(world.as_of(2).unwrap(), [1, 2]);
+}
+
+#[test]
+fn layout_1_is_continued_and_expired() {
+    let world = golden("layout-1/plain");
+    world.set_clock(107);
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    assert!(archiver.save().unwrap().bytes < 1000, "the log was uploaded again");
+    world.run(&wal, &mut archiver, 108..112);
+    check_history(&world);
+    assert_eq!(world.ranges(), [(5, 20), (101, 111)]);
+    assert_eq!(status(&*world.store).unwrap().timelines.len(), 1);
+    archiver.forget_older_than(std::time::Duration::from_secs(1)).unwrap();
+    assert_eq!(world.objects("moments/").len(), 1, "only the guard is left");
+    assert_eq!(world.restored(Moment::Latest).unwrap(), seconds_in(&wal));
+}
+
+#[test]
+fn a_log_restored_from_layout_1_continues_on_a_new_timeline() {
+    let world = golden("layout-1/plain");
+    let wal = world.restore_and_open("again", Moment::At(at(8)));
+    world.write(&wal, 200);
+    world.run(&wal, &mut world.archiver(&wal), [205]);
+    check_history(&world);
+    assert_eq!(world.as_of(202).unwrap(), all((1..=8).chain([200])));
+}
+
+#[test]
+fn a_raft_log_in_layout_1_is_marked() {
+    let world = golden("layout-1/raft");
+    assert_eq!(Plan::new(&*world.store, Moment::Latest).unwrap().is_raft(), Some(true));
+    drop(world.restore_and_open("member", Moment::Latest));
+    assert!(world.dir("member/restored").is_file());
+    assert_eq!(std::fs::read_dir(world.dir("member/snapshots")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_newer_layout_is_refused_as_newer() {
+    let text = "seawall archive 3\nanything\n";
+    let newer = format!("{text}checksum {:08x}\n", seawall::format::crc32(text.as_bytes()));
+    // The last name is the version of this manifest from before its writer stopped.
+    let last_manifest = golden("layout-2/plain").objects("catalog/points/").into_iter().nth_back(1).unwrap();
+    for name in ["catalog/version", &last_manifest, "catalog/points/0003-new-scheme", "moments/0a-1-2-3-4-5"]
+    {
+        let world = golden("layout-2/plain");
+        world.store.put(name, newer.as_bytes()).unwrap();
+        let (wal, before) = (world.open("log"), world.objects(""));
+        let errors = [
+            status(&*world.store).unwrap_err(),
+            verify(&*world.store, |_| {}).unwrap_err(),
+            world.restored(Moment::Latest).unwrap_err(),
+            world.archiver(&wal).save().unwrap_err(),
+        ];
+        assert!(errors.iter().all(|e| matches!(e, Error::NewerLayout { .. })), "{name}: {errors:?}");
+        assert_eq!(world.objects(""), before);
+    }
+}
+
+/// Writes the golden archive of a new layout.
+#[test]
+#[ignore = "run once per layout, with SEAWALL_GOLDEN set to the directory to write"]
+fn write_golden_archive() {
+    let world = World::new();
+    let options = world.options().segment_size(16 << 10).block_align(512).spare_segments(0);
+    let live = |name: &str, seconds: std::ops::RangeInclusive<i64>| {
+        let wal = options.open(world.dir(name)).unwrap();
+        let mut archiver = world.archiver(&wal).keep_until_saved(1 << 30).unwrap();
+        for second in seconds {
+            world.set_clock(second);
+            let lsn = wal.append(second.to_le_bytes().repeat(250)).unwrap();
+            if second == 13 {
+                wal.release(lsn).unwrap();
+            }
+            if second % 5 == 0 || second == 106 {
+                archiver.save().unwrap();
+            }
+        }
+    };
+    live("first", 1..=20);
+    seawall_archive::restore(&*world.store, world.dir("log"), Moment::At(at(17))).unwrap();
+    live("log", 101..=106);
+    ["log/lock", "log/reserve"].into_iter().for_each(|name| std::fs::remove_file(world.dir(name)).unwrap());
+    let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
+    ["archive", "log"].into_iter().for_each(|name| copy_tree(&world.dir(name), &out.join(name)));
+}
