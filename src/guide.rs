@@ -85,7 +85,8 @@ pub mod second_disk {}
 pub mod observing {}
 
 /// Point-in-time recovery of a log, a member or a cluster.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
+// Its code needs `seawall-archive`, whose doctests compile it.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
 pub mod archive {}
 
 /// Causes and remedies that the error messages leave out.
