@@ -291,8 +291,8 @@ impl RaftLog {
         Ok((self.wal().capture()?, references(self.shared.log().all_groups())))
     }
 
-    /// Declares that this log was restored from a backup or an archive. Call it before starting any
-    /// node. It applies
+    /// Declares that this log was restored from a backup. Call it before starting any node; a log
+    /// that was restored from an archive does so by itself when it is opened. It applies
     /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) to all groups
     /// at once: their replicas follow, but neither vote nor campaign until they have caught up.
     /// Returns the groups that were marked.

@@ -415,8 +415,8 @@ impl CapturedSegment<'_> {
         self.len() == DATA_START
     }
 
-    /// Reads the file from offset `from`, for about `most` bytes, to the end of a block. Every record
-    /// in those blocks is verified first.
+    /// Reads the file from offset `from`, for about `most` bytes, to the end of a block. Every
+    /// record in those blocks is verified first.
     ///
     /// # Errors
     /// [`Error::Corruption`], [`Error::Io`].

@@ -155,8 +155,8 @@ impl Wal {
     /// durable, and waiting on it triggers an immediate sync. Committing an empty batch likewise
     /// syncs all earlier batches.
     ///
-    /// The batch is timestamped when its sync begins, up to `sync_every` after this call. Lookups by
-    /// time and point-in-time restores use that timestamp.
+    /// The batch is timestamped when its sync begins, up to `sync_every` after this call. Lookups
+    /// by time and point-in-time restores use that timestamp.
     ///
     /// ```
     /// # fn main() -> seawall::Result<()> {

@@ -23,8 +23,8 @@ use crate::wal::segment::{check_block, decompress_block, move_block};
 pub(super) const RESTORED: &str = "restored";
 
 impl Wal {
-    /// Calls `declare` if the log was restored and nobody has acted on that yet. `declare` must make
-    /// its changes durable, and is repeated after a crash.
+    /// Calls `declare` if the log was restored and nobody has acted on that yet. `declare` must
+    /// make its changes durable, and is repeated after a crash.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))]
     pub(crate) fn if_restored<E: From<Error>>(
         &self,
@@ -85,7 +85,8 @@ impl SplitBlock {
         let kept = BlockHeader { body_len: in_header(len - BLOCK_HEADER), records, ..*header };
         block.truncate(len);
         block.resize(in_memory(kept.padded_len(old.block_align)), 0);
-        // The new segment replaces the old one if this was its first block, and follows it otherwise.
+        // The new segment replaces the old one if this was its first block, and follows it
+        // otherwise.
         let (id, predecessor) = match header.lsn == old.first_lsn {
             true => (old.id, before),
             false => {

@@ -240,9 +240,9 @@ impl<'a> Catalog<'a> {
         })
     }
 
-    /// Reads the manifests of `points` in parallel, and calls `visit` for each restore point, or for
-    /// each stretch of them that shares a file set, with the manifest of the last one. With `every`,
-    /// all manifests are read.
+    /// Reads the manifests of `points` in parallel, and calls `visit` for each restore point, or
+    /// for each stretch of them that shares a file set, with the manifest of the last one. With
+    /// `every`, all manifests are read.
     pub(crate) fn visit(
         &self,
         points: &[Point],

@@ -1,5 +1,5 @@
-//! Maps seconds to restore points. `restore`, `status` and `verify` all use this map, so they cannot
-//! disagree about what is restorable.
+//! Maps seconds to restore points. `restore`, `status` and `verify` all use this map, so they
+//! cannot disagree about what is restorable.
 //!
 //! ```text
 //!   previous point              first_write        time              until

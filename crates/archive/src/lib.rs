@@ -1,7 +1,7 @@
 //! Continuous archiving and point-in-time recovery for [Seawall](seawall) logs.
 //!
-//! An [`Archiver`] copies the new data of a running log to a [`Store`]. [`restore`] rebuilds the log
-//! as it was at a given second or LSN, with all groups and streams at the same instant.
+//! An [`Archiver`] copies the new data of a running log to a [`Store`]. [`restore`] rebuilds the
+//! log as it was at a given second or LSN, with all groups and streams at the same instant.
 //!
 //! ```
 //! use std::sync::Arc;

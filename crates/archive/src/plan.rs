@@ -26,15 +26,15 @@ pub enum Moment {
     /// The records that were durable at the end of this second, by the log's clock, on the timeline
     /// that was current then.
     ///
-    /// If the archiver ran during that second and the records after its run cannot be restored, as at
-    /// the end of the archive, this is the state that it captured. A batch from `Wal::write` counts
-    /// from the second of its sync. A log of format version 1 has no timestamps, and is restored as
-    /// it was at the next run.
+    /// If the archiver ran during that second and the records after its run cannot be restored, as
+    /// at the end of the archive, this is the state that it captured. A batch from `Wal::write`
+    /// counts from the second of its sync. A log of format version 1 has no timestamps, and is
+    /// restored as it was at the next run.
     At(SystemTime),
     /// The records whose LSN is below this one, in the history of the current timeline.
     ///
-    /// The log does not record where batches end, so an LSN inside a batch splits it. Use the LSN of
-    /// a batch's first record, or the end of its ticket.
+    /// The log does not record where batches end, so an LSN inside a batch splits it. Use the LSN
+    /// of a batch's first record, or the end of its ticket.
     Below(Lsn),
 }
 

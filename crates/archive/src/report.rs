@@ -75,7 +75,8 @@ pub struct Timeline {
     pub role: Role,
     /// The timeline that this one branched from, and the LSN at which it did.
     pub parent: Option<(u32, Lsn)>,
-    /// The end of its latest restore point, and the last time at which the log was seen to end there.
+    /// The end of its latest restore point, and the last time at which the log was seen to end
+    /// there.
     pub end: (Lsn, SystemTime),
     /// The seconds that [`Plan::on_timeline`](crate::Plan::on_timeline) can restore.
     pub ranges: Vec<RangeInclusive<SystemTime>>,

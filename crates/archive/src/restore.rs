@@ -89,8 +89,8 @@ impl fmt::Debug for Plan<'_> {
 }
 
 impl<'a> Plan<'a> {
-    /// Finds the objects that `moment` needs, and checks that they exist. Corruption shows only when
-    /// they are read.
+    /// Finds the objects that `moment` needs, and checks that they exist. Corruption shows only
+    /// when they are read.
     ///
     /// # Errors
     /// [`Error::NoMoment`], [`Error::BeyondEnd`], [`Error::Gap`] or [`Error::NotCovered`] if the
@@ -189,7 +189,8 @@ impl<'a> Plan<'a> {
         // Dropping this before `finish` removes everything that was written.
         let mut copy = UnfinishedBackup::begin(Arc::clone(&disk), archived)?;
         let mut directories: BTreeMap<&str, Arc<dyn Disk>> = BTreeMap::new();
-        // Tools recognize a Raft log by its snapshot directory, so it must exist even if it is empty.
+        // Tools recognize a Raft log by its snapshot directory, so it must exist even if it is
+        // empty.
         let of_raft = (self.is_raft() == Some(true)).then_some("snapshots");
         for name in self.side_files.iter().filter_map(FileRef::directory).chain(of_raft) {
             if !directories.contains_key(name) {

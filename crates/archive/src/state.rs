@@ -22,7 +22,7 @@ use crate::layout::text::{self, LAYOUT, Lines};
 pub(crate) const DIRECTORY: &str = "archiver";
 const ORIGIN: &str = "origin";
 
-/// What a log knows about one of its archives.
+/// A log's record of one of its archives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) archive: u128,

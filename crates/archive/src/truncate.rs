@@ -19,8 +19,8 @@ use crate::plan::Cut;
 pub(crate) struct Truncated {
     /// Prefixes of archived files.
     pub(crate) segments: Vec<FileRef>,
-    /// If the cut falls inside a block, a new segment with the records before it. Rewriting the block
-    /// in place would give an archived file two different contents.
+    /// If the cut falls inside a block, a new segment with the records before it. Rewriting the
+    /// block in place would give an archived file two different contents.
     pub(crate) split: Option<FileRef>,
     /// The end of those records.
     pub(crate) fork: Option<Lsn>,

@@ -1,4 +1,5 @@
-//! End-to-end tests: groups are restored exactly, although the store fails and the archiver restarts.
+//! End-to-end tests: groups are restored exactly, although the store fails and the archiver
+//! restarts.
 
 use std::collections::BTreeMap;
 use std::io;

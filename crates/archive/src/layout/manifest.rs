@@ -51,8 +51,8 @@ pub(crate) struct Parent {
     pub(crate) end: Lsn,
 }
 
-/// The origin of a timeline, and what its writer has seen of other timelines. Every manifest repeats
-/// this, so it outlives the expiry of older objects.
+/// The origin of a timeline, and what its writer has seen of other timelines. Every manifest
+/// repeats this, so it outlives the expiry of older objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// The second in which the timeline began.
@@ -93,9 +93,9 @@ impl Contents {
         self.current().chain(self.earlier())
     }
 
-    /// Fills in the files that `previous` had and this restore point no longer has. Returns `false`,
-    /// and changes nothing, if records between the two are missing. `first_pages` reads the
-    /// beginning of the oldest segment.
+    /// Fills in the files that `previous` had and this restore point no longer has. Returns
+    /// `false`, and changes nothing, if records between the two are missing. `first_pages` reads
+    /// the beginning of the oldest segment.
     pub(crate) fn link_to(
         &mut self,
         previous: Option<&Contents>,

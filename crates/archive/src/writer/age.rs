@@ -41,8 +41,8 @@ impl Stopwatch {
         Some(step - made_up).filter(|step| *step <= self.longest).unwrap_or(0)
     }
 
-    /// Returns the position of the newest restore point that is older than `age`, and brings `outage`
-    /// up to date.
+    /// Returns the position of the newest restore point that is older than `age`, and brings
+    /// `outage` up to date.
     pub(super) fn newest_expired(
         mut self,
         points: &[&Point],

@@ -27,8 +27,8 @@ const MANUAL_LEASE: (u64, u64) = (600, 86_400);
 
 /// Archives a log in a [`Store`], one run at a time.
 ///
-/// Each run saves what is durable, as a restore point of the whole log. Use one archiver per log and
-/// store. The archiver keeps a few small files in the subdirectory `archiver` of the log.
+/// Each run saves what is durable, as a restore point of the whole log. Use one archiver per log
+/// and store. The archiver keeps a few small files in the subdirectory `archiver` of the log.
 ///
 /// Dropping an archiver whose last run succeeded writes one more object, which tells a restored log
 /// that it may take over at once.
@@ -79,7 +79,8 @@ impl fmt::Debug for Archiver {
 
 impl Archiver {
     /// Creates an archiver that continues the log's archive in `store`, or starts one. The store is
-    /// first contacted by [`Archiver::save`], so the log can be used while the store is unavailable.
+    /// first contacted by [`Archiver::save`], so the log can be used while the store is
+    /// unavailable.
     ///
     /// `log` is a [`Wal`], or a `RaftLog`, whose snapshots are archived with it.
     #[must_use]
@@ -115,9 +116,9 @@ impl Archiver {
     /// Expires restore points that are older than `age`, except the newest of them, along with the
     /// objects that only they need.
     ///
-    /// Expiry is part of [`Archiver::save`], and also follows a failed run, so a full store recovers.
-    /// A step of the clock between two runs does not count toward the age if it is longer than both
-    /// an hour and four times the usual interval, because the clock may be wrong.
+    /// Expiry is part of [`Archiver::save`], and also follows a failed run, so a full store
+    /// recovers. A step of the clock between two runs does not count toward the age if it is longer
+    /// than both an hour and four times the usual interval, because the clock may be wrong.
     #[must_use]
     pub fn keep_for(mut self, age: Duration) -> Archiver {
         self.retention = Some(age);
@@ -127,8 +128,8 @@ impl Archiver {
     /// Allows the next run to start a new archive if the store is empty, although this log had an
     /// archive there.
     ///
-    /// Use it once, after the archive was lost or deleted. In a permanent configuration it would make
-    /// the archiver write to the empty mount point of an unmounted volume.
+    /// Use it once, after the archive was lost or deleted. In a permanent configuration it would
+    /// make the archiver write to the empty mount point of an unmounted volume.
     #[must_use]
     pub fn start_new_archive(mut self) -> Archiver {
         self.expectation.may_start_anew = true;
@@ -139,16 +140,16 @@ impl Archiver {
         self.interval = Some(interval);
     }
 
-    /// Archives everything that is durable, as a new restore point. If the log is unchanged, records
-    /// that it was idle until now.
+    /// Archives everything that is durable, as a new restore point. If the log is unchanged,
+    /// records that it was idle until now.
     ///
     /// Each run also checks some of the objects that the restore point relies on, and uploads those
     /// that are missing or corrupt again. After an error, the next call resumes the upload.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::ArchiveMissing`]; [`Error::OtherLog`]; [`Error::Fenced`];
-    /// [`Error::NewerLayout`]; [`Error::TooSlow`]; [`Error::LeavesOutSnapshots`]; [`Error::Log`] if the
-    /// log has failed or one of its records is corrupt.
+    /// [`Error::NewerLayout`]; [`Error::TooSlow`]; [`Error::LeavesOutSnapshots`]; [`Error::Log`] if
+    /// the log has failed or one of its records is corrupt.
     pub fn save(&mut self) -> Result<Saved> {
         self.run_and_expire(false)
     }
@@ -157,8 +158,8 @@ impl Archiver {
     /// that the log still has the data for. This downloads everything.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if an older restore point needs an object that cannot be repaired; the new
-    /// restore point has been saved then. Otherwise as [`Archiver::save`].
+    /// [`Error::Damaged`] if an older restore point needs an object that cannot be repaired; the
+    /// new restore point has been saved then. Otherwise as [`Archiver::save`].
     pub fn check(&mut self) -> Result<Saved> {
         let saved = self.run_and_expire(true)?;
         let report = crate::report::verify(&*self.store, |_| {})?;

@@ -70,7 +70,8 @@ pub(super) fn attach(
     let is_alive =
         head.is_some_and(|head| head.point.lease > 0 && now <= head.point.until() + head.point.lease);
     session.observe(newest, is_alive);
-    // Without a parent, a new timeline's early records would claim seconds of the timelines before it.
+    // Without a parent, a new timeline's early records would claim seconds of the timelines before
+    // it.
     if catalog.timelines().iter().any(|other| *other != timeline) {
         session.distrust_unlinked_times();
     }
@@ -163,8 +164,8 @@ impl Candidates {
         Ok(Candidates { own, last, origin, is_split: has_intruder && !is_copy })
     }
 
-    /// Returns the timeline to continue, if any; the previous restore point; and the parent, in case
-    /// the timeline has no restore point yet.
+    /// Returns the timeline to continue, if any; the previous restore point; and the parent, in
+    /// case the timeline has no restore point yet.
     fn choose(self, capture: &Capture) -> Result<(Option<u32>, Option<Previous>, Option<Parent>)> {
         let own = self.own;
         let has_last = self.last.is_some();

@@ -101,8 +101,8 @@ impl Expiry {
         Ok(expired.len())
     }
 
-    /// Reads the manifests that are new since the last pass. Returns `false` if one has been replaced
-    /// by its writer in the meantime, which leaves its files unknown.
+    /// Reads the manifests that are new since the last pass. Returns `false` if one has been
+    /// replaced by its writer in the meantime, which leaves its files unknown.
     fn index(&mut self, catalog: &Catalog<'_>) -> Result<bool> {
         for timeline in catalog.timelines() {
             let points = catalog.timeline(timeline);
@@ -225,7 +225,8 @@ impl Orphans {
             && catalog.timelines().iter().all(is_stopped)
             && claim.is_some_and(|claim| claim.is_ok_and(|claim| claim.timeline == own));
         let is_writer = is_alone && pass.epoch.is_some() && pass.epoch == last_claim;
-        // Another archiver of this log may be uploading anything newer than the latest restore point.
+        // Another archiver of this log may be uploading anything newer than the latest restore
+        // point.
         let archived = catalog.head(own).and_then(|head| head.contents.segments.first());
         let oldest =
             wal.segments().first().map(|info| seawall::format::segment::file_name(info.id, info.first_lsn));

@@ -106,7 +106,8 @@ impl Holds {
     pub(super) fn succeeded(&self, end: Lsn) -> Result<()> {
         let mut held = self.shared.held();
         if self.watchdog.is_some() {
-            // The new hold is taken before the old one is dropped, so nothing is released in between.
+            // The new hold is taken before the old one is dropped, so nothing is released in
+            // between.
             let wal = self.shared.log.wal();
             held.backlog = Some((wal.hold(end.max(wal.first_lsn()))?, end));
         }

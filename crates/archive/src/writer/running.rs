@@ -23,8 +23,9 @@ fn panicked(panic: Box<dyn std::any::Any + Send>) -> Error {
 }
 
 impl Archiver {
-    /// Calls [`Archiver::save`] on a background thread: at once, then at this interval, and once more
-    /// when it is stopped. A failed run, even one that panicked, is retried at the next interval.
+    /// Calls [`Archiver::save`] on a background thread: at once, then at this interval, and once
+    /// more when it is stopped. A failed run, even one that panicked, is retried at the next
+    /// interval.
     pub fn every(mut self, interval: Duration) -> Running {
         self.set_interval(interval);
         let (stop, stopped) = channel();

@@ -22,8 +22,8 @@ use crate::store::Client;
 /// smallest size passes a 30 s timeout at 5 kbit/s.
 const PART_SIZE: [u64; 3] = [16 << 10, 1 << 20, MAX_PART];
 
-/// An upload that is faster than this doubles the part size. One that fails more slowly than this is
-/// taken to have timed out, and is retried with a smaller part.
+/// An upload that is faster than this doubles the part size. One that fails more slowly than this
+/// is taken to have timed out, and is retried with a smaller part.
 const QUICK: Duration = Duration::from_secs(5);
 
 /// When a segment ends in this many small parts, they are uploaded once more, as one part together
@@ -34,8 +34,8 @@ const SMALL_PART: u64 = 64 << 10;
 /// The number of files that each run lists in rotation, besides the oldest and the newest segment.
 const LISTED_PER_RUN: usize = 8;
 
-/// Each run reads back up to this many parts. Its budget is this many bytes, plus enough to read all
-/// live data once per period (in seconds).
+/// Each run reads back up to this many parts. Its budget is this many bytes, plus enough to read
+/// all live data once per period (in seconds).
 const SCRUB: (usize, u64, u64) = (4, 64 << 10, 7 * 86_400);
 
 pub(super) struct Uploader {

@@ -1,4 +1,5 @@
-//! Archives a log in a real S3 server that delays, fails, truncates, garbles or drops its responses.
+//! Archives a log in a real S3 server that delays, fails, truncates, garbles or drops its
+//! responses.
 #![cfg(feature = "object-store")]
 
 mod client;

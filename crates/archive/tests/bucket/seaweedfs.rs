@@ -1,6 +1,7 @@
 //! Archives to a SeaweedFS server on loopback that is stopped and restarted under load.
 //!
-//! `SEAWALL_WEED=/path/to/weed cargo test -p seawall-archive --all-features --test bucket -- --ignored`
+//! `SEAWALL_WEED=/path/to/weed cargo test -p seawall-archive --all-features --test bucket --
+//! --ignored`
 
 use std::net::TcpListener;
 use std::path::Path;

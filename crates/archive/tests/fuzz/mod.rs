@@ -1,7 +1,8 @@
 //! The body of the fuzz target `archive_manifests`.
 //!
-//! The input edits the names and contents of a golden archive. Checksums are then recomputed, so the
-//! edits reach the parsers and everything behind them. Nothing may panic, hang or exhaust memory.
+//! The input edits the names and contents of a golden archive. Checksums are then recomputed, so
+//! the edits reach the parsers and everything behind them. Nothing may panic, hang or exhaust
+//! memory.
 
 use std::collections::BTreeMap;
 use std::io;

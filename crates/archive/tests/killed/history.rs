@@ -6,7 +6,8 @@ use seawall::groups::{EntryKind, GroupLog, Position, State, WriteBatch};
 
 pub const GROUPS: u64 = 1000;
 
-/// The state of all groups. Every batch appends one entry to group 0, so its last index counts them.
+/// The state of all groups. Every batch appends one entry to group 0, so its last index counts
+/// them.
 #[derive(Default)]
 pub struct History {
     pub batches: u64,

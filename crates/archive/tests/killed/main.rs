@@ -75,7 +75,8 @@ fn child() {
     });
 }
 
-/// Kills a child `time` after it has saved batch `enough`. Returns the last batch reported as saved.
+/// Kills a child `time` after it has saved batch `enough`. Returns the last batch reported as
+/// saved.
 fn run_and_kill(dir: &Path, enough: u64, time: Duration) -> u64 {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "child", "--nocapture", "--test-threads=1"]).env(DIR, dir);
@@ -114,7 +115,8 @@ fn the_log_comes_back_as_it_was() {
         Some(found)
     };
     for n in 0..kills {
-        // Some die while they open the log. The others get further each time, however slow the disk is.
+        // Some die while they open the log. The others get further each time, however slow the disk
+        // is.
         let enough = if n % 2 == 1 { 2 * n + 2 } else { 0 };
         saved = run_and_kill(dir.path(), enough, Duration::from_millis(n * 7919 % 250)).max(saved);
         let Some(latest) = check(n, Moment::Latest) else {

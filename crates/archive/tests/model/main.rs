@@ -3,8 +3,8 @@
 //! The oracle: every second that `status` reports restores to exactly what the log held then, every
 //! other second is refused, and the data of a successful `save` can be restored.
 //!
-//! The long form is `SEAWALL_HISTORIES=100000 cargo test --release -p seawall-archive --test model`.
-//! `SEAWALL_SEED` sets the first seed.
+//! The long form is `SEAWALL_HISTORIES=100000 cargo test --release -p seawall-archive --test
+//! model`. `SEAWALL_SEED` sets the first seed.
 
 mod node;
 mod store;

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use seawall_archive::Store;
 
-/// What happens to one call.
+/// A fault that hits one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Error,

@@ -27,8 +27,8 @@ pub struct Truth {
 }
 
 impl Truth {
-    /// Whether `restored` ends with record `count`, has no holes, and goes back at least to `first`.
-    /// It may begin earlier: a restore keeps segments that the log had released.
+    /// Whether `restored` ends with record `count`, has no holes, and goes back at least to
+    /// `first`. It may begin earlier: a restore keeps segments that the log had released.
     pub fn is_state(&self, restored: &[Record], first: usize, count: usize) -> bool {
         self.records[..count].ends_with(restored) && restored.len() >= count - first.min(count)
     }
@@ -69,7 +69,8 @@ impl Truth {
     }
 
     /// The log never lets timestamps decrease within a segment. So records that were written while
-    /// the clock was behind, between two runs, look as if they followed the previous record at once.
+    /// the clock was behind, between two runs, look as if they followed the previous record at
+    /// once.
     fn matches_from(&self, at: usize, restored: &[Record]) -> bool {
         let seen = self.trace[at];
         let (mut count, later) = (seen.count, self.trace[at..].iter());

@@ -307,11 +307,12 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// A lifecycle rule expires the oldest objects.
+    /// A lifecycle rule expires the oldest objects, in the whole archive or below one prefix.
     fn lose_objects(&mut self) {
         self.note("lifecycle rule");
         let oldest_kept = self.rng.below(self.store.volume().puts + 2);
-        self.store.volume().objects.retain(|_, (put, _)| *put >= oldest_kept);
+        let prefix = ["", "segments/"][self.pick(2)];
+        self.store.volume().objects.retain(|name, (put, _)| *put >= oldest_kept || !name.starts_with(prefix));
     }
 
     fn corrupt_an_object(&mut self) {
@@ -468,7 +469,8 @@ impl<'a> World<'a> {
             || (self.has("lifecycle rule") && self.nodes[node].wal.segments().len() > 8);
         let mut runs_left = if is_sampled { self.store.volume().objects.len() } else { 0 };
         while let Ok(saved) = result {
-            // A listing may be wrong for the reader too. It may then fail, but not restore stale data.
+            // A listing may be wrong for the reader too. It may then fail, but not restore stale
+            // data.
             let was_faulty = self.store.volume().fault.is_some();
             match restore(&*self.store, Some(saved.timeline), Moment::Latest) {
                 Ok(Copy { records, .. }) => {

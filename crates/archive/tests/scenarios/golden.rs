@@ -1,8 +1,8 @@
 //! Archives that released versions wrote, in `tests/golden`. Never change these files.
 //!
-//! `plain` is the same history in both layouts: a record in each of the seconds 1 to 20, saved every
-//! five seconds; then a restore to second 17, and records in the seconds 101 to 106. `plain/log` is
-//! that restored log.
+//! `plain` is the same history in both layouts: a record in each of the seconds 1 to 20, saved
+//! every five seconds; then a restore to second 17, and records in the seconds 101 to 106.
+//! `plain/log` is that restored log.
 
 use std::path::Path;
 

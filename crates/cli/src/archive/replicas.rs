@@ -1,8 +1,8 @@
 //! Checks the Raft members in a restored log.
 //!
-//! Safety does not depend on this module: the restore has already left a mark that makes the members
-//! wait when the log is opened. Opening the log here finds missing snapshots early, and counts the
-//! groups for the operator.
+//! Safety does not depend on this module: the restore has already left a mark that makes the
+//! members wait when the log is opened. Opening the log here finds missing snapshots early, and
+//! counts the groups for the operator.
 
 use std::path::Path;
 

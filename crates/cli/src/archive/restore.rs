@@ -33,7 +33,8 @@ pub(crate) struct Args {
 pub(crate) struct EarlierArgs {
     #[command(flatten)]
     location: Location,
-    /// The directory of the restored log: missing or empty; without it, the restore points are listed
+    /// The directory of the restored log: missing or empty; without it, the restore points are
+    /// listed
     dir: Option<PathBuf>,
     #[command(flatten)]
     options: Options,
