@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, TryStreamExt as _};
 use openraft::StorageError;
-use openraft::entry::RaftEntry as _;
+use openraft::entry::{RaftEntry as _, RaftPayload as _};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
