@@ -83,6 +83,13 @@ impl Log {
     }
 }
 
+/// In single-threaded mode openraft's errors need not be `Send`, so only their message is kept.
+#[cfg(feature = "single-threaded")]
+pub(crate) fn failed(group: u64, why: impl std::fmt::Display) -> Error {
+    Error::OtherStore { group, why: Arc::new(io::Error::other(why.to_string())) }
+}
+
+#[cfg(not(feature = "single-threaded"))]
 pub(crate) fn failed(group: u64, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::OtherStore { group, why: Arc::new(io::Error::other(why)) }
 }
