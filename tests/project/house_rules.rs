@@ -119,8 +119,11 @@ fn few_files_depend_on_openraft() {
         let code = without_tests(&text).lines().filter(|line| !line.trim_start().starts_with("//"));
         let depends =
             code.filter(|line| line.contains("openraft::") && !line.contains("seawall_openraft::")).count();
-        let may =
-            ["src/version.rs", "src/traits.rs", "src/adaptor.rs"].iter().any(|name| path.ends_with(name));
+        let in_store = ["openraft", "openraft-09"]
+            .iter()
+            .any(|package| path.starts_with(root().join("crates").join(package)));
+        let names = ["src/version.rs", "src/traits.rs", "src/machine.rs", "src/adaptor.rs"];
+        let may = in_store && names.iter().any(|name| path.ends_with(name));
         assert_eq!(depends > 0, may, "{}", path.display());
     }
 }

@@ -45,8 +45,8 @@ impl Log {
         Ok(GroupStore::new(self, self.raw(id, K::NAME).await?))
     }
 
-    /// Like [`Log::group`], for code that is not async. It blocks only if it has to create the group
-    /// while the log is under backpressure.
+    /// Like [`Log::group`], for code that is not async. It blocks only if it has to create the
+    /// group while the log is under backpressure.
     ///
     /// # Errors
     /// As [`Log::group`].

@@ -114,6 +114,8 @@ const HUMAN_READABLE: u8 = 1;
 /// JSON follows.
 const JSON: u8 = 2;
 
+type Encoder<T> = fn(&T, &mut Vec<u8>) -> io::Result<()>;
+
 fn encode_json<T: Serialize>(value: &T, to: &mut Vec<u8>) -> io::Result<()> {
     to.extend_from_slice(&[ESCAPE, JSON]);
     Ok(serde_json::to_writer(to, value)?)
@@ -125,10 +127,7 @@ fn decode_human_readable<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 
 /// Decodes `bytes`, and returns whether `encode` reproduces them. It does not if, for example, an
 /// untagged enum decoded as another variant.
-fn round_trips<T: DeserializeOwned>(
-    bytes: &[u8],
-    encode: fn(&T, &mut Vec<u8>) -> io::Result<()>,
-) -> io::Result<bool> {
+fn round_trips<T: DeserializeOwned>(bytes: &[u8], encode: Encoder<T>) -> io::Result<bool> {
     let mut again = Vec::with_capacity(bytes.len());
     encode(&MessagePack::decode(bytes)?, &mut again)?;
     // A decoded hash map iterates in another order, so a permutation of the bytes also counts.
@@ -180,7 +179,7 @@ impl Codec for MessagePack {
     fn encode_verified<T: Serialize + DeserializeOwned>(value: &T, to: &mut Vec<u8>) -> io::Result<()> {
         // Tries the forms in order of preference. If none reproduces its bytes, as with a type that
         // encodes with a random nonce, the first one that decodes at all is used.
-        let forms: [fn(&T, &mut Vec<u8>) -> io::Result<()>; 3] = [Self::encode, encode_json, encode_compact];
+        let forms: [Encoder<T>; 3] = [Self::encode, encode_json, encode_compact];
         let (start, mut decodable, mut failure) = (to.len(), None, None);
         for encode in forms {
             match encode(value, to).and_then(|()| round_trips(tail(to, start), encode).map_err(undecodable)) {
