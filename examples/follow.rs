@@ -50,7 +50,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         // modifies nothing, and sees the records written so far.
         let view = LogView::open(dir.path())?;
         let records = view.segments().iter().flat_map(|segment| segment.heads()).count();
-        println!("read-only view, during the writes: {records} records in {} segments", view.segments().len());
+        println!(
+            "read-only view, during the writes: {records} records in {} segments",
+            view.segments().len()
+        );
 
         wal.close()?;
         let (early, late) = (early.join().map_err(|_| "panicked")??, late.join().map_err(|_| "panicked")??);

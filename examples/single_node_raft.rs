@@ -78,7 +78,7 @@ impl Server {
         while proposal.outcome().is_none() {
             self.turn()?;
         }
-        proposal.wait()?; // applied; otherwise it says why it never will be
+        proposal.wait()?; // fails if the entry will never be applied
         Ok(())
     }
 }

@@ -44,7 +44,7 @@ fn checks_detect_wrong_log() {
         change(&mut found.records[3].1);
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             seawall_test_support::fuzz::open_mutated::is_a_prefix(log, &found, &[]);
-            seawall_test_support::fuzz::open_mutated::holds_what_is_proven(
+            seawall_test_support::fuzz::open_mutated::assert_proven_records_present(
                 log,
                 &wal,
                 seawall_test_support::fuzz::evidence::proven(now),

@@ -45,7 +45,7 @@ fn safety_and_durability_hold() {
         (tally.poisonings, 12),
         (tally.hangs, 120),
         (tally.stuck_leaders, 40),
-        (tally.ailments, 120),
+        (tally.read_faults, 120),
         (tally.nodes_replaced, 12),
         (tally.wipes, 8),
         (tally.losses_proved, 12),
@@ -94,7 +94,7 @@ fn episode_is_deterministic() {
 #[test]
 fn early_message_is_detected() {
     let found = found(1..17, Sabotage::Lies, Checks { by_crash: 1, ..Checks::NONE });
-    assert!(found[&Kind::SaidBeforeDurable] >= 10, "{found:?}");
+    assert!(found[&Kind::SentBeforeDurable] >= 10, "{found:?}");
 }
 
 /// With the same lying disks, a crash loses an unsynced tail that holds acknowledged data.

@@ -9,9 +9,9 @@ use seawall_example_kv::Fallible;
 /// Larger files are skipped; they would not fit into an entry.
 const LARGEST_FILE: u64 = 8 << 20;
 /// The maximum total size, so that the test finishes quickly for any directory.
-const MOST_BYTES: u64 = 48 << 20;
+const MAX_BYTES: u64 = 48 << 20;
 /// Maximum number of files.
-const MOST_FILES: usize = 3000;
+const MAX_FILES: usize = 3000;
 const LEFT_OUT: [&str; 3] = ["target", ".git", "node_modules"];
 
 /// The files and their contents, by path relative to the directory.
@@ -25,7 +25,7 @@ pub(crate) struct Input {
 /// Reads the directory.
 pub(crate) fn read(dir: &Path, most_files: Option<usize>) -> Fallible<Input> {
     let mut input = Input { files: BTreeMap::new(), skipped: 0, bytes: 0 };
-    let most = most_files.unwrap_or(MOST_FILES);
+    let most = most_files.unwrap_or(MAX_FILES);
     let mut dirs = vec![dir.to_owned()];
     while let Some(next) = dirs.pop() {
         let mut entries: Vec<_> =
@@ -40,7 +40,7 @@ pub(crate) fn read(dir: &Path, most_files: Option<usize>) -> Fallible<Input> {
                 continue;
             }
             let size = entry.metadata()?.len();
-            if size > LARGEST_FILE || input.bytes + size > MOST_BYTES || input.files.len() >= most {
+            if size > LARGEST_FILE || input.bytes + size > MAX_BYTES || input.files.len() >= most {
                 input.skipped += 1;
                 continue;
             }

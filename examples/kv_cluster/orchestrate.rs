@@ -23,7 +23,7 @@ const ALL: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
 const WORKERS: usize = 8;
 const PUT_WITHIN: Duration = Duration::from_secs(30);
 /// A cold start may take this many terms, plus one per second. More indicates an election bug.
-const MOST_TERMS: u64 = 5;
+const MAX_TERMS: u64 = 5;
 
 /// The size of the crash test.
 struct Scale {
@@ -38,7 +38,7 @@ struct Scale {
 const QUICK: Scale = Scale { puts: 300, kills: 1, snapshot_every: 20 };
 const FULL: Scale = Scale { puts: 6000, kills: 3, snapshot_every: 200 };
 /// The size limit of the first load, in bytes. It overrides the minimum number of puts.
-const MOST_BYTES: u64 = 96 << 20;
+const MAX_BYTES: u64 = 96 << 20;
 
 /// Runs the crash test. Returns whether nothing was lost or wrong.
 pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
@@ -59,12 +59,12 @@ pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
         input.skipped
     );
     let scale = if trial.quick { QUICK } else { FULL };
-    let mut course = Course::new(Cluster::new(data, &NODES)?, scale.snapshot_every);
-    course.cold_start()?;
-    course.load_and_kill_leaders(&input, &scale)?;
-    course.leave_one_away(&input, &scale)?;
-    course.kill_all()?;
-    course.verdict()
+    let mut scenario = Scenario::new(Cluster::new(data, &NODES)?, scale.snapshot_every);
+    scenario.cold_start()?;
+    scenario.load_and_kill_leaders(&input, &scale)?;
+    scenario.catch_up_by_snapshot(&input, &scale)?;
+    scenario.kill_all()?;
+    scenario.verdict()
 }
 
 /// The acknowledged writes, all of which must be present at the end.
@@ -74,7 +74,7 @@ type Acknowledged = Mutex<BTreeMap<String, Arc<[u8]>>>;
 type Item = (String, Arc<[u8]>);
 
 /// The state of a running crash test.
-struct Course {
+struct Scenario {
     cluster: Cluster,
     /// Extra command-line arguments for each node.
     args: Vec<String>,
@@ -83,11 +83,11 @@ struct Course {
     begun: Instant,
 }
 
-impl Course {
+impl Scenario {
     fn new(cluster: Cluster, snapshot_every: u64) -> Self {
         let client = Client::new(&cluster.addresses);
         let args = vec!["--snapshot-every".to_owned(), snapshot_every.to_string()];
-        Course { cluster, args, client, acknowledged: Arc::default(), begun: Instant::now() }
+        Scenario { cluster, args, client, acknowledged: Arc::default(), begun: Instant::now() }
     }
 
     fn say(&self, what: &str) {
@@ -112,7 +112,7 @@ impl Course {
             let of = reports.iter().filter_map(|r| r.groups.get(&group));
             let (term, leader) = of.map(|g| (g.term, g.leader)).max().unwrap_or_default();
             println!("            group {group}: node {leader} leads in term {term}");
-            if term > MOST_TERMS + self.begun.elapsed().as_secs() {
+            if term > MAX_TERMS + self.begun.elapsed().as_secs() {
                 return Err(format!("group {group} needed {term} terms to elect a leader").into());
             }
         }
@@ -140,23 +140,23 @@ impl Course {
             input.files.iter().map(|(k, v)| (k.clone(), Arc::from(v.as_slice()))).collect();
         let files = items.clone();
         for round in 1.. {
-            if items.len() >= scale.puts || input.bytes * (round + 1) > MOST_BYTES {
+            if items.len() >= scale.puts || input.bytes * (round + 1) > MAX_BYTES {
                 break;
             }
             items.extend(files.iter().map(|(k, v)| (format!("copy/{round}/{k}"), Arc::clone(v))));
         }
         self.say(&format!("load: {} puts, through all three nodes", items.len()));
         let begun = Instant::now();
-        self.load(&items, scale.kills, |course| {
-            let victim = course.busiest()?;
-            course.cluster.kill(victim)?;
-            course.say(&format!("SIGKILL to node {victim}, which leads the most groups"));
+        self.load(&items, scale.kills, |scenario| {
+            let victim = scenario.busiest()?;
+            scenario.cluster.kill(victim)?;
+            scenario.say(&format!("SIGKILL to node {victim}, which leads the most groups"));
             let killed = Instant::now();
-            course.wait_for_leaders()?;
+            scenario.wait_for_leaders()?;
             let took = killed.elapsed().as_millis();
-            course.say(&format!("the other two have a leader in every group after {took} ms"));
-            course.cluster.start(victim, &course.args)?;
-            course.say(&format!("node {victim} is started again"));
+            scenario.say(&format!("the other two have a leader in every group after {took} ms"));
+            scenario.cluster.start(victim, &scenario.args)?;
+            scenario.say(&format!("node {victim} is started again"));
             Ok(())
         })?;
         let took = begun.elapsed().as_secs_f64();
@@ -200,7 +200,7 @@ impl Course {
         })
     }
 
-    fn leave_one_away(&mut self, input: &Input, scale: &Scale) -> Fallible<()> {
+    fn catch_up_by_snapshot(&mut self, input: &Input, scale: &Scale) -> Fallible<()> {
         let leader = self.busiest()?;
         let away = NODES.into_iter().find(|id| *id != leader).ok_or("no follower")?;
         let before = self.client.status(away)?;

@@ -87,7 +87,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Ok(durable) => println!("durable at once, at LSN {}", durable?),
         Err(_) => println!("not durable yet when the deadline passed"),
     }
-    wal.close()?; // makes durable what was submitted
+    wal.close()?; // flushes every submitted batch
     drop(wal);
     let wal = Options::new().open(dir.path())?;
     assert_eq!(wal.read(lsn)?.payload(), b"no one waits for this one");

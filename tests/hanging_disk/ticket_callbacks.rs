@@ -8,7 +8,7 @@ use std::time::Duration;
 use seawall::io::RealDisk;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Error, Flush, Lsn, Options, Result, SubmitOptions, Ticket, Wal};
-use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::common::idle::wait_until_idle;
 use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
 
 fn options() -> Options {
@@ -111,7 +111,7 @@ fn failed_sync_reaches_every_callback() {
     for _ in 0..2 {
         wal.append([0; 30_000]).unwrap();
     }
-    until_at_rest(&wal);
+    wait_until_idle(&wal);
     disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 1), Fault::Sync(SyncFailure::DropsPages)));
     let (good, bad) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let mut registered = 0;

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use seawall_test_support::killed::known::Known;
+use seawall_test_support::killed::oracle::Known;
 use seawall_test_support::killed::{child as killed, options};
 use seawall_test_support::process::{process_for, was_killed};
 
@@ -89,14 +89,20 @@ fn acknowledged_state_survives_kill() {
         known.check(&log);
     }
     let Known {
-        acknowledged, opened, found_under_way, by_kind, purges_that_freed, entries_relocated, ..
+        acknowledged,
+        opened,
+        recovered_in_flight,
+        by_kind,
+        purges_that_freed,
+        entries_relocated,
+        ..
     } = known;
     println!(
         "{cycles} kills, {opened} opened by children; {acknowledged} operations acknowledged, none lost; \
-         {found_under_way} found that were under way; {segments} segments; {rewritten} tails written again; {purges_that_freed} purges freed segments, {entries_relocated} entries relocated; \
+         {recovered_in_flight} found that were under way; {segments} segments; {rewritten} tails written again; {purges_that_freed} purges freed segments, {entries_relocated} entries relocated; \
          asked for: {by_kind:?}"
     );
-    assert!(acknowledged > cycles * 5 && opened > cycles / 2 && found_under_way > 0, "nothing happened");
+    assert!(acknowledged > cycles * 5 && opened > cycles / 2 && recovered_in_flight > 0, "nothing happened");
     assert!(entries_relocated > 0 && purges_that_freed > 0, "nothing was purged");
     assert_eq!(by_kind.len(), 6, "{by_kind:?}");
 }

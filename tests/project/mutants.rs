@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::sources::sources_in;
 use seawall_checks::mutants::{FIELDS, IN_THE_CODE, ON_THE_DISK, Suite};
-use seawall_test_support::common::forgetful::Forgotten;
+use seawall_test_support::common::skip_sync::SkippedSync;
 
 fn names(table: &[(&str, &str, Suite)]) -> BTreeSet<String> {
     let names: BTreeSet<String> = table.iter().map(|(name, ..)| (*name).to_owned()).collect();
@@ -51,7 +51,7 @@ fn each_code_mutant_has_a_row() {
 
 #[test]
 fn each_disk_mutant_has_a_row() {
-    let found: BTreeSet<String> = Forgotten::ALL.iter().map(|forgotten| format!("{forgotten:?}")).collect();
+    let found: BTreeSet<String> = SkippedSync::ALL.iter().map(|forgotten| format!("{forgotten:?}")).collect();
     assert_eq!(found, names(ON_THE_DISK));
     assert!(found.is_disjoint(&names(IN_THE_CODE)));
 }

@@ -55,7 +55,7 @@ fn space_bound_holds_without_explicit_purge() {
     });
     assert!(node.log().background_purge_error().is_none());
     // The lagging group has everything it had, before and after a reopen.
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let (first, last, terms) = shape(&node.group(1));
         assert_eq!((first, last, terms.len()), (1, 6, 7));
         assert_eq!(entries(&node.group(1), 1, 7, None).unwrap()[5], entry(6, 1));

@@ -14,7 +14,7 @@ use seawall::error::Corruption;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftLog, RaftOptions, verify_on};
-use seawall_test_support::damage::ways::blocks;
+use seawall_test_support::damage::generators::blocks;
 use seawall_test_support::damage::{
     Damage, Files, Outcome, files_of, one_in, print_head, print_row, segments, tally,
 };

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use seawall::io::sim::{Rng, SimDisk};
-use seawall_test_support::common::forgetful::{self, Forgotten};
-use seawall_test_support::crash::controls::Forgetful;
+use seawall_test_support::common::skip_sync::{self, SkippedSync};
+use seawall_test_support::crash::controls::SkipSync;
 use seawall_test_support::crash::minimise::{assert_made_small, report};
 use seawall_test_support::crash::raft::{Groups, Known};
 use seawall_test_support::crash::run::run;
@@ -54,7 +54,7 @@ fn sweep_covers_all_operations() {
     let mut seen: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 1..60 {
         let disk = SimDisk::new();
-        let log = groups.open(forgetful::disk(&disk)).unwrap();
+        let log = groups.open(skip_sync::disk(&disk)).unwrap();
         let (mut known, mut rng) = (Known::default(), Rng::new(seed));
         for _ in 0..FORM.steps {
             let before = known.clone();
@@ -123,18 +123,18 @@ fn finding<S: Subject>(subject: &S) -> Finding {
 /// operations.
 #[test]
 fn skipped_sync_is_detected_and_shrunk() {
-    for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
-        let forgetful = Forgetful(Groups::new(), forgotten);
-        let finding = finding(&forgetful);
-        assert_made_small(&forgetful, &finding, 2);
+    for skipped in [SkippedSync::BlockSync, SkippedSync::SegmentName] {
+        let subject = SkipSync(Groups::new(), skipped);
+        let finding = finding(&subject);
+        assert_made_small(&subject, &finding, 2);
     }
 }
 
 /// Skipping either of a snapshot's syncs is detected too.
 #[test]
 fn skipped_snapshot_sync_is_detected() {
-    for forgotten in [Forgotten::SnapshotSync, Forgotten::SnapshotName] {
-        let finding = finding(&Forgetful(Groups::new(), forgotten));
-        println!("{forgotten:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);
+    for skipped in [SkippedSync::SnapshotSync, SkippedSync::SnapshotName] {
+        let finding = finding(&SkipSync(Groups::new(), skipped));
+        println!("{skipped:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);
     }
 }

@@ -11,12 +11,12 @@ use seawall::Options;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
 use seawall::raft::{Error, RaftLog, RaftOptions, Recovered, Result};
-use seawall_test_support::common::forgetful::{self, ForgetfulDisk, Forgotten};
-use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::common::idle::wait_until_idle;
+use seawall_test_support::common::skip_sync::{self, SkipSyncDisk, SkippedSync};
 use seawall_test_support::raft::{conf, entries, entry, hard, snapshot, state_at};
 
 fn open(disk: &SimDisk) -> Result<RaftLog> {
-    options().open_on(forgetful::disk(disk))
+    options().open_on(skip_sync::disk(disk))
 }
 
 fn options() -> RaftOptions {
@@ -25,8 +25,8 @@ fn options() -> RaftOptions {
 }
 
 /// The negative control: like [`open`], without one of the syncs.
-fn open_forgetful(disk: &SimDisk, forgets: Forgotten) -> RaftLog {
-    options().open_on(ForgetfulDisk::on(Arc::new(disk.clone()), forgets)).unwrap()
+fn open_forgetful(disk: &SimDisk, forgets: SkippedSync) -> RaftLog {
+    options().open_on(SkipSyncDisk::on(Arc::new(disk.clone()), forgets)).unwrap()
 }
 
 /// The observable state of a group.
@@ -132,7 +132,7 @@ fn take_steps(log: RaftLog, steps: usize) -> RaftLog {
     for n in 0..steps {
         step(&log, n).unwrap();
     }
-    until_at_rest(log.wal());
+    wait_until_idle(log.wal());
     log
 }
 
@@ -250,7 +250,7 @@ fn io_error_at_every_call() {
 #[test]
 fn skipped_sync_is_detected() {
     let states = states();
-    for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
+    for forgotten in [SkippedSync::BlockSync, SkippedSync::SegmentName] {
         let disk = SimDisk::new();
         let log = open_forgetful(&disk, forgotten);
         for n in 0..12 {
@@ -268,7 +268,7 @@ fn skipped_sync_is_detected() {
 #[test]
 fn skipped_snapshot_sync_is_detected() {
     let states = states();
-    for forgotten in [None, Some(Forgotten::SnapshotSync), Some(Forgotten::SnapshotName)] {
+    for forgotten in [None, Some(SkippedSync::SnapshotSync), Some(SkippedSync::SnapshotName)] {
         let disk = SimDisk::new();
         let log = match forgotten {
             Some(forgotten) => open_forgetful(&disk, forgotten),
@@ -327,11 +327,11 @@ fn poisoned_log_refuses_writes_and_reopens() {
 /// of zeros.
 #[test]
 fn torn_footer_is_ignored() {
-    let (crashes, wrong) = tear_a_footer(forgetful::disk);
+    let (crashes, wrong) = tear_a_footer(skip_sync::disk);
     assert!(crashes >= 40, "{crashes}");
     assert_eq!(wrong, Vec::<String>::new());
     // The negative control.
-    let (_, wrong) = tear_a_footer(|disk| ForgetfulDisk::on(Arc::new(disk.clone()), Forgotten::FooterBody));
+    let (_, wrong) = tear_a_footer(|disk| SkipSyncDisk::on(Arc::new(disk.clone()), SkippedSync::FooterBody));
     assert!(!wrong.is_empty());
 }
 

@@ -12,7 +12,7 @@ use seawall::Options;
 use seawall::io::sim::{CrashStyle, FaultPlan, Rng, SimDisk};
 use seawall::io::{Access, Disk as _};
 use seawall::raft::{Provided, RaftLog, RaftOptions, Recovered, SnapshotProvider, SnapshotRequest};
-use seawall_test_support::common::forgetful;
+use seawall_test_support::common::skip_sync;
 use seawall_test_support::raft::{conf, entries, entry, hard};
 
 type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
@@ -109,7 +109,7 @@ impl Service {
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
         let options = RaftOptions::new().node_id(1).wal(wal).snapshots_on_demand(Arc::new(NoSnapshots));
-        let log = options.open_on(forgetful::disk(disk))?;
+        let log = options.open_on(skip_sync::disk(disk))?;
         let machine = Machine::load(disk)?;
         if let Some(group) = log.group(GROUP) {
             group.finish_snapshot(&machine.metadata())?;

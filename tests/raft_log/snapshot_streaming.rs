@@ -252,7 +252,7 @@ fn streamed_snapshot_is_served_to_raft() {
     let mut sink = node.group(1).snapshot_sink(60, &conf(&[1, 2, 3])).unwrap();
     state_at(60).iter().for_each(|byte| sink.write_all(&[*byte]).unwrap());
     sink.finish().unwrap();
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(node.group(1).snapshot(60, 2).unwrap(), snapshot(60, 1, &[1, 2, 3]));
         assert_eq!(node.group(1).snapshot_data().unwrap(), Some(snapshot(60, 1, &[1, 2, 3])));
     });

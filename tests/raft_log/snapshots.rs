@@ -34,7 +34,7 @@ fn newer_snapshot_replaces_older_file() {
     for index in [10, 20, 9 * 10, 100] {
         node.snapshot_at(1, index);
         assert_eq!(files(&node).len(), 1);
-        node.in_both_lives(|node| {
+        node.before_and_after_reopen(|node| {
             assert_eq!(node.group(1).snapshot_data().unwrap(), Some(snapshot(index, 1, &[1, 2, 3])));
         });
     }
@@ -49,7 +49,7 @@ fn groups_with_same_snapshot_index() {
         node.commit(|batch| batch.set_applied(id, 10, 1));
         node.group(id).save_snapshot(10, conf(&[id]), vec![id as u8; 10_000 * id as usize]).unwrap();
     }
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         for id in [1, 2, 3] {
             let s = node.group(id).snapshot(10, 9).unwrap();
             assert_eq!(s.data, vec![id as u8; 10_000 * id as usize]);
@@ -65,7 +65,7 @@ fn empty_snapshot() {
     node.append_committed(1, 1, 10, 1);
     node.commit(|batch| batch.set_applied(1, 10, 1));
     node.group(1).save_snapshot(10, conf(&[1]), b"").unwrap();
-    node.in_both_lives(|node| assert!(node.group(1).snapshot(10, 2).unwrap().data.is_empty()));
+    node.before_and_after_reopen(|node| assert!(node.group(1).snapshot(10, 2).unwrap().data.is_empty()));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn install_removes_previous_file() {
     node.commit(|batch| batch.install_snapshot(1, &snapshot(60, 2, &[1])));
     node.log().purge().unwrap();
     assert_eq!(files(&node).len(), 1);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(node.group(1).snapshot_data().unwrap(), Some(snapshot(60, 2, &[1])));
     });
 }
@@ -114,7 +114,7 @@ fn second_install_in_batch_wins() {
     });
     node.log().purge().unwrap();
     assert_eq!(files(&node).len(), 1);
-    node.in_both_lives(|node| assert_eq!(shape(&node.group(1)), (61, 61, vec![2, 2])));
+    node.before_and_after_reopen(|node| assert_eq!(shape(&node.group(1)), (61, 61, vec![2, 2])));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn compaction_and_purge_free_segments() {
     let report = node.log().purge().unwrap();
     assert!(report.segments_freed >= full - 3, "{report:?}");
     assert!(node.log().wal().segments().len() <= 3);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!(shape(&group).0, 2991);
         assert_eq!(entries(&group, 2991, 3001, None).unwrap().len(), 10);
@@ -252,7 +252,7 @@ fn idle_groups_do_not_pin_segments() {
         let left = node.log().wal().segments().len();
         assert!(left <= 5, "round {round}: {left} segments, {report:?}");
     }
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(node.log().groups().len(), 300);
         for id in 1..300 {
             assert_eq!(node.group(id).hard_state(), hard(id, 1, 0));
@@ -287,7 +287,7 @@ fn lagging_group_is_relocated() {
     assert!(report.segments_freed > 5 && report.pinned_by.is_empty(), "{report:?}");
     assert!(report.entries_relocated == 5 && report.bytes_relocated < 2000, "{report:?}");
     assert!(report.bytes_freed > 5 * SEGMENT && report.disk_bytes <= 2 * SEGMENT, "{report:?}");
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let got = entries(&node.group(2), 1, 6, None).unwrap();
         assert_eq!(got, (1..6).map(|index| entry(index, 1)).collect::<Vec<_>>());
         assert_eq!((node.group(2).durable_index(), node.group(1).durable_index()), (5, 3000));
@@ -326,13 +326,13 @@ fn removed_group_stays_removed_after_purge() {
     node.compact(2, 1200);
     node.log().remove_group(1).unwrap();
     assert!(node.log().purge().unwrap().segments_freed > 3);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(node.log().groups(), [2]);
         assert_eq!(shape(&node.group(2)).0, 1201);
     });
     node.log().create_group(1, conf(&[8])).unwrap();
     node.append(1, &[entry(1, 7)]);
-    node.in_both_lives(|node| assert_eq!(shape(&node.group(1)), (1, 1, vec![0, 7])));
+    node.before_and_after_reopen(|node| assert_eq!(shape(&node.group(1)), (1, 1, vec![0, 7])));
 }
 
 #[test]
@@ -430,7 +430,7 @@ fn relocation_does_not_revive_overwritten_entries() {
     assert!(relocated.load(Ordering::Relaxed) > 100, "{relocated:?} entries were relocated");
     // Each index has the term of the last append that reached down to it.
     let term_of = |index: u64| (2..terms).rev().find(|term| 11 + term % 40 <= index).unwrap_or(1);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let got = entries(&node.group(1), 1, 61, None).unwrap();
         assert_eq!(got, (1..=60).map(|index| entry(index, term_of(index))).collect::<Vec<_>>());
     });

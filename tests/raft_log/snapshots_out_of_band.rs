@@ -138,7 +138,7 @@ fn data_is_installed_with_its_ready() {
     );
     drop((from, to));
     drop(learner.raw);
-    learner.node.in_both_lives(|node| {
+    learner.node.before_and_after_reopen(|node| {
         let found = node.group(1).snapshot_data().unwrap().unwrap();
         assert_eq!(found.data, state_at(10));
         assert_eq!(node.group(1).conf_state(), ConfState::from((vec![1], vec![2])));

@@ -63,7 +63,7 @@ fn state_machine_ahead_of_commit() {
     let mut node = behind();
     let from = start(&node.group(7), 3, 1);
     assert_eq!((from.applied, from.replayed), (3, 4..4));
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         assert_eq!(group.hard_state(), hard(1, 2, 3));
         let raw = raw(&group, 3);
@@ -168,7 +168,7 @@ fn set_commit_keeps_term_and_vote() {
         batch.set_commit(7, 2)?;
         batch.set_applied(7, 2, 1)
     });
-    node.in_both_lives(|node| assert_eq!(node.group(7).hard_state(), hard(1, 2, 2)));
+    node.before_and_after_reopen(|node| assert_eq!(node.group(7).hard_state(), hard(1, 2, 2)));
     let refuse = |index| node.log().batch().set_commit(7, index).unwrap_err();
     assert!(matches!(refuse(1), Error::CommitFalls { group: 7, index: 1, current: 2 }));
     assert!(matches!(refuse(4), Error::CommitBeyondLast { group: 7, index: 4, last: 3 }));
@@ -199,7 +199,7 @@ fn light_ready_stores_commit() {
 fn snapshot_at_commit_index_is_installed() {
     let mut node = seasoned();
     node.commit(|batch| batch.install_snapshot(7, &snapshot(25, 3, &[1, 2])));
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let recovered = node.group(7).recovered();
         assert_eq!((recovered.first_index, recovered.last_index, recovered.commit), (26, 25, 25));
         assert_eq!(recovered.snapshot, Some((25, 3)));

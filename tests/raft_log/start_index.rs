@@ -15,7 +15,7 @@ fn looks_like_compacted_log() {
     let mut node = Node::new();
     node.create(1);
     begin(&node, 7, 40, 3).unwrap();
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         assert_eq!(shape(&group), (41, 40, vec![3]));
         assert_eq!(group.hard_state(), hard(3, 0, 40));
@@ -29,7 +29,7 @@ fn looks_like_compacted_log() {
         batch.append(7, &[entry(41, 3), entry(42, 5)])?;
         batch.set_hard_state(7, &hard(6, 2, 41))
     });
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         assert_eq!(shape(&group), (41, 42, vec![3, 3, 5]));
         assert_eq!(group.hard_state(), hard(6, 2, 41));
@@ -43,7 +43,7 @@ fn no_snapshot_until_one_is_saved() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 50, 3);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         let none = Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         assert_eq!(group.snapshot(0, 2), none);
@@ -57,7 +57,7 @@ fn no_snapshot_until_one_is_saved() {
     });
     node.snapshot_at(7, 45);
     node.compact(7, 45);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         assert_eq!((group.first_index().unwrap(), group.term(45).unwrap()), (46, 3));
         assert_eq!(group.snapshot(0, 2).unwrap().data, state_at(45));
@@ -70,7 +70,7 @@ fn snapshot_at_start_index() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.group(7).save_snapshot(40, conf(&[1, 2, 3]), state_at(40)).unwrap();
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(node.group(7).snapshot(40, 2).unwrap().get_metadata().term, 3);
     });
 }
@@ -95,7 +95,7 @@ fn node_starts_from_applied_position() {
     let mut node = Node::new();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 50, 3);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let start = |config| seawall::raft::Node::new(config, node.group(7));
         assert_eq!(start(NodeConfig::new(1)).unwrap().status().applied, 40);
         assert_eq!(start(NodeConfig::new(1).applied(47, 3)).unwrap().status().applied, 47);
@@ -113,7 +113,7 @@ fn reuses_id_of_removed_group() {
     node.log().remove_group(7).unwrap();
     begin(&node, 7, 40, 3).unwrap();
     node.append_committed(7, 41, 45, 3);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(shape(&node.group(7)), (41, 45, vec![3; 6]));
         check_space(node.log());
     });
@@ -134,7 +134,7 @@ fn survives_purge_of_first_segment() {
         node.log().purge().unwrap();
     }
     assert!(node.log().wal().segments()[0].id > first);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(shape(&node.group(7)), (41, 45, vec![3; 6]));
         assert_eq!(node.group(7).recovered().snapshot, None);
         check_space(node.log());

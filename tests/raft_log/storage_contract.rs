@@ -16,7 +16,7 @@ fn refused<T: std::fmt::Debug>(result: raft::Result<T>, want: &StorageError) {
 fn new_group() {
     let mut node = Node::new();
     node.create(7);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         let state = group.initial_state().unwrap();
         assert_eq!(state.hard_state, hard(0, 0, 0));
@@ -39,7 +39,7 @@ fn first_index_last_index_and_term() {
     for (from, to, term) in [(1, 100, 1), (101, 150, 2), (151, 151, 5), (152, 400, 9)] {
         node.append_committed(1, from, to, term);
     }
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         let (first, last, terms) = shape(&group);
         assert_eq!((first, last), (1, 400));
@@ -69,7 +69,7 @@ fn entries_across_segments() {
         want.extend(batch);
     }
     assert!(node.log().wal().segments().len() > 3, "several segments are in play");
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!(entries(&group, 1, 2001, None).unwrap(), want);
         for (low, high) in [(1, 2), (2000, 2001), (255, 258), (700, 1300), (5, 5)] {
@@ -101,7 +101,7 @@ fn all_entry_fields_but_sync_log_round_trip() {
         marked.sync_log = true;
         node.append(1, &[marked]);
     }
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(entries(&node.group(1), 1, want.len() as u64 + 1, None).unwrap(), want);
     });
 }
@@ -114,7 +114,7 @@ fn compacted_and_unavailable_ranges() {
     node.append_committed(1, 301, 500, 4);
     node.snapshot_at(1, 320);
     node.compact(1, 310);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!((group.first_index().unwrap(), group.last_index().unwrap()), (311, 500));
         // The term before the first index is kept, also across a restart: raft matches its log with
@@ -131,13 +131,13 @@ fn compacted_and_unavailable_ranges() {
     group.save_snapshot(500, conf(&[1, 2, 3]), b"all").unwrap();
     drop(group);
     node.compact(1, 500);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!(shape(&group), (501, 500, vec![4]));
         refused(entries(&group, 500, 501, None), &StorageError::Compacted);
     });
     node.append(1, &[entry(501, 6)]);
-    node.in_both_lives(|node| assert_eq!(shape(&node.group(1)), (501, 501, vec![4, 6])));
+    node.before_and_after_reopen(|node| assert_eq!(shape(&node.group(1)), (501, 501, vec![4, 6])));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn conflicting_append_drops_suffix() {
     // Far enough back that the old suffix spans several segments.
     let new: Vec<Entry> = (151..=160).map(|i| entry(i, 2)).collect();
     node.append(1, &new);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!(group.last_index().unwrap(), 160);
         let got = entries(&group, 1, 161, None).unwrap();
@@ -160,7 +160,7 @@ fn conflicting_append_drops_suffix() {
         refused(group.term(161), &StorageError::Unavailable);
     });
     node.append(1, &[entry(1, 3)]);
-    node.in_both_lives(|node| assert_eq!(shape(&node.group(1)), (1, 1, vec![0, 3])));
+    node.before_and_after_reopen(|node| assert_eq!(shape(&node.group(1)), (1, 1, vec![0, 3])));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn snapshot_honours_request_index() {
     node.create(1);
     node.append_committed(1, 1, 60, 2);
     node.snapshot_at(1, 50);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         for request in [0, 1, 49, 50] {
             let s = group.snapshot(request, 3).unwrap();
@@ -191,7 +191,7 @@ fn installed_snapshot_replaces_log() {
         }
         node.commit(|batch| batch.set_hard_state(1, &hard(1, 2, length.min(30))));
         node.commit(|batch| batch.install_snapshot(1, &snapshot(100, 3, &[1, 4])));
-        node.in_both_lives(|node| {
+        node.before_and_after_reopen(|node| {
             let group = node.group(1);
             assert_eq!(shape(&group), (101, 100, vec![3]));
             let state = group.initial_state().unwrap();
@@ -207,7 +207,7 @@ fn installed_snapshot_replaces_log() {
             assert_eq!(group.snapshot(100, 2).unwrap(), snapshot(100, 3, &[1, 4]));
         });
         node.append(1, &[entry(101, 3), entry(102, 4)]);
-        node.in_both_lives(|node| {
+        node.before_and_after_reopen(|node| {
             assert_eq!(shape(&node.group(1)), (101, 102, vec![3, 3, 4]));
             assert_eq!(entries(&node.group(1), 101, 103, None).unwrap(), [entry(101, 3), entry(102, 4)]);
         });
@@ -224,7 +224,7 @@ fn hard_state_conf_state_and_applied_persist() {
         batch.set_conf_state(1, 9, &conf(&[1, 2, 3, 4]))?;
         batch.set_applied(1, 9, 2)
     });
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         assert_eq!(group.hard_state(), hard(5, 3, 10));
         assert_eq!(group.conf_state(), conf(&[1, 2, 3, 4]));
@@ -253,7 +253,7 @@ fn submitted_entries_are_readable_before_durable() {
     ticket.wait().unwrap();
     assert_eq!(group.durable_index(), 3);
     drop(group);
-    node.in_both_lives(|node| assert_eq!(node.group(1).durable_index(), 3));
+    node.before_and_after_reopen(|node| assert_eq!(node.group(1).durable_index(), 3));
 }
 
 #[test]
@@ -266,14 +266,14 @@ fn raw_node_starts_on_any_stored_state() {
     };
     let mut node = Node::new();
     node.create(1);
-    node.in_both_lives(start);
+    node.before_and_after_reopen(start);
     node.append_committed(1, 1, 50, 2);
-    node.in_both_lives(start);
+    node.before_and_after_reopen(start);
     node.snapshot_at(1, 40);
     node.compact(1, 35);
-    node.in_both_lives(start);
+    node.before_and_after_reopen(start);
     node.commit(|batch| batch.install_snapshot(1, &snapshot(90, 3, &[1, 2])));
-    node.in_both_lives(start);
+    node.before_and_after_reopen(start);
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn ready_is_stored_atomically() {
         }
     }
     drop(raw);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let recovered = node.group(1).recovered();
         assert!(recovered.last_index > 15);
         assert_eq!((recovered.commit, recovered.vote, recovered.term), (recovered.last_index, 1, 1));
@@ -338,7 +338,7 @@ fn requested_snapshot_at_commit_index() {
     node.log().commit(batch).unwrap();
     drop(raw.advance(ready));
     drop(raw);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         assert_eq!(shape(&node.group(1)), (11, 10, vec![2]));
         assert_eq!(node.group(1).hard_state(), hard(2, 1, 10));
         assert_eq!(node.group(1).snapshot(10, 2).unwrap(), requested);
@@ -359,7 +359,7 @@ fn footer_without_summary_falls_back_to_scan() {
     wal.close().unwrap();
     drop(wal);
     node.reopen();
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(1);
         let got = entries(&group, 1, 1001, None).unwrap();
         assert!(got.len() == 1000 && got.iter().zip(1..).all(|(e, index)| *e == entry(index, 2)));

@@ -210,7 +210,7 @@ fn stale_handle_after_id_reuse() {
     raft::Storage::first_index(&old).unwrap_err();
     drop(old);
     node.append(7, &[entry(1, 1)]);
-    node.in_both_lives(|node| {
+    node.before_and_after_reopen(|node| {
         let group = node.group(7);
         assert_eq!(shape(&group), (1, 1, vec![0, 1]));
         assert_eq!(group.conf_state(), conf(&[9]));
@@ -298,7 +298,7 @@ fn w10_maximum_index() {
     let e = batch.append(7, &[entry(u64::MAX, 3)]).unwrap_err();
     assert!(matches!(e, Error::IndexExhausted { group: 7, index: u64::MAX }), "{e:?}");
     drop(batch);
-    node.in_both_lives(|node| assert_eq!(node.group(7).recovered().last_index, u64::MAX - 1));
+    node.before_and_after_reopen(|node| assert_eq!(node.group(7).recovered().last_index, u64::MAX - 1));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn oversized_record_leaves_group_unchanged() {
         ),
         "{refused}"
     );
-    node.in_both_lives(|node| assert_eq!(node.group(7).recovered(), before));
+    node.before_and_after_reopen(|node| assert_eq!(node.group(7).recovered(), before));
     node.append(7, &[entry(41, 3)]);
 }
 

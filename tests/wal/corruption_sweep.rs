@@ -7,7 +7,7 @@
 //! acknowledged, and nothing proves that it was durable. *Unseen* is the same case when the block
 //! also looks like unwritten space.
 
-use seawall_test_support::damage::ways;
+use seawall_test_support::damage::generators;
 use seawall_test_support::damage::{
     Counts, Damage, Left, Sample, disk_of, examine, print_head, print_row, tally, tight,
 };
@@ -15,13 +15,13 @@ use seawall_test_support::damage::{
 type Way = fn(&Sample) -> Vec<Damage>;
 
 const WAYS: [(&str, Way); 7] = [
-    ("every bit flipped", ways::bits),
-    ("cut at every byte, at every block elsewhere", ways::truncations),
-    ("every sector lost, filled, swapped, doubled", ways::sectors),
-    ("blocks swapped, doubled, of another log", ways::moved_blocks),
-    ("segments gone, swapped, renamed, foreign", ways::moved_segments),
-    ("a file as it was earlier", ways::rolled_back),
-    ("superblock slots, singly and together", ways::superblocks),
+    ("every bit flipped", generators::bits),
+    ("cut at every byte, at every block elsewhere", generators::truncations),
+    ("every sector lost, filled, swapped, doubled", generators::sectors),
+    ("blocks swapped, doubled, of another log", generators::moved_blocks),
+    ("segments gone, swapped, renamed, foreign", generators::moved_segments),
+    ("a file as it was earlier", generators::rolled_back),
+    ("superblock slots, singly and together", generators::superblocks),
 ];
 
 #[test]

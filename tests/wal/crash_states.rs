@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use seawall::Compression;
 use seawall::io::sim::{Call, CrashStyle, Fate, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
-use seawall_test_support::common::forgetful::Forgotten;
+use seawall_test_support::common::skip_sync::SkippedSync;
 use seawall_test_support::common::{Oracle, open, options};
-use seawall_test_support::crash::controls::{Breach, Broken, Forgetful};
+use seawall_test_support::crash::controls::{Breach, Broken, SkipSync};
 use seawall_test_support::crash::core::Core;
 use seawall_test_support::crash::minimise::{assert_made_small, judge, minimise, report};
 use seawall_test_support::crash::run::run;
@@ -136,11 +136,11 @@ fn finding<S: Subject>(subject: &S, first: u64) -> Finding {
 /// Negative control: the sweep detects a skipped sync and shrinks the case to a single batch.
 #[test]
 fn skipped_sync_is_detected_and_shrunk() {
-    for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
-        let forgetful = Forgetful(Core::new(), forgotten);
-        let finding = finding(&forgetful, 1);
-        assert_made_small(&forgetful, &finding, 1);
-        let text = report(&forgetful, &finding);
+    for skipped in [SkippedSync::BlockSync, SkippedSync::SegmentName] {
+        let subject = SkipSync(Core::new(), skipped);
+        let finding = finding(&subject, 1);
+        assert_made_small(&subject, &finding, 1);
+        let text = report(&subject, &finding);
         for word in ["seed", "run 1", "0: lock lock", "crash; of what was not synced:", "smallest"] {
             assert!(text.contains(word), "{word} is not in:\n{text}");
         }
@@ -150,18 +150,18 @@ fn skipped_sync_is_detected_and_shrunk() {
 /// Skipping any of the log's other syncs is detected too.
 #[test]
 fn every_skipped_sync_is_detected() {
-    for (forgotten, first) in [
-        (Forgotten::SegmentSync, 1),
-        (Forgotten::SuperblockSync, 1),
-        (Forgotten::SuperblockName, 1),
+    for (skipped, first) in [
+        (SkippedSync::SegmentSync, 1),
+        (SkippedSync::SuperblockSync, 1),
+        (SkippedSync::SuperblockName, 1),
         // Fewer seeds expose this one.
-        (Forgotten::OpenNames, 20),
-        (Forgotten::RewriteSync, 1),
-        (Forgotten::RewriteOrder, 1),
-        (Forgotten::RewriteName, 1),
+        (SkippedSync::OpenNames, 20),
+        (SkippedSync::RewriteSync, 1),
+        (SkippedSync::RewriteOrder, 1),
+        (SkippedSync::RewriteName, 1),
     ] {
-        let finding = finding(&Forgetful(Core::new(), forgotten), first);
-        println!("{forgotten:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);
+        let finding = finding(&SkipSync(Core::new(), skipped), first);
+        println!("{skipped:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Error, Options, Wal};
-use seawall_test_support::common::forgetful::{ForgetfulDisk, Forgotten};
-use seawall_test_support::common::rest::until_at_rest;
+use seawall_test_support::common::idle::wait_until_idle;
+use seawall_test_support::common::skip_sync::{SkipSyncDisk, SkippedSync};
 use seawall_test_support::common::{Oracle, open, options};
 
 /// Options with the log's background threads enabled.
@@ -38,7 +38,7 @@ fn w6_failed_sync_fails_all_waiters() {
         for len in [40_000, 20_000] {
             wal.append(vec![0; len]).unwrap();
         }
-        until_at_rest(&wal);
+        wait_until_idle(&wal);
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 3), Fault::Sync(failure)));
         let start = Instant::now();
         let (mut failed, mut succeeded) = (0, Vec::new());
@@ -287,7 +287,7 @@ fn read_error_is_not_end_of_log() {
         let e = open(&options(), &disk).unwrap_err();
         assert!(matches!(e, Error::Io { .. }), "sector {sector}: {e}");
         // The negative control.
-        let shortened = ForgetfulDisk::on(Arc::new(disk.kill()), Forgotten::ReadError);
+        let shortened = SkipSyncDisk::on(Arc::new(disk.kill()), SkippedSync::ReadError);
         let e = options().open_on(shortened).err();
         assert!(!matches!(e, Some(Error::Io { .. })), "sector {sector}: {e:?}");
     }

@@ -12,7 +12,7 @@ use seawall::io::sim::{CrashStyle, Fault, FaultPlan, Rng, SimDisk, Trigger};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Batch, Error, Label, Lsn, Options, SegmentId, Verdict, Wal, verify_on};
 use seawall_test_support::common::open;
-use seawall_test_support::damage::{Files, Left, Records, Sample, disk_of, files_of, segments, ways};
+use seawall_test_support::damage::{Files, Left, Records, Sample, disk_of, files_of, generators, segments};
 
 fn options() -> Options {
     seawall_test_support::common::options().segment_size(16 << 10).block_align(512)
@@ -170,8 +170,13 @@ fn any_corruption_is_cut_or_refused() {
     let (mut cut, mut nothing, mut superblock) = (0, 0, 0);
     for left in [Left::Closed, Left::Killed] {
         let sample = Sample::new(left);
-        let all =
-            [ways::truncations, ways::sectors, ways::moved_blocks, ways::moved_segments, ways::rolled_back];
+        let all = [
+            generators::truncations,
+            generators::sectors,
+            generators::moved_blocks,
+            generators::moved_segments,
+            generators::rolled_back,
+        ];
         for damage in all.iter().flat_map(|way| way(&sample)).step_by(13) {
             let disk = damage.apply(&disk_of(&sample.files));
             let what = &damage.what;

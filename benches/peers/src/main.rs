@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use measure::Row;
-use workloads::{Plan, append, at_work, compression, early, groups, open, small, tail, tasks};
+use workloads::{Plan, append, compression, groups, open, small, steady_state, tail, tasks, unsynced};
 
 #[global_allocator]
 static HEAP: heap::Counting = heap::Counting;
@@ -66,10 +66,10 @@ const WORKLOADS: &[Workload] = &[
     ('f', open::open),
     ('g', tail::latency),
     ('h', tail::space),
-    ('i', at_work::at_work),
+    ('i', steady_state::at_work),
     ('j', tasks::tasks),
     ('k', compression::compression),
-    ('l', early::early),
+    ('l', unsynced::early),
     ('m', small::small),
 ];
 

@@ -58,7 +58,7 @@ impl Cluster {
         std::fs::create_dir_all(&self.data)?;
         let peers: Vec<String> = self.addresses.iter().map(|(id, at)| format!("{id}={at}")).collect();
         let listen = self.addresses.get(&id).ok_or("no address")?;
-        let complaints = File::options().create(true).append(true).open(self.complaints(id))?;
+        let stderr_log = File::options().create(true).append(true).open(self.stderr_log(id))?;
         let child = Command::new(std::env::current_exe()?)
             .args(["--id", &id.to_string(), "--listen", &listen.to_string(), "--peers", &peers.join(",")])
             .args(["--data".as_ref(), dir.as_os_str()])
@@ -66,7 +66,7 @@ impl Cluster {
             .args(args)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(complaints)
+            .stderr(stderr_log)
             .spawn()?;
         self.running.insert(id, child);
         Ok(())
@@ -81,7 +81,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn complaints(&self, id: u64) -> PathBuf {
+    fn stderr_log(&self, id: u64) -> PathBuf {
         self.data.join(format!("node-{id}.err"))
     }
 
@@ -91,7 +91,9 @@ impl Cluster {
             if let Some(status) = child.try_wait()? {
                 let said =
                     std::fs::read_to_string(self.data.join(format!("node-{id}.err"))).unwrap_or_default();
-                return Err(Ended(format!("node {id} ended on its own ({status}): {}", said.trim())).into());
+                return Err(
+                    Ended(format!("node {id} exited unexpectedly ({status}): {}", said.trim())).into()
+                );
             }
         }
         Ok(())

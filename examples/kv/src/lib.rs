@@ -4,12 +4,12 @@
 //! Each example supplies its own node: the log, the Raft groups and the state machine.
 #![allow(missing_docs)]
 
+pub mod admin;
 pub mod args;
 pub mod client;
 pub mod cluster;
 pub mod fault;
 mod load;
-pub mod orders;
 #[cfg(feature = "replica")]
 pub mod replica;
 pub mod report;

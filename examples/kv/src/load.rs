@@ -57,7 +57,7 @@ impl Load {
 
     /// Runs the clients for as long as the closure runs. On return, every put has either been
     /// acknowledged or recorded as a violation.
-    pub(crate) fn during<T>(&self, course: impl FnOnce() -> T) -> T {
+    pub(crate) fn during<T>(&self, scenario: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             for n in 0..WRITERS {
                 scope.spawn(move || self.write(n));
@@ -65,7 +65,7 @@ impl Load {
             for n in 0..READERS {
                 scope.spawn(move || self.read(n));
             }
-            let done = course();
+            let done = scenario();
             self.stop.store(true, Ordering::SeqCst);
             done
         })
@@ -83,7 +83,7 @@ impl Load {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn blame(&self, what: String) {
+    fn record_violation(&self, what: String) {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner).push(what);
     }
 
@@ -101,7 +101,7 @@ impl Load {
             }
             let n = key.sent.fetch_add(1, Ordering::SeqCst) + 1;
             if let Err(e) = client.put(*at, &key.name, &value(&key.name, n), PUT_WITHIN) {
-                self.blame(format!("put {n} of {:?}: {e}", key.name));
+                self.record_violation(format!("put {n} of {:?}: {e}", key.name));
                 return;
             }
             key.known.fetch_max(n, Ordering::SeqCst);
@@ -136,11 +136,14 @@ impl Load {
         self.reads.fetch_add(1, Ordering::Relaxed);
         match found.as_deref().map_or(Some(0), |found| number(&key.name, found)) {
             Some(n) if (least..=most).contains(&n) => drop(key.known.fetch_max(n, Ordering::SeqCst)),
-            Some(n) => self.blame(format!(
+            Some(n) => self.record_violation(format!(
                 "node {node} returned value {n} of {:?}, which had {least} before and {most} after the read",
                 key.name
             )),
-            None => self.blame(format!("node {node} returned bytes of {:?} that were never written", key.name)),
+            None => self.record_violation(format!(
+                "node {node} returned bytes of {:?} that were never written",
+                key.name
+            )),
         }
         true
     }

@@ -23,7 +23,7 @@ const LEAVING: u64 = 1;
 /// The timeout of an admin command.
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
 /// The minimum number of puts and of checked reads for a meaningful run.
-const FEWEST: u64 = 800;
+const MIN_OPERATIONS: u64 = 800;
 /// The timeout for reaching that minimum and for compaction. It is generous because a slow disk may
 /// acknowledge only twenty puts per second.
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
@@ -42,23 +42,23 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
     let client = Client::new(&cluster.addresses);
     let load = Load::new(&cluster.addresses);
     let fault = trial.fault.map(|fault| vec!["--fault".to_owned(), fault.name().to_owned()]);
-    let mut course = Course { cluster, client, fault: fault.unwrap_or_default(), begun: Instant::now() };
-    course.cold_start()?;
+    let mut scenario = Scenario { cluster, client, fault: fault.unwrap_or_default(), begun: Instant::now() };
+    scenario.cold_start()?;
     let done = load.during(|| {
         if trial.fault.is_none() {
-            course.kill_leaders()?;
-            course.leave_one_away()?;
+            scenario.kill_leaders()?;
+            scenario.catch_up_by_snapshot()?;
         }
-        course.wait_for_load(&load)?;
+        scenario.wait_for_load(&load)?;
         // An injected bug shows either by the end of this step or in the final comparison.
-        course.kill_all()?;
+        scenario.kill_all()?;
         if trial.fault.is_none() {
-            course.replace_a_member()?;
-            course.kill_leaders()?;
+            scenario.replace_a_member()?;
+            scenario.kill_leaders()?;
         }
         Fallible::Ok(())
     });
-    match done.and_then(|()| course.verdict(&load)) {
+    match done.and_then(|()| scenario.verdict(&load)) {
         // Raft itself may detect the lost data first and stop the node.
         Err(e) if e.is::<Ended>() => {
             println!("\nFAILED: {e}");
@@ -69,7 +69,7 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
 }
 
 /// The state of a running crash test.
-struct Course {
+struct Scenario {
     cluster: Cluster,
     client: Client,
     /// Arguments of every node.
@@ -77,7 +77,7 @@ struct Course {
     begun: Instant,
 }
 
-impl Course {
+impl Scenario {
     fn say(&self, what: &str) {
         println!("{:>6.2} s  {what}", self.begun.elapsed().as_secs_f64());
     }
@@ -146,11 +146,11 @@ impl Course {
     fn wait_for_load(&mut self, load: &Load) -> Fallible<()> {
         self.cluster.wait_within(LOAD_WITHIN, &mut self.client, "enough puts and reads", |_| {
             let (puts, reads) = (load.puts.load(Ordering::Relaxed), load.reads.load(Ordering::Relaxed));
-            (puts.min(reads) >= FEWEST).then_some(())
+            (puts.min(reads) >= MIN_OPERATIONS).then_some(())
         })
     }
 
-    fn leave_one_away(&mut self) -> Fallible<()> {
+    fn catch_up_by_snapshot(&mut self) -> Fallible<()> {
         let leader = self.busiest()?;
         let away = FIRST.into_iter().find(|id| *id != leader).ok_or("no follower")?;
         let before = self.client.status(away)?;

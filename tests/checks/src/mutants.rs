@@ -12,7 +12,7 @@ pub struct Suite {
 /// Where a mutant is implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// In a disk wrapper that skips a sync (`tests/support/src/common/forgetful.rs`).
+    /// In a disk wrapper that skips a sync (`tests/support/src/common/skip_sync.rs`).
     Disk,
     /// In the library, by the `mutant!` macro or by a checksum that omits a field
     /// (`src/util/mutant.rs`).

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_correct_store_answers_is_accepted() {
+    fn correct_history_is_accepted() {
         expect(Verdict::Linearizable, &[]);
         expect(
             Verdict::Linearizable,
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_is_made_small() {
+    fn failing_history_is_shrunk() {
         let mut history: Vec<_> = (0..40).map(|n| at(10 * n, 10 * n + 5, Action::Put(n as u32))).collect();
         history.extend((0..40).map(|n| at(10 * n + 6, 10 * n + 7, read(&[n as u32]))));
         expect(Verdict::Linearizable, &history);

@@ -16,7 +16,7 @@ pub(crate) struct Client {
 
 /// Why a request got no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Silence {
+pub(crate) enum NoAnswer {
     /// The request was never sent.
     NotSent,
     /// It may have arrived, or may still arrive.
@@ -38,8 +38,8 @@ impl Client {
     }
 
     /// Sends a request to this node, and returns its answer.
-    pub(crate) fn ask(&mut self, node: u64, request: &Request, within: Duration) -> Result<Answer, Silence> {
-        let link = self.link(node).ok_or(Silence::NotSent)?;
+    pub(crate) fn ask(&mut self, node: u64, request: &Request, within: Duration) -> Result<Answer, NoAnswer> {
+        let link = self.link(node).ok_or(NoAnswer::NotSent)?;
         let limits = link.get_ref().set_read_timeout(Some(within));
         let limits = limits.and_then(|()| link.get_ref().set_write_timeout(Some(within)));
         let answer =
@@ -47,7 +47,7 @@ impl Client {
         answer.map_err(|_| {
             // Drop the connection, or a late reply would be taken for the next request's.
             self.links.remove(&node);
-            Silence::Unknown
+            NoAnswer::Unknown
         })
     }
 

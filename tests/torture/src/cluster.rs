@@ -49,7 +49,7 @@ impl Members {
 }
 
 /// A node that exited by itself.
-pub(crate) struct Fallen {
+pub(crate) struct ExitedNode {
     pub(crate) id: u64,
     /// Its exit status, and the last line that it printed.
     why: String,
@@ -57,10 +57,10 @@ pub(crate) struct Fallen {
     is_excused: bool,
 }
 
-impl Fallen {
+impl ExitedNode {
     /// Describes the exit as a violation, unless it is acceptable.
     pub(crate) fn complaint(&self) -> Option<String> {
-        (!self.is_excused).then(|| format!("node {} ended on its own, {}", self.id, self.why))
+        (!self.is_excused).then(|| format!("node {} exited unexpectedly, {}", self.id, self.why))
     }
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Cluster {
     /// Nodes whose disk has failed since they started. They are allowed to exit, even much later.
     failed: BTreeSet<u64>,
     /// Nodes that had already exited when they were to be killed.
-    fallen: Vec<Fallen>,
+    exited: Vec<ExitedNode>,
     disks: BTreeMap<u64, SmallDisk>,
     /// Faults that cannot be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
@@ -117,7 +117,7 @@ impl Cluster {
             spare: SPARE.to_vec(),
             running: BTreeMap::new(),
             failed: BTreeSet::new(),
-            fallen: Vec::new(),
+            exited: Vec::new(),
             disks: BTreeMap::new(),
             missing: BTreeSet::new(),
             has_standbys: disks.have_standbys,
@@ -183,7 +183,7 @@ impl Cluster {
             command.arg("--compress");
         }
         if let Some(fault) = &self.fault {
-            self.kind.make_fault(&mut command, fault);
+            self.kind.inject_bug(&mut command, fault);
         }
         self.clocks.give(&mut command, &self.clock_of(id))?;
         let child = command.spawn().map_err(|e| format!("{}: {e}", self.program.display()))?;
@@ -199,7 +199,7 @@ impl Cluster {
         if let Some(mut child) = self.running.remove(&id) {
             // It may have ended before.
             if let Some(status) = child.try_wait()? {
-                self.fallen.push(self.last_of(id, status));
+                self.exited.push(self.last_of(id, status));
             }
             child.kill()?;
             child.wait()?;
@@ -292,22 +292,22 @@ impl Cluster {
     }
 
     /// The nodes that have exited by themselves since the last call.
-    pub(crate) fn fallen(&mut self) -> Fallible<Vec<Fallen>> {
+    pub(crate) fn exited(&mut self) -> Fallible<Vec<ExitedNode>> {
         let mut ended = Vec::new();
         for (id, child) in &mut self.running {
             ended.extend(child.try_wait()?.map(|status| (*id, status)));
         }
         for (id, status) in ended {
             self.running.remove(&id);
-            self.fallen.push(self.last_of(id, status));
+            self.exited.push(self.last_of(id, status));
         }
-        Ok(std::mem::take(&mut self.fallen))
+        Ok(std::mem::take(&mut self.exited))
     }
 
-    fn last_of(&self, id: u64, status: ExitStatus) -> Fallen {
+    fn last_of(&self, id: u64, status: ExitStatus) -> ExitedNode {
         let said = fs::read_to_string(self.messages_of(id)).unwrap_or_default();
         let why = format!("{status}: {}", said.lines().last().unwrap_or("without a message"));
-        Fallen { id, why, is_excused: self.failed.contains(&id) }
+        ExitedNode { id, why, is_excused: self.failed.contains(&id) }
     }
 }
 

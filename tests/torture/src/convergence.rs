@@ -25,7 +25,7 @@ pub(crate) fn laggards(kind: Kind, network: &Network, members: &[u64]) -> Vec<St
         let said: Vec<_> = members.iter().map(|node| (*node, state_of(&mut client, *node))).collect();
         let different = if !have_the_same(&said, kind.groups()) {
             said.into_iter().map(|(node, state)| format!("node {node} says:\n{state}")).collect()
-        } else if kind.tells_contents() {
+        } else if kind.supports_dump() {
             // Compare the contents too: a member could report an index whose entries it skipped,
             // for example through a bad snapshot.
             let held: Vec<_> =
@@ -48,9 +48,9 @@ pub(crate) fn laggards(kind: Kind, network: &Network, members: &[u64]) -> Vec<St
 /// How the others differ from the first one.
 fn differences(held: &[(u64, Contents)]) -> Vec<String> {
     let Some(((first, expected), others)) = held.split_first() else { return Vec::new() };
-    let Some(expected) = expected else { return vec![format!("node {first} does not say what it holds")] };
+    let Some(expected) = expected else { return vec![format!("node {first} did not return its contents")] };
     let of_node = |(node, found): &(u64, Contents)| {
-        let Some(found) = found else { return Some(format!("node {node} does not say what it holds")) };
+        let Some(found) = found else { return Some(format!("node {node} did not return its contents")) };
         let keys: BTreeSet<&String> = expected.keys().chain(found.keys()).collect();
         let mut other = keys.into_iter().filter(|key| expected.get(*key) != found.get(*key));
         let key = other.next()?;

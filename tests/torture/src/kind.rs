@@ -58,18 +58,18 @@ impl Kind {
     }
 
     /// Whether a member that lost acknowledged data detects it, reports it, and stops voting.
-    pub(crate) fn knows_what_it_forgot(self) -> bool {
+    pub(crate) fn detects_data_loss(self) -> bool {
         self != Kind::OpenraftKv
     }
 
     /// Whether a node can dump its local contents.
-    pub(crate) fn tells_contents(self) -> bool {
+    pub(crate) fn supports_dump(self) -> bool {
         self != Kind::OpenraftKv
     }
 
     /// Injects a bug into a node: either one of the example's own, or a library mutant, which needs
     /// a build with `--cfg mutation`.
-    pub(crate) fn make_fault(self, command: &mut Command, fault: &str) {
+    pub(crate) fn inject_bug(self, command: &mut Command, fault: &str) {
         if fault.starts_with(char::is_uppercase) {
             command.env("SEAWALL_MUTATION", fault);
         } else {

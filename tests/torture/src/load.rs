@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::client::{Client, Silence};
+use crate::client::{Client, NoAnswer};
 use crate::cluster::Members;
 use crate::history::{Action, Operation, Value, decode, encode, piece};
 use crate::network::Network;
@@ -241,7 +241,7 @@ impl User<'_> {
         for _ in 0..HOPS {
             let answer = self.client.ask(node, &request, ANSWER_WITHIN);
             let is_done = match answer {
-                Ok(Answer::GoTo { leader: 0 }) | Err(Silence::NotSent) => {
+                Ok(Answer::GoTo { leader: 0 }) | Err(NoAnswer::NotSent) => {
                     // Try the next member, which may know the leader.
                     key.leader.store(self.load.members.next(node), Ordering::Relaxed);
                     return false;
@@ -252,7 +252,7 @@ impl User<'_> {
                 }
                 Ok(Answer::Done) => true,
                 Ok(Answer::Refused) => false,
-                Ok(_) | Err(Silence::Unknown) => {
+                Ok(_) | Err(NoAnswer::Unknown) => {
                     self.record(key, node, action, begun, false);
                     return false;
                 }

@@ -16,26 +16,26 @@
 //! `--fault` injects a bug into the nodes, which the check must detect.
 
 #[cfg(not(unix))]
-compile_error!("nodes are paused by signals, and strace has their system calls fail: run this on Linux");
+compile_error!("this test needs Linux: it pauses nodes with signals and injects faults with strace");
 
+mod admin;
 mod args;
 mod check;
 mod client;
 mod clock;
 mod cluster;
+mod convergence;
 mod disk;
 mod history;
 mod kind;
 mod load;
 mod nemesis;
 mod network;
-mod orders;
 mod outage;
-mod picture;
 mod report;
 mod round;
 mod sequences;
-mod settled;
+mod timeline;
 mod watch;
 mod wire;
 

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::Fallible;
+use crate::admin::Operator;
 use crate::cluster::Cluster;
 use crate::disk::{DiskFault, Injected};
-use crate::orders::Operator;
 use crate::sequences;
 use crate::watch::Watch;
 
@@ -32,7 +32,7 @@ pub(crate) struct Episode {
 #[derive(Clone, Copy)]
 enum Step {
     /// One or two random faults.
-    Harm,
+    RandomFaults,
     ChangeMembers,
     /// This step and the following ones are scripted in [`sequences`].
     SlowDisk,
@@ -42,11 +42,11 @@ enum Step {
 }
 
 const STEPS: [Step; 10] = [
-    Step::Harm,
-    Step::Harm,
-    Step::Harm,
-    Step::Harm,
-    Step::Harm,
+    Step::RandomFaults,
+    Step::RandomFaults,
+    Step::RandomFaults,
+    Step::RandomFaults,
+    Step::RandomFaults,
     Step::ChangeMembers,
     Step::SlowDisk,
     Step::Emptied,
@@ -107,7 +107,7 @@ impl<'a> Nemesis<'a> {
             thread::sleep(self.between(50, 1500));
             let begun = self.begun.elapsed();
             let what = self.step()?;
-            self.look_after_nodes()?;
+            self.restart_exited_nodes()?;
             // Do not record a fault that could not be injected.
             if !what.is_empty() {
                 self.episodes.push(Episode { begun, ended: self.begun.elapsed(), what });
@@ -117,7 +117,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Runs the next step. Every kind of step runs once before any repeats; most are
-    /// [`Step::Harm`].
+    /// [`Step::RandomFaults`].
     fn step(&mut self) -> Fallible<String> {
         if self.steps.is_empty() {
             self.steps = STEPS.to_vec();
@@ -133,14 +133,14 @@ impl<'a> Nemesis<'a> {
                 }
                 done => done,
             },
-            Some(Step::Emptied) if kind.knows_what_it_forgot() && self.cluster.has_first_members() => {
+            Some(Step::Emptied) if kind.detects_data_loss() && self.cluster.has_first_members() => {
                 sequences::emptied(self.cluster, &mut self.operator, victim)
             }
             Some(Step::Candidates) => {
                 sequences::asked_by_two_candidates(self.cluster, &mut self.operator, victim, &mut self.random)
             }
             Some(Step::Behind) => sequences::killed_behind(self.cluster, victim, &mut self.random),
-            _ => self.harm(),
+            _ => self.random_faults(),
         }
     }
 
@@ -157,7 +157,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// One or two faults, for a while.
-    fn harm(&mut self) -> Fallible<String> {
+    fn random_faults(&mut self) -> Fallible<String> {
         let lasts = self.between(50, 2500);
         let mut faults = vec![self.begin()?];
         if self.random.u8(..3) == 0 {
@@ -356,17 +356,17 @@ impl<'a> Nemesis<'a> {
         let end = Instant::now() + CHANGE_WITHIN;
         loop {
             match make(&mut self.operator, CHANGE_WITHIN / 5) {
-                Err(_) if Instant::now() < end => self.look_after_nodes()?,
+                Err(_) if Instant::now() < end => self.restart_exited_nodes()?,
                 done => return done,
             }
         }
     }
 
     /// Restarts the nodes that exited by themselves.
-    fn look_after_nodes(&mut self) -> Fallible<()> {
-        for fallen in self.cluster.fallen()? {
-            self.wrong.extend(fallen.complaint());
-            self.cluster.start(fallen.id)?;
+    fn restart_exited_nodes(&mut self) -> Fallible<()> {
+        for exited in self.cluster.exited()? {
+            self.wrong.extend(exited.complaint());
+            self.cluster.start(exited.id)?;
         }
         self.traced.clear();
         Ok(())

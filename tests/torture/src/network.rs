@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_a_broken_connection_is_lost() {
+    fn data_on_a_broken_connection_is_lost() {
         let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         let mut stream = echo(&network);
         answers(&mut stream).unwrap();
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_between_members_is_always_delivered() {
+    fn non_message_data_is_always_delivered() {
         let network = Network::new(Form::Replica, &[1, 2]).unwrap();
         network.make_unreliable(2, true);
         let mut stream = echo(&network);

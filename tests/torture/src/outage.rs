@@ -10,13 +10,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::Fallible;
+use crate::admin::Operator;
 use crate::args::Args;
 use crate::client::Client;
 use crate::cluster::{Cluster, Disks};
 use crate::disk::DiskFault;
 use crate::kind::Kind;
 use crate::network::Network;
-use crate::orders::Operator;
 use crate::wire::{Answer, Request};
 
 /// Enough keys to have one in every group.
@@ -151,7 +151,7 @@ fn write(network: &Network, key: usize, node: u64, beat: impl Fn(), is_over: &At
 /// Waits until all nodes run and all groups are led by the same one, and writes flow. Returns that
 /// node.
 fn settle(cluster: &mut Cluster, operator: &mut Operator, pulses: &[Pulse], begun: Instant) -> Fallible<u64> {
-    cluster.fallen()?;
+    cluster.exited()?;
     let members = cluster.members.all();
     members.iter().try_for_each(|id| cluster.start(*id))?;
     let leader = cluster.members.next(0);

@@ -11,8 +11,8 @@ use crate::Fallible;
 use crate::history::Operation;
 use crate::kind::Kind;
 use crate::nemesis::Episode;
-use crate::picture;
 use crate::round::{Outcome, Round};
+use crate::timeline;
 
 /// All rounds so far.
 pub(crate) struct Report {
@@ -143,7 +143,7 @@ fn explain(round: &Round, outcome: &Outcome, dir: &Path) -> Fallible<()> {
         println!("\nthe smallest part of the history of {key:?} that is not linearizable:");
         operations.iter().for_each(print);
         let title = format!("{} seed {}, {key:?}", round.kind.name(), round.seed);
-        fs::write(dir.join("failure.svg"), picture::draw(&title, operations, &outcome.episodes))?;
+        fs::write(dir.join("failure.svg"), timeline::draw(&title, operations, &outcome.episodes))?;
         println!("\nits picture: {}", dir.join("failure.svg").display());
     }
     println!("the faults, and the nodes' directories and messages: {}", dir.display());

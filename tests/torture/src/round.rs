@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use crate::Fallible;
 use crate::check::{Verdict, check, smallest_failing};
-use crate::cluster::{Cluster, Disks, Fallen};
+use crate::cluster::{Cluster, Disks, ExitedNode};
+use crate::convergence::laggards;
 use crate::history::Operation;
 use crate::kind::Kind;
 use crate::load::{CLIENTS, Load};
 use crate::nemesis::{Episode, Nemesis};
-use crate::settled::laggards;
 use crate::watch::Watch;
 
 /// The time limit of the linearizability search.
@@ -76,7 +76,7 @@ impl Round {
         if outcome.wrong.is_empty() {
             outcome.wrong.extend(self.not_settled(&load, &cluster));
         }
-        outcome.wrong.extend(cluster.fallen()?.iter().filter_map(Fallen::complaint));
+        outcome.wrong.extend(cluster.exited()?.iter().filter_map(ExitedNode::complaint));
         drop(cluster);
         (outcome.elections, outcome.longest_without_leader) = watch.elections();
         outcome.wrong.extend(watch.wrong());

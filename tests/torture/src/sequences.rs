@@ -2,13 +2,13 @@
 //! a voter.
 //!
 //! ```text
-//!   what a voter acknowledged is durable           leader ── voter │ third         the voter loses what it may lose,
-//!   a voter that has forgotten does not vote       leader │ voter ── third         and the third lacks what was committed
+//!   a voter's acknowledged entries are durable     leader ── voter │ third         the voter loses data,
+//!   a voter that lost data does not vote           leader │ voter ── third         and the third lacks committed entries
 //!
 //!   a vote is durable                              candidate ── voter │ third      killed when it has voted, and asked
 //!                                                  candidate │ voter ── third      by the third in the same term
 //!
-//!   a snapshot is installed as a whole             the voter was away for long, and is killed while it is sent one
+//!   a snapshot is installed atomically             the voter lags far behind, and is killed while receiving one
 //! ```
 //!
 //! Each function requires all nodes to be running and connected, restores that state, and returns a
@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::Fallible;
+use crate::admin::Operator;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::disk::DiskFault;
-use crate::orders::Operator;
 use crate::wire::{Answer, Request};
 
 const LEAD_WITHIN: Duration = Duration::from_secs(5);
@@ -90,17 +90,19 @@ pub(crate) fn emptied(cluster: &mut Cluster, operator: &mut Operator, voter: u64
     let before = commits(&mut client, leader);
     if before.is_empty() {
         cluster.network.cut(false, |_, _| true);
-        return Ok(format!("{} cut off, and {leader} does not say what it has", others.third));
+        return Ok(format!("{} cut off, and {leader} did not report its status", others.third));
     }
     cluster.network.delay(voter, Duration::from_millis(60));
     cluster.empty(voter)?;
     cluster.start(voter)?;
-    wait_until_it_knows(&mut client, voter, &before)?;
+    wait_until_loss_detected(&mut client, voter, &before)?;
     others.second_half(cluster);
     cluster.network.delay(voter, Duration::ZERO);
     thread::sleep(WHILE);
     cluster.network.cut(false, |_, _| true);
-    Ok(format!("{voter} forgot everything, when only {leader} had the same, which told it and was cut off"))
+    Ok(format!(
+        "{voter} wiped while only {leader} had the same entries; {leader} cut off once the loss was detected"
+    ))
 }
 
 /// The commit index of each group at this node. A group that has detected its data loss counts as
@@ -121,7 +123,7 @@ fn commits(client: &mut Client, node: u64) -> BTreeMap<u64, u64> {
 
 /// Waits until each of the voter's groups has either detected its data loss or caught up. Until
 /// then, the voter is unsafe to rely on.
-fn wait_until_it_knows(client: &mut Client, voter: u64, before: &BTreeMap<u64, u64>) -> Fallible<()> {
+fn wait_until_loss_detected(client: &mut Client, voter: u64, before: &BTreeMap<u64, u64>) -> Fallible<()> {
     let begun = Instant::now();
     while begun.elapsed() < LEARN_WITHIN {
         let now = commits(client, voter);
@@ -130,7 +132,7 @@ fn wait_until_it_knows(client: &mut Client, voter: u64, before: &BTreeMap<u64, u
         }
         thread::sleep(Duration::from_millis(2));
     }
-    Err(format!("node {voter} did not learn within {LEARN_WITHIN:?} that it has forgotten").into())
+    Err(format!("node {voter} did not detect its data loss within {LEARN_WITHIN:?}").into())
 }
 
 /// Tries to make a voter vote twice in one term. The leader is cut off, and a candidate is paused

@@ -1,14 +1,14 @@
 //! Whole workloads, each over all subjects, round by round.
 
 pub mod append;
-pub mod at_work;
 pub mod compression;
-pub mod early;
 pub mod groups;
 pub mod open;
 pub mod small;
+pub mod steady_state;
 pub mod tail;
 pub mod tasks;
+pub mod unsynced;
 
 use std::io::{Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall_example_kv::admin::Order;
 use seawall_example_kv::fault::Fault;
-use seawall_example_kv::orders::Order;
 use seawall_example_kv::wire::Frame;
 use seawall_example_kv::{Fallible, members_key};
 use tokio::net::{TcpListener, TcpStream};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use openraft::ChangeMembers;
-use seawall_example_kv::orders::Order;
+use seawall_example_kv::admin::Order;
 
 use crate::link::Network;
 use crate::version::{BasicNode, Raft, Refused, metrics, transfer_leadership};

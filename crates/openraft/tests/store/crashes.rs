@@ -15,8 +15,8 @@ use seawall::io::Disk;
 use seawall::io::sim::Rng;
 use seawall::{Options, Wal};
 use seawall_openraft::{Error, GroupStore, Log, LogOptions};
-use seawall_test_support::common::forgetful::Forgotten;
-use seawall_test_support::crash::controls::Forgetful;
+use seawall_test_support::common::skip_sync::SkippedSync;
+use seawall_test_support::crash::controls::SkipSync;
 use seawall_test_support::crash::minimise::report;
 use seawall_test_support::crash::run::run;
 use seawall_test_support::crash::sweep::{Form, sweep_seed};
@@ -324,9 +324,9 @@ fn acknowledged_state_survives_a_crash_or_failure_at_every_call() {
 /// Negative control: if the disk drops one kind of sync, the sweep finds the data loss.
 #[test]
 fn the_sweep_detects_a_dropped_sync() {
-    for forgotten in [Forgotten::BlockSync, Forgotten::SegmentName] {
-        let forgetful = Forgetful(Adapter::new(), forgotten);
-        let found = (1..20).find_map(|seed| sweep_seed(&forgetful, &FORM, seed).1);
-        println!("{forgotten:?}: {:?}", found.expect("the sweep missed the dropped sync").wrong.kind);
+    for skipped in [SkippedSync::BlockSync, SkippedSync::SegmentName] {
+        let subject = SkipSync(Adapter::new(), skipped);
+        let found = (1..20).find_map(|seed| sweep_seed(&subject, &FORM, seed).1);
+        println!("{skipped:?}: {:?}", found.expect("the sweep missed the dropped sync").wrong.kind);
     }
 }

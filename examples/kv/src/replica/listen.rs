@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 
 use super::shared_port::SharedPort;
 use crate::Fallible;
+use crate::admin::Order;
 use crate::args::NodeArgs;
 use crate::fault::Fault;
 use crate::members_key;
-use crate::orders::Order;
 use crate::wire::Frame;
 
 /// A key-value state machine. Its answer to a write is whether the write was accepted.

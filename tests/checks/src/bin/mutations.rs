@@ -190,7 +190,7 @@ fn try_all(faults: &[Fault]) -> Result<Vec<Seen>, String> {
     let suites: Vec<&Suite> = suites.into_iter().collect();
     on_all_cores(&suites, |suite| match run(program(suite, &ordinary, &model)?, suite.filters, None)? {
         Seen::Passed => Ok(()),
-        _ => Err(format!("{suite:?} fails with no fault")),
+        _ => Err(format!("{suite:?} fails even without a mutant")),
     })?;
     on_all_cores(faults, |fault| {
         run(program(&fault.suite, &ordinary, &model)?, fault.suite.filters, Some(&fault.name))

@@ -8,15 +8,15 @@ use seawall::Lsn;
 use seawall::io::sim::{CrashStyle, Rng};
 use seawall::raft::{Driven, NodeError, Output, drive_all};
 
-use super::events::{Checked, Envoy, Event, Events, Kind, Tally, Violation};
-use super::faults::Ills;
-use super::losses::Hangs;
-use super::network::{Envelope, Network, Weather};
+use super::events::{Checked, Event, Events, Kind, MessageSummary, Tally, Violation};
+use super::faults::FaultyProcesses;
+use super::network::{Envelope, FaultRates, Network};
 use super::oracle::Oracle;
-use super::process::{Keeping, Process, Replica, Setup};
+use super::process::{Persistence, Process, Replica, Setup};
 use super::promises::{Promises, Submitted};
 use super::requests::Requests;
 use super::schedule::Weights;
+use super::stalls_and_wipes::Hangs;
 use super::{Checks, Sabotage};
 
 /// Which nodes of a process are driven, and whether the caller waits for the disk.
@@ -41,7 +41,7 @@ pub struct Cluster {
     pub(super) oracle: Oracle,
     pub(super) promises: BTreeMap<(u64, u64), Promises>,
     pub(super) submitted: BTreeMap<(u64, u64), Submitted>,
-    pub(super) ills: Ills,
+    pub(super) faulty: FaultyProcesses,
     pub(super) hangs: Hangs,
     pub(super) requests: Requests,
     pub(super) events: Events,
@@ -57,11 +57,11 @@ impl Cluster {
         let setup = Setup::of(&mut rng);
         let mut keeping = || match rng.below(4) {
             // A state machine that survived the disk rollback would detect it before the checks do.
-            _ if sabotage == Sabotage::Rollback => Keeping::Nothing,
-            0 => Keeping::Nothing,
-            1 => Keeping::All,
-            2 => Keeping::OnDemand,
-            _ => Keeping::AllAndForgetsHowFar,
+            _ if sabotage == Sabotage::Rollback => Persistence::Nothing,
+            0 => Persistence::Nothing,
+            1 => Persistence::All,
+            2 => Persistence::OnDemand,
+            _ => Persistence::AllButAppliedIndex,
         };
         let processes = (1..=nodes).map(|id| (id, Process::new(id, setup, keeping()))).collect();
         let groups = (1..=2 + rng.below(2)).map(|group| {
@@ -70,7 +70,7 @@ impl Cluster {
             (group, ConfState::from(((1..=members).collect::<Vec<_>>(), vec![])))
         });
         let groups = groups.collect();
-        let weather = Weather::of(&mut rng);
+        let rates = FaultRates::of(&mut rng);
         let weights = Weights::of(&mut rng);
         Cluster {
             rng,
@@ -79,11 +79,11 @@ impl Cluster {
             weights,
             processes,
             groups,
-            network: Network::new(weather),
+            network: Network::new(rates),
             oracle: Oracle::default(),
             promises: BTreeMap::new(),
             submitted: BTreeMap::new(),
-            ills: Ills::default(),
+            faulty: FaultyProcesses::default(),
             hangs: Hangs::default(),
             requests: Requests::default(),
             events: Events::default(),
@@ -102,7 +102,7 @@ impl Cluster {
                     self.join(id, group)?;
                 }
             }
-            self.ills.born(id, &self.processes[&id].disk);
+            self.faulty.born(id, &self.processes[&id].disk);
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ impl Cluster {
     pub(super) fn join(&mut self, id: u64, group: u64) -> Checked {
         let members = self.groups[&group].clone();
         // A group that was created on a failed log exists only in memory.
-        let ill = self.ills.is_ill(id) || self.is_hung(id);
+        let ill = self.faulty.is_faulty(id) || self.is_hung(id);
         let Some(process) = self.processes.get_mut(&id) else { return Ok(()) };
         if ill || process.running.as_ref().is_none_or(|r| r.replicas.contains_key(&group)) {
             return Ok(());
@@ -154,19 +154,19 @@ impl Cluster {
         match process.join(group, members, &mut self.rng) {
             Ok(()) => {
                 self.promises.entry((id, group)).or_default();
-                self.see_start(id, group)
+                self.check_start(id, group)
             }
             Err(e) => self.failed(id, &e),
         }
     }
 
     /// Checks a node that has just started, and takes its log as the new baseline.
-    pub(super) fn see_start(&mut self, id: u64, group: u64) -> Checked {
+    pub(super) fn check_start(&mut self, id: u64, group: u64) -> Checked {
         self.oracle.forget_log(id, group);
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
         let (storage, machine) = (replica.node.storage().clone(), replica.machine);
-        let ailments = Arc::clone(&self.processes[&id].ailments);
-        match ailments.without(|| self.oracle.look_at_log(id, &storage)) {
+        let read_faults = Arc::clone(&self.processes[&id].read_faults);
+        match read_faults.without(|| self.oracle.check_log(id, &storage)) {
             // This read may itself have triggered the planned power failure.
             Err(_) if self.lost_power(id) => return Ok(()),
             looked => looked?,
@@ -175,10 +175,10 @@ impl Cluster {
         let mut submitted = Submitted::default();
         submitted.note(Lsn::ZERO, &storage);
         self.submitted.insert((id, group), submitted);
-        self.see_configuration(id, group)
+        self.check_configuration(id, group)
     }
 
-    pub(super) fn see_configuration(&mut self, id: u64, group: u64) -> Checked {
+    pub(super) fn check_configuration(&mut self, id: u64, group: u64) -> Checked {
         let replica = self.processes.get(&id).and_then(|p| p.running.as_ref()?.replicas.get(&group));
         replica.map_or(Ok(()), |replica| self.oracle.facts(group).configured(&replica.node))
     }
@@ -208,12 +208,12 @@ impl Cluster {
             // The output never left the process.
             return Ok(());
         }
-        match self.see_nodes(id, which) {
+        match self.check_nodes(id, which) {
             Err(_) if self.lost_power(id) => return Ok(()),
             seen => seen?,
         }
-        self.see_no_votes(id, &driven.outputs)?;
-        self.see_outputs(id, &driven.outputs)?;
+        self.check_no_votes(id, &driven.outputs)?;
+        self.check_outputs(id, &driven.outputs)?;
         for mut out in driven.outputs {
             // A snapshot that cannot be read counts as a lost message.
             drop(out.inline_snapshots());
@@ -224,7 +224,7 @@ impl Cluster {
 
     /// Checks the nodes that were just driven. Only at this point do their logs match raft-rs's
     /// in-memory state.
-    fn see_nodes(&mut self, id: u64, which: Drive) -> Checked {
+    fn check_nodes(&mut self, id: u64, which: Drive) -> Checked {
         let Some(process) = self.processes.get(&id) else { return Ok(()) };
         let Some(running) = &process.running else { return Ok(()) };
         let end = running.log.wal().next_lsn();
@@ -234,8 +234,8 @@ impl Cluster {
             if status.failed || matches!(which, Drive::One(g) | Drive::Wait(g) if g != *group) {
                 continue;
             }
-            process.ailments.without(|| self.oracle.look_at_log(id, storage))?;
-            let news = self.oracle.look_at_node(&status, storage)?;
+            process.read_faults.without(|| self.oracle.check_log(id, storage))?;
+            let news = self.oracle.check_node(&status, storage)?;
             if news.elected {
                 self.tally.elections += 1;
                 self.events.note(self.now, Event::Leads { group: *group, node: id, term: status.term });
@@ -249,23 +249,23 @@ impl Cluster {
             self.submitted.entry((id, *group)).or_default().note(end, storage);
             self.promises.entry((id, *group)).or_default().counts(&status);
         }
-        committed.into_iter().try_for_each(|group| self.see_old_leaders(group))
+        committed.into_iter().try_for_each(|group| self.check_old_leaders(group))
     }
 
-    fn see_old_leaders(&mut self, group: u64) -> Checked {
+    fn check_old_leaders(&mut self, group: u64) -> Checked {
         for process in self.processes.values() {
             let replica = process.running.as_ref().and_then(|r| r.replicas.get(&group));
             if let Some(node) = replica.map(|r| &r.node).filter(|n| n.is_leader()) {
-                self.oracle.look_at_old_leader(&node.status(), node.storage())?;
+                self.oracle.check_old_leader(&node.status(), node.storage())?;
             }
         }
         Ok(())
     }
 
     /// Records the durability promises in `outputs`, and checks them before delivery.
-    fn see_outputs(&mut self, id: u64, outputs: &[Output]) -> Checked {
+    fn check_outputs(&mut self, id: u64, outputs: &[Output]) -> Checked {
         for out in outputs {
-            let on_demand = self.processes.get(&id).is_some_and(|p| p.keeping == Keeping::OnDemand);
+            let on_demand = self.processes.get(&id).is_some_and(|p| p.keeping == Persistence::OnDemand);
             self.promises.entry((id, out.group)).or_default().gave(out, on_demand);
         }
         if outputs.iter().all(Output::is_empty) {
@@ -273,7 +273,7 @@ impl Cluster {
         }
         self.tally.promises_checked += 1;
         let told = !self.checks.by_log || self.compare_with_log(id)?;
-        let always = (self.ills.is_ill(id) || !told) && self.checks.by_crash > 0;
+        let always = (self.faulty.is_faulty(id) || !told) && self.checks.by_crash > 0;
         if always || (self.checks.by_crash > 0 && self.sampler.below(self.checks.by_crash) == 0) {
             self.tally.promises_checked_by_crash += 1;
             self.compare_with_disk(id)?;
@@ -289,7 +289,7 @@ impl Cluster {
             let promises = self.promises.entry((id, *group)).or_default();
             let submitted = self.submitted.entry((id, *group)).or_default();
             told &= submitted.covers(promises, replica.node.storage()).map_err(|why| {
-                Violation::new(Kind::SaidBeforeDurable, format!("node {id}, group {group}: {why}"))
+                Violation::new(Kind::SentBeforeDurable, format!("node {id}, group {group}: {why}"))
             })?;
         }
         Ok(told)
@@ -299,7 +299,7 @@ impl Cluster {
     fn compare_with_disk(&self, id: u64) -> Checked {
         let process = &self.processes[&id];
         let wrong = |why: String| {
-            Err(Violation::new(Kind::SaidBeforeDurable, format!("node {id}, after a crash now: {why}")))
+            Err(Violation::new(Kind::SentBeforeDurable, format!("node {id}, after a crash now: {why}")))
         };
         let log = match process.setup.open(id, &process.disk.crash(CrashStyle::LoseAll)) {
             Ok(log) => log,
@@ -320,7 +320,7 @@ impl Cluster {
     fn pass_on(&mut self, id: u64, out: Output) -> Checked {
         let Output { group, messages, apply, reads, .. } = out;
         for message in messages {
-            self.note(Event::Sent(Envoy::of(group, &message)));
+            self.note(Event::Sent(MessageSummary::of(group, &message)));
             self.tally.snapshots_sent += u64::from(message.get_msg_type() == MessageType::MsgSnapshot);
             self.network.send(self.now, Envelope { group, message }, &mut self.rng);
         }
@@ -346,10 +346,10 @@ impl Cluster {
         }
         let arrives = arrives && self.replica(to, group).is_some();
         if arrives {
-            self.note(Event::Delivered(Envoy::of(group, &message)));
+            self.note(Event::Delivered(MessageSummary::of(group, &message)));
             self.hand_in(group, to, message)?;
         } else {
-            self.note(Event::Lost(Envoy::of(group, &message)));
+            self.note(Event::Lost(MessageSummary::of(group, &message)));
         }
         if let Some(sender) = self.replica(from, group) {
             // Both calls fail only if the peer is no longer a member or the node is about to be
@@ -365,11 +365,11 @@ impl Cluster {
 
     fn hand_in(&mut self, group: u64, to: u64, message: Message) -> Checked {
         let Some(replica) = self.replica(to, group) else { return Ok(()) };
-        let was_forgetful = replica.node.status().forgotten.is_some();
+        let had_data_loss = replica.node.status().forgotten.is_some();
         let Err(e) = replica.node.step(message) else { return Ok(()) };
         let why = match &e {
             // These errors are legitimate only on a node that really lost data.
-            NodeError::LostEntries { .. } | NodeError::LostTerm { .. } if was_forgetful => {
+            NodeError::LostEntries { .. } | NodeError::LostTerm { .. } if had_data_loss => {
                 self.tally.losses_proved += 1;
                 "lost entries"
             }

@@ -13,7 +13,7 @@ const KEPT: usize = 80;
 
 /// The fields of a message that appear in the event log.
 #[derive(Clone, Debug, Hash)]
-pub struct Envoy {
+pub struct MessageSummary {
     group: u64,
     from: u64,
     to: u64,
@@ -24,9 +24,9 @@ pub struct Envoy {
     reject: bool,
 }
 
-impl Envoy {
+impl MessageSummary {
     pub fn of(group: u64, m: &Message) -> Self {
-        Envoy {
+        MessageSummary {
             group,
             from: m.from,
             to: m.to,
@@ -44,10 +44,10 @@ impl Envoy {
 #[derive(Clone, Debug, Hash)]
 pub enum Event {
     Tick { node: u64 },
-    Delivered(Envoy),
+    Delivered(MessageSummary),
     NotTaken { group: u64, to: u64, why: &'static str },
-    Sent(Envoy),
-    Lost(Envoy),
+    Sent(MessageSummary),
+    Lost(MessageSummary),
     Drove { node: u64, waited: bool },
     Leads { group: u64, node: u64, term: u64 },
     Committed { group: u64, node: u64, index: u64, term: u64 },
@@ -108,17 +108,17 @@ pub enum Kind {
     /// Two nodes that disagree about a committed or applied entry.
     StateMachineSafety,
     /// A message, or a leader's own match index, claimed data that was not yet durable.
-    SaidBeforeDurable,
+    SentBeforeDurable,
     /// Data that was promised before a restart is missing after it.
     Forgotten,
     /// A node that lost acknowledged data took part in an election.
-    VotesForgetful,
+    VoteAfterDataLoss,
     /// A read was answered with a state older than its request.
     StaleRead,
     /// The outcome reported for a proposal differs from what happened to it.
     WrongOutcome,
     /// A read fault in one group stopped another group's node, or the log.
-    TroubleSpreads,
+    FaultNotIsolated,
     /// An error that no fault explains.
     Unexplained,
     /// All faults are over, but the groups make no progress.
@@ -133,12 +133,12 @@ impl Kind {
         Kind::LogMatching,
         Kind::LeaderCompleteness,
         Kind::StateMachineSafety,
-        Kind::SaidBeforeDurable,
+        Kind::SentBeforeDurable,
         Kind::Forgotten,
-        Kind::VotesForgetful,
+        Kind::VoteAfterDataLoss,
         Kind::StaleRead,
         Kind::WrongOutcome,
-        Kind::TroubleSpreads,
+        Kind::FaultNotIsolated,
         Kind::Unexplained,
         Kind::NotLive,
         Kind::Panic,
@@ -150,14 +150,14 @@ impl Kind {
             Kind::LogMatching => "log matching",
             Kind::LeaderCompleteness => "leader completeness",
             Kind::StateMachineSafety => "state-machine safety",
-            Kind::SaidBeforeDurable => "said before it was durable",
-            Kind::Forgotten => "forgotten at a restart",
-            Kind::VotesForgetful => "votes though it has forgotten",
+            Kind::SentBeforeDurable => "sent before it was durable",
+            Kind::Forgotten => "data lost at a restart",
+            Kind::VoteAfterDataLoss => "vote after data loss",
             Kind::StaleRead => "stale read",
             Kind::WrongOutcome => "wrong outcome of a proposal",
-            Kind::TroubleSpreads => "trouble of one group spreads",
+            Kind::FaultNotIsolated => "fault not isolated to group",
             Kind::Unexplained => "unexplained error",
-            Kind::NotLive => "does not go on",
+            Kind::NotLive => "no progress",
             Kind::Panic => "panic",
         }
     }
@@ -239,7 +239,7 @@ tally! {
     /// Ticks of leaders whose log was stuck.
     stuck_leaders,
     /// Entries and snapshots that could not be read for a while.
-    ailments,
+    read_faults,
     /// Nodes that a read fault stopped, and that were restarted while the others kept running.
     nodes_replaced,
     /// Disks that were wiped.

@@ -28,7 +28,7 @@ pub enum End {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Ill {
+struct FaultState {
     /// Whether a fault that makes calls fail is planned.
     armed: bool,
     /// Whether the planned fault is a power failure.
@@ -39,13 +39,13 @@ struct Ill {
 
 /// The faulty processes, and the state of each disk when its process started.
 #[derive(Debug, Default)]
-pub struct Ills {
-    ill: BTreeMap<u64, Ill>,
+pub struct FaultyProcesses {
+    ill: BTreeMap<u64, FaultState>,
     births: BTreeMap<u64, SimDisk>,
 }
 
-impl Ills {
-    pub fn is_ill(&self, id: u64) -> bool {
+impl FaultyProcesses {
+    pub fn is_faulty(&self, id: u64) -> bool {
         self.ill.get(&id).is_some_and(|ill| ill.broken)
     }
 
@@ -96,13 +96,13 @@ fn plan(rng: &mut Rng) -> (Trigger, Fault, bool) {
 impl Cluster {
     /// Plans a fault for this process.
     pub(super) fn arm(&mut self, id: u64) {
-        let ails = self.processes[&id].ailments.group().is_some();
-        if ails || self.ills.may_fail(id) || self.sabotage == Sabotage::Lies {
+        let ails = self.processes[&id].read_faults.group().is_some();
+        if ails || self.faulty.may_fail(id) || self.sabotage == Sabotage::Lies {
             return;
         }
         let (trigger, fault, power) = plan(&mut self.rng);
         self.processes[&id].disk.plan(FaultPlan::none().with(trigger, fault));
-        self.ills.ill.insert(id, Ill { armed: true, power, broken: false });
+        self.faulty.ill.insert(id, FaultState { armed: true, power, broken: false });
         self.note(Event::Armed { node: id, what: format!("{trigger:?} {fault:?}") });
     }
 
@@ -115,8 +115,8 @@ impl Cluster {
     /// Handles a failed call. It is a violation unless a fault was planned, and a node that failed
     /// permanently must stay failed.
     pub(super) fn failed(&mut self, id: u64, error: &NodeError) -> Checked {
-        if !self.ills.may_fail(id) {
-            if self.is_ailment(id, error)? {
+        if !self.faulty.may_fail(id) {
+            if self.is_read_fault(id, error)? {
                 return Ok(());
             }
             return Err(Violation::new(Kind::Unexplained, format!("node {id}: {error}")));
@@ -132,11 +132,11 @@ impl Cluster {
             let node = &mut replica.node;
             let answers = [node.tick().is_err(), node.drive().is_err(), node.campaign().is_err()];
             if answers.contains(&false) {
-                let what = format!("node {id} goes on after it failed: {answers:?}");
-                return Err(Violation::new(Kind::SaidBeforeDurable, what));
+                let what = format!("node {id} keeps working after it failed: {answers:?}");
+                return Err(Violation::new(Kind::SentBeforeDurable, what));
             }
         }
-        let ill = self.ills.ill.entry(id).or_default();
+        let ill = self.faulty.ill.entry(id).or_default();
         if (any || poisoned) && !ill.broken {
             ill.broken = true;
             let count = if poisoned { &mut self.tally.poisonings } else { &mut self.tally.failures };
@@ -159,7 +159,7 @@ impl Cluster {
     pub(super) fn lost_power(&mut self, id: u64) -> bool {
         let off = self.processes[&id].disk.list().is_err();
         if off {
-            self.ills.ill.insert(id, Ill { armed: true, power: true, broken: true });
+            self.faulty.ill.insert(id, FaultState { armed: true, power: true, broken: true });
         }
         off
     }
@@ -168,10 +168,10 @@ impl Cluster {
     pub(super) fn down(&mut self, id: u64, end: End) {
         // A log on a stalled disk cannot be closed.
         let end = if self.is_hung(id) && matches!(end, End::Stop) { End::Kill } else { end };
-        let end = if self.ills.is_powerless(id) { End::Crash(style(&mut self.rng)) } else { end };
+        let end = if self.faulty.is_powerless(id) { End::Crash(style(&mut self.rng)) } else { end };
         let Some(process) = self.processes.get_mut(&id) else { return };
         let running = process.running.take();
-        if running.is_none() && !self.ills.is_powerless(id) {
+        if running.is_none() && !self.faulty.is_powerless(id) {
             return;
         }
         let calls = process.disk.calls();
@@ -185,7 +185,7 @@ impl Cluster {
             }
         };
         drop(running);
-        process.disk = match (end, self.sabotage, self.ills.births.get(&id)) {
+        process.disk = match (end, self.sabotage, self.faulty.births.get(&id)) {
             (End::Crash(_), Sabotage::Rollback, Some(birth)) => birth.crash(CrashStyle::KeepAll),
             _ => disk,
         };
@@ -194,7 +194,7 @@ impl Cluster {
             End::Kill => self.tally.kills += 1,
             End::Stop => self.tally.clean_stops += 1,
         }
-        self.ills.ill.remove(&id);
+        self.faulty.ill.remove(&id);
         self.requests.gone(id);
         self.note(Event::Down { node: id, how: format!("{end:?}"), calls });
     }
@@ -204,16 +204,16 @@ impl Cluster {
         while self.now > 0 && self.weights.faults && self.rng.below(4) == 0 {
             self.arm(id);
             if self.start(id).is_ok() {
-                return self.see_process(id);
+                return self.check_process(id);
             }
-            let powerless = self.ills.ill.remove(&id).is_some_and(|ill| ill.power);
+            let powerless = self.faulty.ill.remove(&id).is_some_and(|ill| ill.power);
             let style = style(&mut self.rng);
             let process = self.processes.get_mut(&id).unwrap();
             process.disk = if powerless { process.disk.crash(style) } else { process.disk.kill() };
             self.tally.crashes_in_recovery += 1;
         }
         match self.start(id) {
-            Ok(()) => self.see_process(id),
+            Ok(()) => self.check_process(id),
             Err(e) => Err(Violation::new(
                 Kind::Forgotten,
                 format!("node {id} cannot be started from its disk: {e}"),
@@ -226,7 +226,7 @@ impl Cluster {
     }
 
     /// Checks that a restarted process still has everything it ever promised.
-    fn see_process(&mut self, id: u64) -> Checked {
+    fn check_process(&mut self, id: u64) -> Checked {
         self.note(Event::Up { node: id });
         // A group whose creation was never acknowledged may exist anyway.
         for group in self.processes[&id].running.iter().flat_map(|r| r.replicas.keys()) {
@@ -244,12 +244,12 @@ impl Cluster {
                 }
                 // Only a negative control gets here with an error, and the Raft checks must detect
                 // it.
-                _ => self.see_start(id, group)?,
+                _ => self.check_start(id, group)?,
             }
         }
         if self.sabotage == Sabotage::Rollback {
             let disk = self.processes[&id].disk.clone();
-            self.ills.born(id, &disk);
+            self.faulty.born(id, &disk);
         }
         Ok(())
     }

@@ -12,19 +12,19 @@
 //! An *episode* is the life of one cluster: a few thousand steps with faults, then a fault-free
 //! phase in which all groups must make progress. It runs on one thread and its logs have no
 //! background threads, so the seed determines the run.
-mod ailments;
 mod cluster;
 mod events;
 mod faults;
-mod losses;
 pub mod machine;
 mod network;
 pub mod oracle;
 mod process;
 mod promises;
+mod read_faults;
 mod requests;
 mod schedule;
 mod settle;
+mod stalls_and_wipes;
 
 pub use cluster::Cluster;
 pub use events::{Finding, Kind, Tally};

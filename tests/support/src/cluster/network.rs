@@ -15,26 +15,26 @@ pub struct Envelope {
 
 /// The fault rates, in thousandths.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct FaultRates {
     pub lost: u64,
     pub duplicated: u64,
     pub late: u64,
 }
 
-impl Weather {
-    pub const CALM: Weather = Weather { lost: 0, duplicated: 0, late: 0 };
+impl FaultRates {
+    pub const CALM: FaultRates = FaultRates { lost: 0, duplicated: 0, late: 0 };
 
     pub fn of(rng: &mut Rng) -> Self {
-        Weather { lost: rng.below(120), duplicated: rng.below(80), late: rng.below(60) }
+        FaultRates { lost: rng.below(120), duplicated: rng.below(80), late: rng.below(60) }
     }
 }
 
 /// Maximum number of messages in transit; beyond it the oldest are lost, as in any buffer.
-const ROOM: usize = 600;
+const MAX_IN_TRANSIT: usize = 600;
 
 #[derive(Debug)]
 pub struct Network {
-    pub weather: Weather,
+    pub rates: FaultRates,
     /// Blocked links, as (sender, receiver).
     cut: BTreeSet<(u64, u64)>,
     /// Messages in transit, ordered by earliest delivery step and then by send order.
@@ -46,18 +46,18 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(weather: Weather) -> Self {
+    pub fn new(rates: FaultRates) -> Self {
         let (cut, waiting) = (BTreeSet::new(), BTreeMap::new());
-        Network { weather, cut, waiting, sent: 0, delivered: 0, lost: 0, duplicated: 0 }
+        Network { rates, cut, waiting, sent: 0, delivered: 0, lost: 0, duplicated: 0 }
     }
 
     /// Queues a message for delivery.
     pub fn send(&mut self, now: u64, envelope: Envelope, rng: &mut Rng) {
-        if self.waiting.len() >= ROOM {
+        if self.waiting.len() >= MAX_IN_TRANSIT {
             self.waiting.pop_first();
             self.lost += 1;
         }
-        let delay = if rng.below(1000) < self.weather.late { rng.below(400) } else { rng.below(6) };
+        let delay = if rng.below(1000) < self.rates.late { rng.below(400) } else { rng.below(6) };
         self.sent += 1;
         self.waiting.insert((now + delay, self.sent), envelope);
     }
@@ -66,13 +66,13 @@ impl Network {
     pub fn next(&mut self, now: u64, rng: &mut Rng) -> Option<(Envelope, bool)> {
         let entry = self.waiting.first_entry().filter(|e| e.key().0 <= now)?;
         let envelope = entry.remove();
-        if rng.below(1000) < self.weather.duplicated {
+        if rng.below(1000) < self.rates.duplicated {
             self.duplicated += 1;
             self.sent += 1;
             self.waiting.insert((now + 1 + rng.below(100), self.sent), envelope.clone());
         }
         let link = (envelope.message.from, envelope.message.to);
-        let arrives = !self.cut.contains(&link) && rng.below(1000) >= self.weather.lost;
+        let arrives = !self.cut.contains(&link) && rng.below(1000) >= self.rates.lost;
         if arrives {
             self.delivered += 1
         } else {
@@ -103,7 +103,7 @@ impl Network {
 
     /// Makes every message in transit deliverable at once.
     pub fn calm_down(&mut self) {
-        self.weather = Weather::CALM;
+        self.rates = FaultRates::CALM;
         self.heal();
         self.waiting = std::mem::take(&mut self.waiting).into_iter().map(|((_, n), e)| ((0, n), e)).collect();
     }

@@ -78,7 +78,7 @@ impl Mirror {
 
 /// The result of examining a node.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct News {
+pub struct Observation {
     /// A leader that was not known before.
     pub elected: bool,
     /// Entries not known to be committed before.
@@ -102,7 +102,7 @@ impl Oracle {
     }
 
     /// Examines what is new in a node's log.
-    pub fn look_at_log(&mut self, node: u64, storage: &GroupStorage) -> Checked {
+    pub fn check_log(&mut self, node: u64, storage: &GroupStorage) -> Checked {
         let group = storage.id();
         let facts = self.groups.entry(group).or_default();
         let mirror = self.mirrors.entry((node, group)).or_default();
@@ -138,9 +138,9 @@ impl Oracle {
 
     /// Checks a node between two calls: whether it leads, whether it is allowed to, and which
     /// entries it considers committed.
-    pub fn look_at_node(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked<News> {
+    pub fn check_node(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked<Observation> {
         let facts = self.groups.entry(status.group).or_default();
-        let mut news = News::default();
+        let mut news = Observation::default();
         if status.role == Role::Leader {
             news.elected = facts.leads(status.id, status.term)?;
             if news.elected {
@@ -152,7 +152,7 @@ impl Oracle {
     }
 
     /// Rechecks an existing leader: it must also have newly committed entries from earlier terms.
-    pub fn look_at_old_leader(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked {
+    pub fn check_old_leader(&mut self, status: &NodeStatus, storage: &GroupStorage) -> Checked {
         self.groups.entry(status.group).or_default().is_complete(status, storage)
     }
 }

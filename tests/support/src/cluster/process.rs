@@ -13,19 +13,19 @@ use seawall::raft::{
     SnapshotProvider, SnapshotRequest, SnapshotWriter,
 };
 
-use super::ailments::{AilingDisk, Ailments};
 use super::machine::Machine;
+use super::read_faults::{ReadFaultDisk, ReadFaults};
 
 /// How much of a state machine survives the end of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keeping {
+pub enum Persistence {
     /// It is in memory: it starts from the newest snapshot.
     Nothing,
     /// It is fully durable, including its applied index.
     All,
     /// It is fully durable, but relies on the log for its applied index, so it receives some
     /// entries twice.
-    AllAndForgetsHowFar,
+    AllButAppliedIndex,
     /// It is durable as of its last sync, and builds snapshots on demand.
     OnDemand,
 }
@@ -41,12 +41,12 @@ pub struct Database {
 type Databases = Arc<Mutex<BTreeMap<u64, Database>>>;
 
 /// Builds a snapshot on demand, after several requests.
-struct Maker {
+struct SnapshotBuilder {
     databases: Databases,
     asked: Mutex<u64>,
 }
 
-impl SnapshotProvider for Maker {
+impl SnapshotProvider for SnapshotBuilder {
     fn provide(&self, request: &SnapshotRequest) -> Provided {
         let mut asked = self.asked.lock();
         *asked += 1;
@@ -132,9 +132,9 @@ pub struct Process {
     pub id: u64,
     pub disk: SimDisk,
     /// The read faults of the running process.
-    pub ailments: Arc<Ailments>,
+    pub read_faults: Arc<ReadFaults>,
     pub setup: Setup,
-    pub keeping: Keeping,
+    pub keeping: Persistence,
     pub running: Option<Running>,
     /// State machines that outlive the process.
     kept: BTreeMap<u64, Machine>,
@@ -149,11 +149,11 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn new(id: u64, setup: Setup, keeping: Keeping) -> Self {
+    pub fn new(id: u64, setup: Setup, keeping: Persistence) -> Self {
         Process {
             id,
             disk: SimDisk::new(),
-            ailments: Arc::default(),
+            read_faults: Arc::default(),
             setup,
             keeping,
             running: None,
@@ -168,12 +168,12 @@ impl Process {
     /// Opens the log and starts a node for each group in it.
     pub fn start(&mut self, rng: &mut Rng) -> Result<(), NodeError> {
         let mut options = self.setup.options(self.id);
-        if self.keeping == Keeping::OnDemand {
-            let maker = Maker { databases: Arc::clone(&self.databases), asked: Mutex::new(0) };
+        if self.keeping == Persistence::OnDemand {
+            let maker = SnapshotBuilder { databases: Arc::clone(&self.databases), asked: Mutex::new(0) };
             options = options.snapshots_on_demand(Arc::new(maker));
         }
-        self.ailments = Arc::default();
-        let log = options.open_on(AilingDisk::of(&self.disk, &self.ailments))?;
+        self.read_faults = Arc::default();
+        let log = options.open_on(ReadFaultDisk::of(&self.disk, &self.read_faults))?;
         let mut running = Running { replicas: BTreeMap::new(), log };
         for group in running.log.groups() {
             if let Some(storage) = running.log.group(group) {
@@ -200,9 +200,9 @@ impl Process {
         let place = (self.id + group + self.setup.turn) % 5;
         let mut config = self.setup.node(self.id, 10 + (2 * place + rng.below(2)) as usize);
         match self.keeping {
-            Keeping::AllAndForgetsHowFar => {}
-            Keeping::Nothing | Keeping::All => config = config.applied(machine.index, machine.term),
-            Keeping::OnDemand => {
+            Persistence::AllButAppliedIndex => {}
+            Persistence::Nothing | Persistence::All => config = config.applied(machine.index, machine.term),
+            Persistence::OnDemand => {
                 let database = self.databases.lock().get(&group).cloned().unwrap_or_default();
                 machine = database.machine;
                 config = config.state_machine(machine.index, machine.term, database.members);
@@ -260,14 +260,14 @@ impl Process {
         self.setup.pre_vote = true;
         // A state machine that is ahead of its node's applied index cannot save a snapshot. A newly
         // added member refuses an older snapshot, so the group could wait for that member forever.
-        if self.keeping == Keeping::AllAndForgetsHowFar {
-            self.keeping = Keeping::All;
+        if self.keeping == Persistence::AllButAppliedIndex {
+            self.keeping = Persistence::All;
         }
     }
 
     /// Saves the state machine's progress so that it survives a restart.
     pub fn keep(&mut self, group: u64, machine: Machine) {
-        if matches!(self.keeping, Keeping::All | Keeping::AllAndForgetsHowFar) {
+        if matches!(self.keeping, Persistence::All | Persistence::AllButAppliedIndex) {
             self.kept.insert(group, machine);
         }
     }

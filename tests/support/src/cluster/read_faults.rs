@@ -31,7 +31,7 @@ enum What {
 
 /// The active read fault on a process's disk.
 #[derive(Clone, Debug)]
-struct Ailment {
+struct ReadFault {
     group: u64,
     what: What,
     /// The files and offsets of the entry, or the name prefixes of the snapshots.
@@ -40,20 +40,20 @@ struct Ailment {
 
 /// The read fault state, shared by a process and its disk.
 #[derive(Debug, Default)]
-pub struct Ailments {
-    ailment: Mutex<Option<Ailment>>,
+pub struct ReadFaults {
+    read_fault: Mutex<Option<ReadFault>>,
     /// Set while the simulation's own checks read, to suspend the fault.
     paused: Mutex<bool>,
 }
 
-impl Ailments {
+impl ReadFaults {
     /// The group that has a read fault, if any.
     pub fn group(&self) -> Option<u64> {
-        self.ailment.lock().as_ref().map(|ailment| ailment.group)
+        self.read_fault.lock().as_ref().map(|read_fault| read_fault.group)
     }
 
     pub fn cure(&self) {
-        *self.ailment.lock() = None;
+        *self.read_fault.lock() = None;
     }
 
     /// Runs a closure with the fault suspended.
@@ -67,38 +67,38 @@ impl Ailments {
     /// Clears the fault for bytes that are being overwritten. The file may have held an obsolete
     /// copy of the entry there.
     fn heal(&self, file: &str, bytes: Range<u64>) {
-        if let Some(ailment) = &mut *self.ailment.lock() {
-            ailment.places.retain(|(name, at)| name != file || !bytes.contains(at));
+        if let Some(read_fault) = &mut *self.read_fault.lock() {
+            read_fault.places.retain(|(name, at)| name != file || !bytes.contains(at));
         }
     }
 
-    fn now(&self) -> Option<Ailment> {
-        self.ailment.lock().clone().filter(|_| !*self.paused.lock())
+    fn now(&self) -> Option<ReadFault> {
+        self.read_fault.lock().clone().filter(|_| !*self.paused.lock())
     }
 }
 
 /// A disk wrapper that injects a process's read faults.
 #[derive(Debug)]
-pub struct AilingDisk {
+pub struct ReadFaultDisk {
     disk: Arc<dyn Disk>,
-    ailments: Arc<Ailments>,
+    read_faults: Arc<ReadFaults>,
 }
 
-impl AilingDisk {
-    pub fn of(disk: &SimDisk, ailments: &Arc<Ailments>) -> Arc<dyn Disk> {
-        AilingDisk::around(Arc::new(disk.clone()), ailments)
+impl ReadFaultDisk {
+    pub fn of(disk: &SimDisk, read_faults: &Arc<ReadFaults>) -> Arc<dyn Disk> {
+        ReadFaultDisk::around(Arc::new(disk.clone()), read_faults)
     }
 
-    fn around(disk: Arc<dyn Disk>, ailments: &Arc<Ailments>) -> Arc<dyn Disk> {
-        Arc::new(AilingDisk { disk, ailments: Arc::clone(ailments) })
+    fn around(disk: Arc<dyn Disk>, read_faults: &Arc<ReadFaults>) -> Arc<dyn Disk> {
+        Arc::new(ReadFaultDisk { disk, read_faults: Arc::clone(read_faults) })
     }
 
     fn file(&self, name: &str, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(AilingFile { name: name.to_owned(), file, ailments: Arc::clone(&self.ailments) })
+        Arc::new(ReadFaultFile { name: name.to_owned(), file, read_faults: Arc::clone(&self.read_faults) })
     }
 }
 
-impl Disk for AilingDisk {
+impl Disk for ReadFaultDisk {
     fn path(&self) -> &Path {
         self.disk.path()
     }
@@ -106,7 +106,7 @@ impl Disk for AilingDisk {
         self.disk.create(name).map(|file| self.file(name, file))
     }
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        if let Some(Ailment { what: What::Snapshot, places, .. }) = self.ailments.now()
+        if let Some(ReadFault { what: What::Snapshot, places, .. }) = self.read_faults.now()
             && places.iter().any(|(begin, _)| name.starts_with(begin))
         {
             return Err(io::Error::from_raw_os_error(24));
@@ -126,10 +126,10 @@ impl Disk for AilingDisk {
         self.disk.sync()
     }
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(AilingDisk::around(self.disk.subdir(name)?, &self.ailments))
+        Ok(ReadFaultDisk::around(self.disk.subdir(name)?, &self.read_faults))
     }
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(AilingDisk::around(self.disk.open_dir(name)?, &self.ailments))
+        Ok(ReadFaultDisk::around(self.disk.open_dir(name)?, &self.read_faults))
     }
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         self.disk.lock(name)
@@ -140,16 +140,16 @@ impl Disk for AilingDisk {
 }
 
 #[derive(Debug)]
-struct AilingFile {
+struct ReadFaultFile {
     name: String,
     file: Arc<dyn File>,
-    ailments: Arc<Ailments>,
+    read_faults: Arc<ReadFaults>,
 }
 
-impl File for AilingFile {
+impl File for ReadFaultFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let n = self.file.read_at(buf, offset)?;
-        let Some(Ailment { what, places, .. }) = self.ailments.now() else { return Ok(n) };
+        let Some(ReadFault { what, places, .. }) = self.read_faults.now() else { return Ok(n) };
         for (_, at) in places.iter().filter(|(name, _)| *name == self.name) {
             let within = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize));
             match (what, within) {
@@ -162,7 +162,7 @@ impl File for AilingFile {
     }
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
         let n = self.file.write_at(buf, offset)?;
-        self.ailments.heal(&self.name, offset..offset + n as u64);
+        self.read_faults.heal(&self.name, offset..offset + n as u64);
         Ok(n)
     }
     fn sync_data(&self) -> io::Result<()> {
@@ -218,12 +218,12 @@ fn places_of_entry(disk: &SimDisk, storage: &GroupStorage, index: u64) -> Vec<(S
 impl Cluster {
     /// Injects a read fault for one group on this process, or clears the active fault if there is
     /// one.
-    pub(super) fn ail(&mut self, id: u64, group: u64) -> Checked {
-        if self.processes[&id].ailments.group().is_some() {
-            self.processes[&id].ailments.cure();
+    pub(super) fn toggle_read_fault(&mut self, id: u64, group: u64) -> Checked {
+        if self.processes[&id].read_faults.group().is_some() {
+            self.processes[&id].read_faults.cure();
             return Ok(());
         }
-        let is_well = !self.ills.may_fail(id) && !self.is_hung(id) && self.sabotage == Sabotage::None;
+        let is_well = !self.faulty.may_fail(id) && !self.is_hung(id) && self.sabotage == Sabotage::None;
         if !is_well || self.replica(id, group).is_none() {
             return Ok(());
         }
@@ -239,8 +239,8 @@ impl Cluster {
             places = places_of_entry(&self.processes[&id].disk, &storage, index);
         }
         if !places.is_empty() {
-            *self.processes[&id].ailments.ailment.lock() = Some(Ailment { group, what, places });
-            self.tally.ailments += 1;
+            *self.processes[&id].read_faults.read_fault.lock() = Some(ReadFault { group, what, places });
+            self.tally.read_faults += 1;
             self.note(Event::Ails { node: id, group, what: format!("{what:?}") });
         }
         Ok(())
@@ -250,9 +250,9 @@ impl Cluster {
     fn replace(&mut self, id: u64, group: u64) -> Checked {
         let process = self.processes.get_mut(&id).unwrap();
         match process.replace(group, &mut self.rng) {
-            Ok(()) => self.see_start(id, group),
+            Ok(()) => self.check_start(id, group),
             Err(e) => Err(Violation::new(
-                Kind::TroubleSpreads,
+                Kind::FaultNotIsolated,
                 format!("node {id}, group {group}, started again: {e}"),
             )),
         }
@@ -260,9 +260,9 @@ impl Cluster {
 
     /// Returns whether `error` comes from this process's injected read fault. If the fault stopped
     /// the affected node, clears it and restarts the node. Checks that no other node stopped.
-    pub(super) fn is_ailment(&mut self, id: u64, error: &NodeError) -> Checked<bool> {
+    pub(super) fn is_read_fault(&mut self, id: u64, error: &NodeError) -> Checked<bool> {
         let process = self.processes.get_mut(&id).unwrap();
-        let (Some(group), Some(running)) = (process.ailments.group(), &process.running) else {
+        let (Some(group), Some(running)) = (process.read_faults.group(), &process.running) else {
             return Ok(false);
         };
         let cause = match error {
@@ -278,13 +278,13 @@ impl Cluster {
         if !cannot_read || running.is_poisoned() || failed.iter().any(|failed| *failed != group) {
             let what =
                 format!("node {id}: group {group} cannot be read, and groups {failed:?} fail: {error}");
-            return Err(Violation::new(Kind::TroubleSpreads, what));
+            return Err(Violation::new(Kind::FaultNotIsolated, what));
         }
         if failed.is_empty() {
             // The error came from a purge or from sending a snapshot.
             return Ok(true);
         }
-        process.ailments.cure();
+        process.read_faults.cure();
         self.tally.nodes_replaced += 1;
         self.note(Event::Replaced { node: id, group });
         self.replace(id, group).map(|()| true)

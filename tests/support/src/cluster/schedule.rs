@@ -11,7 +11,7 @@ use super::cluster::{Cluster, Drive};
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::{End, style};
 use super::machine::{Machine, digest};
-use super::process::{Database, Keeping};
+use super::process::{Database, Persistence};
 
 /// Proposals never time out, because a wall-clock timeout would make runs nondeterministic.
 const NEVER: Duration = Duration::from_secs(1 << 30);
@@ -41,7 +41,7 @@ enum Action {
     Stop,
     Arm,
     Hang,
-    Ail,
+    ReadFault,
     Wipe,
 }
 
@@ -83,7 +83,7 @@ impl Weights {
             (Action::Stop, storm),
             (Action::Arm, 5 * storm),
             (Action::Hang, 3 * storm),
-            (Action::Ail, 30),
+            (Action::ReadFault, 30),
             (Action::Wipe, 40),
         ];
         let sum = of.iter().map(|(_, weight)| weight).sum();
@@ -160,7 +160,7 @@ impl Cluster {
             Action::Kill => self.down(id, End::Kill),
             Action::Stop => self.down(id, End::Stop),
             Action::Hang => self.hang(id),
-            Action::Ail => return self.ail(id, group),
+            Action::ReadFault => return self.toggle_read_fault(id, group),
             Action::Wipe => return self.wipe(id),
             Action::Arm if self.sabotage == Sabotage::Lies => self.lie(id),
             Action::Arm if self.processes[&id].running.is_some() => self.arm(id),
@@ -274,7 +274,7 @@ impl Cluster {
             }
             self.tally.commands_applied += apply.commands().count() as u64;
             self.processes.get_mut(&id).unwrap().keep(group, machine);
-            let on_demand = self.processes[&id].keeping == Keeping::OnDemand;
+            let on_demand = self.processes[&id].keeping == Persistence::OnDemand;
             self.replica(id, group).unwrap().machine = machine;
             match &apply {
                 Apply::Snapshot(snapshot) if on_demand => {
@@ -295,7 +295,7 @@ impl Cluster {
                     self.asked(id, done)?;
                 }
             }
-            self.see_configuration(id, group)?;
+            self.check_configuration(id, group)?;
         }
         self.tally.conf_changes += self.requests.look(id, group, self.oracle.facts(group))?;
         Ok(())
@@ -359,7 +359,7 @@ impl Cluster {
         if self.is_hung(id) {
             return Ok(());
         }
-        if self.processes[&id].keeping == Keeping::OnDemand {
+        if self.processes[&id].keeping == Persistence::OnDemand {
             return self.sync(id, group);
         }
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
@@ -444,7 +444,7 @@ impl Cluster {
     /// member keeps its disk: with an empty one it might vote twice.
     fn change_conf(&mut self, group: u64) -> Checked {
         // A member that lost data does not vote, so a group of two could not make progress.
-        if self.is_anyone_forgetful(group) {
+        if self.has_member_with_data_loss(group) {
             return Ok(());
         }
         let Some(id) = self.a_leader(group) else { return Ok(()) };
@@ -491,7 +491,7 @@ impl Cluster {
 
     /// Starts a process that is down, or stops a faulty one.
     fn restart(&mut self) -> Checked {
-        if let Some(id) = self.ills.broken() {
+        if let Some(id) = self.faulty.broken() {
             let end = if self.rng.below(2) == 0 { End::Kill } else { End::Crash(style(&mut self.rng)) };
             self.down(id, end);
             return Ok(());

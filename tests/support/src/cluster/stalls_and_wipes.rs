@@ -23,7 +23,7 @@ use super::events::{Checked, Event, Kind, Violation};
 use super::faults::End;
 
 /// Whether the node's log holds a configuration change that is not applied yet.
-fn has_changes_to_come(node: &Node) -> bool {
+fn has_pending_conf_change(node: &Node) -> bool {
     let status = node.status();
     let from = status.first.max(status.applied + 1);
     let entries = node.storage().entries(from, status.last + 1, None, GetEntriesContext::empty(false));
@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     pub(super) fn hang(&mut self, id: u64) {
-        if self.processes[&id].ailments.group().is_some() {
+        if self.processes[&id].read_faults.group().is_some() {
             return;
         }
         let until = self.now + 200 + self.rng.below(800);
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// Whether any member of this group has lost acknowledged data.
-    pub(super) fn is_anyone_forgetful(&self, group: u64) -> bool {
+    pub(super) fn has_member_with_data_loss(&self, group: u64) -> bool {
         let running = self.processes.values().filter_map(|p| p.running.as_ref());
         let mut replicas = running.filter_map(|r| r.replicas.get(&group));
         replicas.any(|r| r.node.status().forgotten.is_some())
@@ -73,7 +73,7 @@ impl Cluster {
     pub(super) fn wipe(&mut self, id: u64) -> Checked {
         let groups: BTreeSet<u64> =
             self.promises.range((id, 0)..=(id, u64::MAX)).map(|((_, group), _)| *group).collect();
-        let is_running = self.processes[&id].running.is_some() && !self.ills.is_ill(id);
+        let is_running = self.processes[&id].running.is_some() && !self.faulty.is_faulty(id);
         if self.sabotage != Sabotage::None || !is_running || !groups.iter().all(|g| self.can_lose(id, *g)) {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     fn can_lose(&self, id: u64, group: u64) -> bool {
-        if self.is_anyone_forgetful(group) {
+        if self.has_member_with_data_loss(group) {
             return false;
         }
         let running = self.processes.values().filter_map(|p| p.running.as_ref());
@@ -105,14 +105,14 @@ impl Cluster {
         status.id != id
             && status.term == highest
             && status.visible == status.last
-            && !has_changes_to_come(leader)
+            && !has_pending_conf_change(leader)
             && members.get_voters().len() >= 3
             && members.get_voters_outgoing().is_empty()
             && nodes.iter().all(|n| n.conf_state() == members)
     }
 
     /// Checks that a node that lost acknowledged data sends no votes (W16).
-    pub(super) fn see_no_votes(&mut self, id: u64, outputs: &[Output]) -> Checked {
+    pub(super) fn check_no_votes(&mut self, id: u64, outputs: &[Output]) -> Checked {
         for out in outputs {
             let Some(replica) = self.replica(id, out.group) else { continue };
             if replica.node.status().forgotten.is_none() {
@@ -125,8 +125,9 @@ impl Cluster {
                     _ => false,
                 };
                 if votes {
-                    let what = format!("node {id}, group {}, has forgotten and sends {m:?}", out.group);
-                    return Err(Violation::new(Kind::VotesForgetful, what));
+                    let what =
+                        format!("node {id}, group {}, lost acknowledged data but sends {m:?}", out.group);
+                    return Err(Violation::new(Kind::VoteAfterDataLoss, what));
                 }
             }
         }

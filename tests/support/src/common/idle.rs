@@ -6,7 +6,7 @@ use seawall::Wal;
 
 /// Waits until the background work is done, so that the next disk calls are the caller's. At least
 /// one segment must be sealed, because its footer is the last thing written after a rotation.
-pub fn until_at_rest(wal: &Wal) {
+pub fn wait_until_idle(wal: &Wal) {
     assert!(wal.stats().rotations > 0, "no segment has ended");
     let begun = Instant::now();
     while wal.segments().iter().any(|s| s.sealed && wal.summary(s.id).unwrap().is_none()) {

@@ -1,8 +1,8 @@
 //! A workload on a simulated disk, and the oracle that judges the state after a crash.
 
 pub mod evidence;
-pub mod forgetful;
-pub mod rest;
+pub mod idle;
+pub mod skip_sync;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub fn options() -> Options {
 }
 
 pub fn open(options: &Options, disk: &SimDisk) -> Result<Wal, Error> {
-    options.open_on(forgetful::disk(disk))
+    options.open_on(skip_sync::disk(disk))
 }
 
 /// Tracks which batches were submitted to a log and which it acknowledged.

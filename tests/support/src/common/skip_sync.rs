@@ -19,7 +19,7 @@ use seawall::io::{Access, Allocated, Disk, File, Lock};
 
 /// The sync to skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forgotten {
+pub enum SkippedSync {
     /// `fdatasync` of a segment to which a block was written.
     BlockSync,
     /// `fsync` of a new segment.
@@ -48,9 +48,9 @@ pub enum Forgotten {
     ReadError,
 }
 
-use Forgotten as F;
+use SkippedSync as F;
 
-impl Forgotten {
+impl SkippedSync {
     pub const ALL: [F; 13] = [
         F::BlockSync,
         F::SegmentSync,
@@ -74,16 +74,16 @@ pub fn disk(disk: &SimDisk) -> Arc<dyn Disk> {
     let forgets =
         chosen.and_then(|name| F::ALL.into_iter().find(|forgotten| format!("{forgotten:?}") == name));
     match forgets {
-        Some(forgets) => ForgetfulDisk::on(Arc::new(disk.clone()), forgets),
+        Some(forgets) => SkipSyncDisk::on(Arc::new(disk.clone()), forgets),
         None => Arc::new(disk.clone()),
     }
 }
 
 /// A directory on a disk that skips one kind of sync.
 #[derive(Debug)]
-pub struct ForgetfulDisk {
+pub struct SkipSyncDisk {
     disk: Arc<dyn Disk>,
-    forgets: Forgotten,
+    forgets: SkippedSync,
     directory: Arc<Mutex<Directory>>,
 }
 
@@ -103,9 +103,9 @@ enum Change {
     Removed,
 }
 
-impl ForgetfulDisk {
-    pub fn on(disk: Arc<dyn Disk>, forgets: Forgotten) -> Arc<dyn Disk> {
-        Arc::new(ForgetfulDisk { disk, forgets, directory: Arc::default() })
+impl SkipSyncDisk {
+    pub fn on(disk: Arc<dyn Disk>, forgets: SkippedSync) -> Arc<dyn Disk> {
+        Arc::new(SkipSyncDisk { disk, forgets, directory: Arc::default() })
     }
 
     fn directory(&self) -> MutexGuard<'_, Directory> {
@@ -113,7 +113,7 @@ impl ForgetfulDisk {
     }
 
     fn file(&self, name: &str, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(ForgetfulFile {
+        Arc::new(SkipSyncFile {
             file,
             name: name.to_owned(),
             forgets: self.forgets,
@@ -133,7 +133,7 @@ fn is_copy(name: &str) -> bool {
 }
 
 /// Classifies a directory sync by the entries changed before it.
-fn which(changes: &[Change]) -> Option<Forgotten> {
+fn which(changes: &[Change]) -> Option<SkippedSync> {
     if changes.is_empty() {
         return Some(F::OpenNames);
     }
@@ -147,7 +147,7 @@ fn which(changes: &[Change]) -> Option<Forgotten> {
     })
 }
 
-impl Disk for ForgetfulDisk {
+impl Disk for SkipSyncDisk {
     fn path(&self) -> &Path {
         self.disk.path()
     }
@@ -187,11 +187,11 @@ impl Disk for ForgetfulDisk {
     }
 
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(ForgetfulDisk::on(self.disk.subdir(name)?, self.forgets))
+        Ok(SkipSyncDisk::on(self.disk.subdir(name)?, self.forgets))
     }
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(ForgetfulDisk::on(self.disk.open_dir(name)?, self.forgets))
+        Ok(SkipSyncDisk::on(self.disk.open_dir(name)?, self.forgets))
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
@@ -205,10 +205,10 @@ impl Disk for ForgetfulDisk {
 
 /// A file on a disk that skips one kind of sync.
 #[derive(Debug)]
-struct ForgetfulFile {
+struct SkipSyncFile {
     file: Arc<dyn File>,
     name: String,
-    forgets: Forgotten,
+    forgets: SkippedSync,
     directory: Arc<Mutex<Directory>>,
     last: Mutex<Last>,
 }
@@ -234,7 +234,7 @@ impl Last {
     }
 }
 
-impl ForgetfulFile {
+impl SkipSyncFile {
     fn set_last(&self, last: Last) {
         *self.last.lock().unwrap() = last;
     }
@@ -244,7 +244,7 @@ impl ForgetfulFile {
     }
 }
 
-impl File for ForgetfulFile {
+impl File for SkipSyncFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         match self.file.read_at(buf, offset) {
             Err(e) if e.kind() != io::ErrorKind::Interrupted && self.forgets == F::ReadError => Ok(0),

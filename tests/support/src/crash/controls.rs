@@ -7,18 +7,18 @@ use seawall::io::Disk;
 
 use super::core::{Core, Known};
 use super::{NotOpened, Step, Subject, Wrong};
-use crate::common::forgetful::{ForgetfulDisk, Forgotten};
+use crate::common::skip_sync::{SkipSyncDisk, SkippedSync};
 
 /// Wraps a subject and skips one of its syncs.
 #[derive(Debug)]
-pub struct Forgetful<S>(pub S, pub Forgotten);
+pub struct SkipSync<S>(pub S, pub SkippedSync);
 
-impl<S: Subject> Subject for Forgetful<S> {
+impl<S: Subject> Subject for SkipSync<S> {
     type Log = S::Log;
     type Oracle = S::Oracle;
 
     fn open(&self, disk: Arc<dyn Disk>) -> Result<Self::Log, NotOpened> {
-        self.0.open(ForgetfulDisk::on(disk, self.1))
+        self.0.open(SkipSyncDisk::on(disk, self.1))
     }
     fn wal<'a>(&self, log: &'a Self::Log) -> &'a Wal {
         self.0.wal(log)

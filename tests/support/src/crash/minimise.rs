@@ -135,7 +135,7 @@ pub fn report<S: Subject>(subject: &S, finding: &Finding) -> String {
         None => lines.push("it does not come back when it is repeated".into()),
         Some(small) => {
             let what = judge(subject, &small).map_or(String::new(), |w| w.what);
-            lines.push(format!("the smallest found that still fails: {what}"));
+            lines.push(format!("the smallest failing case found: {what}"));
             lines.extend(words(subject, &small));
         }
     }

@@ -30,7 +30,7 @@ use seawall::Wal;
 use seawall::io::Disk;
 use seawall::io::sim::{Fate, Fault, FaultPlan, SimDisk, Trigger};
 
-use crate::common::{evidence, forgetful};
+use crate::common::{evidence, skip_sync};
 
 /// A workload under test, with the oracle that tracks its acknowledged state.
 pub trait Subject: Sync {
@@ -89,7 +89,7 @@ pub enum Kind {
     /// W4: the open failed although the log had only a torn tail.
     Refused,
     /// W4: recovery truncated data that evidence on the disk proves durable.
-    CutThoughProven,
+    TruncatedDurable,
     /// W6: acknowledged after a failure.
     AckAfterFailure,
     /// W7: a panic.
@@ -102,7 +102,7 @@ impl Kind {
         (Kind::Half, "half batches"),
         (Kind::Phantom, "phantoms"),
         (Kind::Refused, "refused though merely torn"),
-        (Kind::CutThoughProven, "cut though proven"),
+        (Kind::TruncatedDurable, "cut though proven"),
         (Kind::AckAfterFailure, "acknowledged after a failure"),
         (Kind::Panic, "panics"),
     ];
@@ -219,7 +219,7 @@ impl<'a, S: Subject> Alive<'a, S> {
             None => FaultPlan::none(),
         });
         disk.keep_history();
-        let opened = subject.open(forgetful::disk(disk));
+        let opened = subject.open(skip_sync::disk(disk));
         let opened_at = disk.calls();
         let mut recorded = RunRecord {
             disk: disk.clone(),
@@ -242,7 +242,7 @@ impl<'a, S: Subject> Alive<'a, S> {
     }
 
     /// Takes steps until the power fails.
-    pub fn go_on(&mut self, steps: &[u64], end: End) -> Result<(), Wrong> {
+    pub fn run_steps(&mut self, steps: &[u64], end: End) -> Result<(), Wrong> {
         let Some(log) = &self.log else { return Ok(()) };
         for seed in steps {
             if matches!(end, End::PowerOff(call) if call < self.recorded.disk.calls()) {
@@ -265,7 +265,7 @@ fn check_cuts(wal: &Wal, before: &SimDisk) -> Result<(), Wrong> {
         before.files().into_iter().filter_map(|n| before.contents(&n).map(|bytes| (n, bytes))).collect();
     let proven = evidence::proven(&files);
     if cut.lsns.start < proven {
-        return Err(Wrong::new(Kind::CutThoughProven, format!("{cut}; the disk proves {proven}")));
+        return Err(Wrong::new(Kind::TruncatedDurable, format!("{cut}; the disk proves {proven}")));
     }
     Ok(())
 }
@@ -300,7 +300,7 @@ pub fn replay_with<S: Subject>(
                 return Some(wrong);
             }
         };
-        let gone_on = alive.go_on(&run.steps, run.end);
+        let gone_on = alive.run_steps(&run.steps, run.end);
         show(run, &alive.recorded.disk);
         if let Err(wrong) = gone_on {
             return Some(wrong);

@@ -104,7 +104,7 @@ fn batch(log: &RaftLog, after: &mut Models, rng: &mut Rng) -> Result<()> {
         if let Some(m) = after.get_mut(&id) {
             let m = Arc::make_mut(m);
             model::take(&mut batch, id, m, &model::Step::any_for_batch(rng))?;
-            // What is committed is soon applied, so that there is something to save and to compact.
+            // Apply committed entries soon, so that snapshots and compaction have work to do.
             if rng.below(2) == 0 {
                 let ahead = m.hard.2.saturating_sub(m.applied.0);
                 model::take(&mut batch, id, m, &model::Step::Applied { ahead })?;
@@ -176,7 +176,7 @@ impl Subject for Groups {
         }
         let lost = lacks(&seen, &known.acknowledged) && pending.as_ref().is_none_or(|p| lacks(&seen, p));
         let what = format!(
-            "found:{}\n  acknowledged:{}\n  under way:{}",
+            "found:{}\n  acknowledged:{}\n  in flight:{}",
             brief(&seen),
             brief(&known.acknowledged),
             pending.as_ref().map_or("nothing".into(), brief)

@@ -31,8 +31,10 @@ fn pair(disk: &dyn Disk) -> io::Result<(Arc<dyn Disk>, Arc<Health>)> {
     names.sort();
     // Derive the faults from the disk's contents, so that a run can be replayed.
     let seed = names.iter().flat_map(|n| n.bytes()).fold(7, |sum, b| Rng::new(sum ^ u64::from(b)).draw());
-    let health =
-        Arc::new(Health { phase: Mutex::new(Phase::Opening), disks: [0, 1].map(|n| Ailing::of(seed ^ n)) });
+    let health = Arc::new(Health {
+        phase: Mutex::new(Phase::Opening),
+        disks: [0, 1].map(|n| FaultyDisk::of(seed ^ n)),
+    });
     let [first, second] = [(first, 0), (second, 1)].map(|(disk, which)| {
         Arc::new(AilingDisk { disk, which, health: Arc::clone(&health) }) as Arc<dyn Disk>
     });
@@ -43,7 +45,7 @@ fn pair(disk: &dyn Disk) -> io::Result<(Arc<dyn Disk>, Arc<Health>)> {
 #[derive(Debug)]
 pub struct Health {
     phase: Mutex<Phase>,
-    disks: [Mutex<Ailing>; 2],
+    disks: [Mutex<FaultyDisk>; 2],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +58,15 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct Ailing {
+struct FaultyDisk {
     rng: Rng,
     /// Calls until the present state ends.
     left: u64,
-    ailment: Option<Ailment>,
+    fault_kind: Option<DiskFault>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ailment {
+enum DiskFault {
     Hangs,
     Fails,
     IsFull,
@@ -78,31 +80,31 @@ enum Fate {
     Refused(io::Error),
 }
 
-impl Ailing {
+impl FaultyDisk {
     fn of(seed: u64) -> Mutex<Self> {
         let mut rng = Rng::new(seed);
         let left = rng.below(120);
-        Mutex::new(Ailing { rng, left, ailment: None })
+        Mutex::new(FaultyDisk { rng, left, fault_kind: None })
     }
 
     fn next(&mut self) -> Fate {
         let begins = self.left == 0;
         if begins {
-            self.ailment = match self.ailment {
+            self.fault_kind = match self.fault_kind {
                 Some(_) => None,
                 None => Some(
-                    [Ailment::Hangs, Ailment::Hangs, Ailment::Fails, Ailment::IsFull]
+                    [DiskFault::Hangs, DiskFault::Hangs, DiskFault::Fails, DiskFault::IsFull]
                         [usize::try_from(self.rng.below(4)).unwrap()],
                 ),
             };
-            self.left = 1 + self.rng.below(if self.ailment.is_some() { 30 } else { 150 });
+            self.left = 1 + self.rng.below(if self.fault_kind.is_some() { 30 } else { 150 });
         }
         self.left -= 1;
-        let error = match self.ailment {
+        let error = match self.fault_kind {
             None => return Fate::Made,
-            Some(Ailment::Hangs) => io::ErrorKind::TimedOut.into(),
-            Some(Ailment::Fails) => io::Error::from_raw_os_error(5),
-            Some(Ailment::IsFull) => io::ErrorKind::StorageFull.into(),
+            Some(DiskFault::Hangs) => io::ErrorKind::TimedOut.into(),
+            Some(DiskFault::Fails) => io::Error::from_raw_os_error(5),
+            Some(DiskFault::IsFull) => io::ErrorKind::StorageFull.into(),
         };
         if begins && self.rng.below(2) == 0 { Fate::Late(error) } else { Fate::Refused(error) }
     }
@@ -141,7 +143,7 @@ struct AilingDisk {
 
 impl AilingDisk {
     fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(AilingFile { file, which: self.which, health: Arc::clone(&self.health) })
+        Arc::new(FaultyFile { file, which: self.which, health: Arc::clone(&self.health) })
     }
 }
 
@@ -182,13 +184,13 @@ impl Disk for AilingDisk {
 }
 
 #[derive(Debug)]
-struct AilingFile {
+struct FaultyFile {
     file: Arc<dyn File>,
     which: usize,
     health: Arc<Health>,
 }
 
-impl File for AilingFile {
+impl File for FaultyFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }

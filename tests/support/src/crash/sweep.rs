@@ -213,7 +213,7 @@ impl<S: Subject> Sweep<'_, S> {
             _ => None,
         };
         let mut alive = Alive::begin(self.subject, disk, oracle, fault)?;
-        alive.go_on(steps, end)?;
+        alive.run_steps(steps, end)?;
         self.path.pop();
         Ok(alive.recorded)
     }
@@ -307,7 +307,7 @@ impl<S: Subject> Sweep<'_, S> {
         let n = 2 + self.rng.below(3);
         let steps = self.steps(n);
         self.path.push(Run { steps: steps.clone(), end: End::After, found: Found::Killed });
-        alive.go_on(&steps, End::After)?;
+        alive.run_steps(&steps, End::After)?;
         self.path.pop();
         let history = alive.recorded.disk.history();
         let mut ends = vec![End::After];

@@ -1,6 +1,6 @@
 //! The corruption sweep: builds small logs, corrupts them, and classifies the results.
 
-pub mod ways;
+pub mod generators;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -243,7 +243,8 @@ fn cut(options: &Options, wal: &Wal, damaged: &SimDisk, missing: &[Lsn]) -> Resu
     let proven = evidence::proven(&files_of(damaged));
     let Some(cut) = wal.recovery().cut.first() else {
         let wrong = missing.iter().any(|lsn| *lsn < proven);
-        let text = format!("{missing:?} gone without a word, {proven} is proven");
+        let text =
+            format!("{missing:?} missing but not reported; the log is provably durable up to {proven}");
         return if wrong { Err(text) } else { Ok(Outcome::Unseen) };
     };
     if missing.iter().any(|lsn| *lsn < proven || *lsn < cut.lsns.start) {

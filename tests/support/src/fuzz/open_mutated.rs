@@ -34,8 +34,8 @@ fn check(log: &RealLog, files: &Files, done: &[String]) {
     };
     let found = show(&wal, &disk);
     is_a_prefix(log, &found, done);
-    holds_what_is_proven(log, &wal, proven(files), done);
-    goes_on(&wal, &found, &disk);
+    assert_proven_records_present(log, &wal, proven(files), done);
+    assert_usable(&wal, &found, &disk);
 }
 
 fn refused(before: &Files, after: &Files, error: &Error, done: &[String]) {
@@ -62,7 +62,7 @@ pub fn is_a_prefix(log: &RealLog, found: &Shown, done: &[String]) {
 }
 
 /// Asserts that every record below the proven LSN is either readable or reported as corrupt.
-pub fn holds_what_is_proven(log: &RealLog, wal: &Wal, proven: Lsn, done: &[String]) {
+pub fn assert_proven_records_present(log: &RealLog, wal: &Wal, proven: Lsn, done: &[String]) {
     for ((lsn, payload), _) in &log.records {
         if *lsn >= proven || *lsn < log.first.min(wal.first_lsn()) {
             continue;
@@ -78,7 +78,7 @@ pub fn holds_what_is_proven(log: &RealLog, wal: &Wal, proven: Lsn, done: &[Strin
 
 /// Asserts that the opened log accepts an append, and keeps it and all other records across a
 /// reopen.
-fn goes_on(wal: &Wal, found: &Shown, disk: &seawall::io::sim::SimDisk) {
+fn assert_usable(wal: &Wal, found: &Shown, disk: &seawall::io::sim::SimDisk) {
     let lsn = wal.append(b"one more").unwrap_or_else(|e| panic!("opened, and takes nothing: {e}"));
     let killed = disk.kill();
     let again =

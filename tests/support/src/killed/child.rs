@@ -10,8 +10,8 @@ use seawall::Ticket;
 use seawall::io::sim::Rng;
 use seawall::raft::RaftLog;
 
-use super::known::digest;
 use super::ops::{MEMBERS, Op};
+use super::oracle::digest;
 use super::{View, options};
 use crate::raft::{conf, state_at};
 
@@ -23,8 +23,9 @@ const LONG: usize = 150;
 
 /// Opens the log, reports its contents, and runs the workload until it is killed.
 ///
-/// With `hasty`, it reports something as durable as soon as it is submitted: the negative control.
-pub fn run(dir: &Path, seed: u64, hasty: bool) {
+/// With `ack_early`, it reports each operation as durable on submission, which is the negative
+/// control.
+pub fn run(dir: &Path, seed: u64, ack_early: bool) {
     let log = options().open(dir).unwrap();
     let views: BTreeMap<u64, View> =
         log.groups().into_iter().map(|id| (id, View::of(&log.group(id).unwrap()))).collect();
@@ -45,7 +46,7 @@ pub fn run(dir: &Path, seed: u64, hasty: bool) {
                 views,
                 waiting: VecDeque::new(),
                 batches: &batches,
-                hasty,
+                ack_early,
             };
             scope.spawn(move || {
                 loop {
@@ -63,7 +64,7 @@ struct Worker<'a> {
     /// Batches in flight, and the groups in them.
     waiting: VecDeque<(Ticket, Vec<u64>)>,
     batches: &'a AtomicU64,
-    hasty: bool,
+    ack_early: bool,
 }
 
 impl Worker<'_> {
@@ -175,7 +176,7 @@ impl Worker<'_> {
 
     fn acknowledge(&mut self) {
         let Some((ticket, groups)) = self.waiting.pop_front() else { return };
-        if !self.hasty {
+        if !self.ack_early {
             ticket.wait().unwrap();
         }
         for group in groups {

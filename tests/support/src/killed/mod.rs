@@ -2,8 +2,8 @@
 //! them, and the parent's oracle.
 
 pub mod child;
-pub mod known;
 pub mod ops;
+pub mod oracle;
 
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ pub fn digest(view: Option<&View>) -> u64 {
 struct Group {
     acknowledged: Option<View>,
     /// The in-flight operations, each with its batch number.
-    under_way: VecDeque<(u64, Op)>,
+    in_flight: VecDeque<(u64, Op)>,
 }
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ pub struct Known {
     pub acknowledged: u64,
     pub opened: u64,
     /// Operations that were found although they were never acknowledged.
-    pub found_under_way: u64,
+    pub recovered_in_flight: u64,
     pub by_kind: BTreeMap<String, u64>,
     pub purges_that_freed: u64,
     pub entries_relocated: u64,
@@ -60,11 +60,11 @@ impl Known {
             (Some("do"), Some(batch), Some(group)) => {
                 let op = Op::from_words(&words[3..]).unwrap();
                 *self.by_kind.entry(words[3].to_owned()).or_default() += 1;
-                self.groups.entry(group).or_default().under_way.push_back((batch, op));
+                self.groups.entry(group).or_default().in_flight.push_back((batch, op));
             }
             (Some("ack"), Some(group), _) => {
                 let group = self.groups.get_mut(&group).unwrap();
-                let (_, op) = group.under_way.pop_front().unwrap();
+                let (_, op) = group.in_flight.pop_front().unwrap();
                 group.acknowledged = op.apply(group.acknowledged.as_ref());
                 self.acknowledged += 1;
             }
@@ -94,15 +94,17 @@ impl Known {
         for (id, group) in &mut self.groups {
             let is = found.get(id).copied().unwrap_or_else(|| digest(None));
             let mut view = group.acknowledged.clone();
-            let mut way = std::mem::take(&mut group.under_way);
+            let mut way = std::mem::take(&mut group.in_flight);
             let before = (view.clone(), way.clone());
             while digest(view.as_ref()) != is {
                 let Some((batch, op)) = way.pop_front() else {
-                    panic!("group {id}: neither what was acknowledged nor what was under way: {before:?}");
+                    panic!(
+                        "group {id}: matches neither the acknowledged state nor an in-flight one: {before:?}"
+                    );
                 };
                 view = op.apply(view.as_ref());
                 done.insert(batch);
-                self.found_under_way += 1;
+                self.recovered_in_flight += 1;
             }
             undone.extend(way.into_iter().map(|(batch, _)| batch));
             group.acknowledged = view;

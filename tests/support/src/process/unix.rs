@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 
 /// The time in seconds after which a child is killed. A handle that waits for a thread that did not
 /// survive the fork would otherwise wait forever.
-const PATIENCE: u32 = 30;
+const TIMEOUT_SECS: u32 = 30;
 
 /// The id of the unprivileged user and group.
 const NOBODY: u32 = 65_534;
@@ -26,7 +26,7 @@ pub fn fork_and<H>(handles: H, work: impl FnOnce(H)) -> (H, Child) {
     assert!(pid >= 0, "fork: {}", std::io::Error::last_os_error());
     if pid == 0 {
         // SAFETY: no handler is set for the signal, so it ends the process.
-        unsafe { libc::alarm(PATIENCE) };
+        unsafe { libc::alarm(TIMEOUT_SECS) };
         let code = i32::from(catch_unwind(AssertUnwindSafe(|| work(handles))).is_err());
         // SAFETY: ends the child without the parent's exit handlers.
         unsafe { libc::_exit(code) };

@@ -86,7 +86,7 @@ impl Node {
     }
 
     /// Runs the same check before and after a reopen.
-    pub fn in_both_lives(&mut self, look: impl Fn(&Node)) {
+    pub fn before_and_after_reopen(&mut self, look: impl Fn(&Node)) {
         look(self);
         self.reopen();
         look(self);

@@ -30,7 +30,7 @@ pub struct Worker {
 }
 
 /// Entries that accumulate before a group compacts.
-fn patience(id: u64, random: &mut Stream) -> u64 {
+fn compact_after(id: u64, random: &mut Stream) -> u64 {
     if id.is_multiple_of(LAGGARDS) { 400 + random.below(1200) } else { 20 + random.below(60) }
 }
 
@@ -49,12 +49,12 @@ impl Worker {
         let mut worker = Worker { members: Vec::new(), random: Stream::new([seed, 0, 0, 0]) };
         for id in ids {
             create(log, id)?;
-            let patience = patience(id, &mut worker.random);
-            worker.members.push(Member::new(id, 0, patience));
+            let compact_after = compact_after(id, &mut worker.random);
+            worker.members.push(Member::new(id, 0, compact_after));
         }
         // Simulate a long-running log: start each lagging group with a random backlog.
         for at in 0..worker.members.len() {
-            let gathered = worker.random.below(worker.members[at].patience);
+            let gathered = worker.random.below(worker.members[at].compact_after);
             for _ in 0..gathered / 32 {
                 worker.write(log, &[at], 32)?;
             }
@@ -138,10 +138,10 @@ impl Worker {
     /// Saves a snapshot, in one call or streamed, and compacts to a few entries before it.
     fn compact_if_due(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
         let (in_pieces, large, keep) = (self.random.below(3), self.random.below(50), self.random.below(6));
-        let patience = patience(self.members[at].id, &mut self.random);
+        let compact_after = compact_after(self.members[at].id, &mut self.random);
         let member = &mut self.members[at];
         let newest = member.snapshot.map_or(0, |(index, _)| index);
-        if member.entries() < member.patience || member.applied <= newest {
+        if member.entries() < member.compact_after || member.applied <= newest {
             return Ok(());
         }
         let index = member.applied;
@@ -170,7 +170,7 @@ impl Worker {
         if to > member.compacted.0 {
             member.compact(to);
         }
-        member.patience = patience;
+        member.compact_after = compact_after;
         Ok(())
     }
 
@@ -202,7 +202,7 @@ impl Worker {
         let (id, incarnation) = (self.members[at].id, self.members[at].incarnation + 1);
         log.remove_group(id)?;
         create(log, id)?;
-        self.members[at] = Member::new(id, incarnation, patience(id, &mut self.random));
+        self.members[at] = Member::new(id, incarnation, compact_after(id, &mut self.random));
         Ok(())
     }
 

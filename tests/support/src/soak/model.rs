@@ -19,12 +19,12 @@ pub struct Member {
     /// Index, and the length of its data.
     pub snapshot: Option<(u64, u64)>,
     /// This many entries may accumulate before it compacts.
-    pub patience: u64,
+    pub compact_after: u64,
 }
 
 impl Member {
     /// A group that was just created.
-    pub fn new(id: u64, incarnation: u64, patience: u64) -> Self {
+    pub fn new(id: u64, incarnation: u64, compact_after: u64) -> Self {
         Member {
             id,
             incarnation,
@@ -35,7 +35,7 @@ impl Member {
             commit: 0,
             applied: 0,
             snapshot: None,
-            patience,
+            compact_after,
         }
     }
 

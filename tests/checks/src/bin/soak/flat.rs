@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fills_up_and_stays_is_flat_and_what_grows_is_not() {
+    fn plateau_is_flat_and_growth_is_not() {
         let heap = &QUANTITIES[3];
         assert!(judge(heap, &samples(|t| (t.min(20.0) * 3e6) as u64)).1);
         assert!(judge(heap, &samples(|t| (60e6 + (t % 7.0) * 1e6) as u64)).1);

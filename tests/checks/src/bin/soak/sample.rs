@@ -23,7 +23,7 @@ pub(crate) struct Sample {
     pub(crate) live: u64,
     /// Resident memory of the process, mapped segments included.
     pub(crate) resident: u64,
-    /// Allocated heap. The allocator holds more, which shows in the line above.
+    /// Allocated heap. The allocator retains more, which shows in `resident`.
     pub(crate) heap: u64,
     pub(crate) descriptors: u64,
     pub(crate) threads: u64,
