@@ -1,4 +1,4 @@
-//! Scenarios of what must not block: awaited submits, tries, and callbacks.
+//! Scenarios for the non-blocking API: async submits, `try_submit` and callbacks.
 
 use super::*;
 
@@ -7,14 +7,14 @@ fn submitted(result: Result<Ticket>) {
 }
 
 #[test]
-fn awaited_submits_are_served_beside_calls_that_block_and_calls_that_do_not() {
+fn async_submits_progress_alongside_blocking_and_try_submits() {
     explore(|| {
         let awaits = || {
             part(|log| {
                 for len in [600, 300, 600] {
-                    let ticket = await_it(log.submitting(len)).unwrap();
+                    let ticket = block_on(log.submitting(len)).unwrap();
                     assert!(log.pipeline.staged_bytes() <= 1000);
-                    log.poll_to_the_end(ticket).unwrap();
+                    log.poll_until_done(ticket).unwrap();
                 }
             })
         };
@@ -26,8 +26,8 @@ fn awaited_submits_are_served_beside_calls_that_block_and_calls_that_do_not() {
                         left -= 1;
                         drop(ticket);
                     }
-                    // What was refused goes through once something that waits has gone through.
-                    None => submitted(await_it(log.submitting(10))),
+                    // Wait for buffer space with a small async submit before trying again.
+                    None => submitted(block_on(log.submitting(10))),
                 }
             }
         });
@@ -35,19 +35,20 @@ fn awaited_submits_are_served_beside_calls_that_block_and_calls_that_do_not() {
             log.append(600).unwrap();
             drop(log.submit(600).unwrap());
         });
-        together(&options().max_staged_size(1000), None, vec![awaits(), awaits(), tries, writer]).unwrap();
+        run_concurrently(&options().max_staged_size(1000), None, vec![awaits(), awaits(), tries, writer])
+            .unwrap();
     });
 }
 
 #[test]
-fn an_awaited_submit_that_is_given_up_holds_nobody_up() {
+fn a_cancelled_async_submit_blocks_no_other() {
     explore(|| {
-        let awaits = || part(|log| (0..3).for_each(|_| submitted(await_it(log.submitting(600)))));
-        let gives_up = part(|log| {
+        let awaits = || part(|log| (0..3).for_each(|_| submitted(block_on(log.submitting(600)))));
+        let cancels = part(|log| {
             for polls in 0..3 {
                 let mut submitting = log.submitting(600);
                 for _ in 0..polls {
-                    let waker = Waker::from(Arc::new(Bell::default()));
+                    let waker = Waker::from(Arc::new(Signal::default()));
                     if Pin::new(&mut submitting).poll(&mut Context::from_waker(&waker)).is_ready() {
                         break;
                     }
@@ -55,21 +56,22 @@ fn an_awaited_submit_that_is_given_up_holds_nobody_up() {
                 }
             }
         });
-        together(&options().max_staged_size(1000), None, vec![awaits(), awaits(), gives_up]).unwrap();
+        run_concurrently(&options().max_staged_size(1000), None, vec![awaits(), awaits(), cancels]).unwrap();
     });
 }
 
 #[test]
-fn awaited_submits_pass_a_rotation() {
+fn async_submits_continue_across_a_rotation() {
     explore(|| {
-        let awaits = || part(|log| (0..3).for_each(|_| submitted(await_it(log.submitting(3000)))));
+        let awaits = || part(|log| (0..3).for_each(|_| submitted(block_on(log.submitting(3000)))));
         let asks = part(|log| {
             let mut submitter = Submitter::new(&log.pipeline);
-            await_it(std::future::poll_fn(|cx| submitter.poll_room(cx, 3000))).unwrap();
-            submitted(await_it(log.submitting(3000)));
+            block_on(std::future::poll_fn(|cx| submitter.poll_room(cx, 3000))).unwrap();
+            submitted(block_on(log.submitting(3000)));
         });
         let writer = part(|log| (0..2).for_each(|_| assert!(log.append(3000).is_ok())));
-        together(&options().max_staged_size(7000), None, vec![awaits(), awaits(), asks, writer]).unwrap();
+        run_concurrently(&options().max_staged_size(7000), None, vec![awaits(), awaits(), asks, writer])
+            .unwrap();
     });
 }
 
@@ -99,7 +101,7 @@ fn a_callback_is_called_once_with_the_outcome() {
                 })
             };
             let parts = vec![registers(&calls), registers(&calls), late];
-            let done = together(&options(), failing, parts);
+            let done = run_concurrently(&options(), failing, parts);
             if failing.is_none() {
                 done.unwrap();
             } else {
@@ -111,13 +113,13 @@ fn a_callback_is_called_once_with_the_outcome() {
 }
 
 #[test]
-fn closing_and_failing_end_what_is_awaited() {
+fn close_and_poison_complete_pending_async_submits() {
     for failing in [None, Some(1)] {
         explore(move || {
             let awaits = || {
                 part(|log| {
                     for _ in 0..3 {
-                        match await_it(log.submitting(600)) {
+                        match block_on(log.submitting(600)) {
                             Ok(ticket) => drop(ticket),
                             Err(Error::Closed | Error::Poisoned { .. }) => return,
                             Err(e) => panic!("{e}"),
@@ -129,7 +131,7 @@ fn closing_and_failing_end_what_is_awaited() {
                 Ok(()) | Err(Error::Poisoned { .. }) => {}
                 Err(e) => panic!("{e}"),
             });
-            poisoned_or(together(
+            poisoned_or(run_concurrently(
                 &options().max_staged_size(1000),
                 failing,
                 vec![awaits(), awaits(), closes],

@@ -1,4 +1,5 @@
-//! The device of the model: it knows which addresses were written and synced, in which order, and when a call fails.
+//! The model's device. It tracks which LSN ranges were written and synced, checks their order, and
+//! injects failures.
 
 use std::io;
 use std::sync::{Arc, Mutex as StdMutex};
@@ -10,33 +11,34 @@ use crate::format::DATA_START;
 use crate::io::{Allocated, File};
 use crate::lsn::Lsn;
 
-/// A device's view of one file: addresses, not bytes.
+/// The state of one file on the device, as LSNs rather than bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) first: Lsn,
     pub(super) written: Lsn,
     pub(super) synced: Lsn,
-    /// The log has gone on in the other directory: what lies behind counts for nothing.
-    pub(super) is_left: bool,
+    /// The log has failed over. Later writes to this file are beyond the segment's end and are
+    /// ignored.
+    pub(super) is_failed_over: bool,
 }
 
-/// The device. Its own lock is never held at a scheduling point.
+/// The device. Its locks are never held at a scheduling point.
 #[derive(Debug, Default)]
 pub(super) struct Device {
     pub(super) extents: StdMutex<Vec<Extent>>,
-    /// The number, from 0, of the sync that fails; and how many syncs there were.
+    /// The index of the sync that fails. `syncs` counts them.
     pub(super) failing: Option<usize>,
     pub(super) syncs: StdMutex<usize>,
     pub(super) standby: bool,
-    /// Each call on the first disk may be given up, and takes effect at any time after that.
+    /// Any call on the primary may be abandoned, and then takes effect at any later time.
     pub(super) hangs: bool,
-    /// The number, from 0, of the block that finds the disk full; and how many were written.
+    /// The index of the block write that fails with `ENOSPC`. `blocks` counts them.
     pub(super) full: Option<usize>,
     pub(super) blocks: StdMutex<usize>,
 }
 
 impl Device {
-    /// Whether everything written below `end` is on the device.
+    /// Whether everything written below `end` has been synced.
     pub(super) fn holds(&self, end: Lsn) -> bool {
         let extents = self.extents.lock().unwrap();
         let covered = extents.iter().map(|e| e.synced).max().unwrap_or(Lsn::ZERO);
@@ -71,13 +73,13 @@ impl File for ModelFile {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let start = extent.first.plus(data);
-            // What was written early is written again after a failover, before what precedes it, and also after a sync that another thread
-            // had made.
+            // A failover rewrites unsynced data ahead of the preceding block, and possibly after
+            // another thread has synced it. These checks then do not hold.
             if !self.device.hangs {
                 assert!(start <= extent.written, "blocks are written in order, without gaps");
-                assert!(start >= extent.synced, "what is durable is never written again");
+                assert!(start >= extent.synced, "durable data is never rewritten");
             }
-            if !extent.is_left {
+            if !extent.is_failed_over {
                 extent.written = extent.written.max(start.plus(buf.len() as u64));
             }
         }
@@ -92,13 +94,13 @@ impl File for ModelFile {
             *syncs += 1;
             *syncs - 1
         };
-        let may_go_on = self.device.standby || self.device.failing.is_none_or(|f| nth <= f);
-        assert!(may_go_on, "a sync after the one that failed");
+        let may_sync = self.device.standby || self.device.failing.is_none_or(|f| nth <= f);
+        assert!(may_sync, "a sync after the one that failed");
         if self.device.failing == Some(nth) {
             return Err(io::Error::from_raw_os_error(5));
         }
         let extent = &mut self.device.extents.lock().unwrap()[self.at];
-        if !extent.is_left {
+        if !extent.is_failed_over {
             extent.synced = covered;
         }
         Ok(())

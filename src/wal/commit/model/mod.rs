@@ -1,11 +1,13 @@
-//! The commit path under a model checker: `RUSTFLAGS="--cfg shuttle" cargo test --lib --release commit::model`.
+//! Runs the commit path under a model checker: `RUSTFLAGS="--cfg shuttle" cargo test --lib
+//! --release commit::model`. A stub replaces the segment manager, which keeps executions short;
+//! `manager::model` runs the real one.
 //!
-//! Shuttle runs a scenario's threads one at a time and chooses at each lock, condition variable, atomic, park and I/O
-//! call which one continues. A scenario ends only when every thread has ended, so a lost wake-up is a deadlock, which
-//! shuttle reports with the schedule that leads to it.
+//! Shuttle runs a scenario's threads one at a time, and picks the next thread at every lock,
+//! condition variable, atomic, park and I/O call. A scenario ends only when all threads have
+//! exited, so a lost wake-up shows as a deadlock. Shuttle reports the schedule that led to it.
 //!
 //! ```text
-//!  writers, waiters, wakers, closer, manager --> Pipeline --> ModelFile: written, synced (time passes in each call)
+//!  writers, waiters, wakers, closer, manager --> Pipeline --> ModelFile: written, synced
 //!        |                                                       ^
 //!        +---- acknowledged up to here? must be synced up to here+
 //! ```
@@ -38,28 +40,28 @@ use crate::wal::stall_detector::Monitor;
 
 const SEGMENT: u64 = 16 << 10;
 
-/// The segment manager: makes segments on request.
+/// A stub for the segment manager that creates segments on request.
 #[derive(Debug)]
-struct Manager {
+struct StubManager {
     device: Arc<Device>,
-    asked: Mutex<Asked>,
+    requests: Mutex<Requests>,
     changed: Condvar,
     room: Mutex<()>,
     capacity: u64,
-    /// Those on the first disk, while the log is there and they can be given up.
+    /// The primary's timeouts, if they are enabled and the log has not failed over.
     calls: Mutex<Option<Arc<TimedCalls>>>,
 }
 
 #[derive(Debug, Default)]
-struct Asked {
+struct Requests {
     first: Option<Lsn>,
     made: u64,
     stop: bool,
 }
 
-impl SegmentSource for Manager {
+impl SegmentSource for StubManager {
     fn request(&self, first_lsn: Lsn, _: SpacePool) {
-        self.asked.lock().first = Some(first_lsn);
+        self.requests.lock().first = Some(first_lsn);
         self.changed.notify_all();
     }
 
@@ -83,7 +85,10 @@ impl SegmentSource for Manager {
     fn discard(&self, segment: Arc<Segment>) {
         let extents = self.device.extents.lock().unwrap();
         let first = segment.first_lsn();
-        assert!(extents.iter().any(|e| e.first == first && e.written == first), "it has a block");
+        assert!(
+            extents.iter().any(|e| e.first == first && e.written == first),
+            "a discarded segment has a block"
+        );
     }
 
     fn discard_later(&self, segments: Vec<Arc<Segment>>) {
@@ -95,39 +100,44 @@ impl SegmentSource for Manager {
     fn request_file_check(&self) {}
 
     fn has_work(&self) -> bool {
-        self.asked.lock().first.is_some()
+        self.requests.lock().first.is_some()
     }
 
     fn work(&self, offer: &dyn Fn(Result<Arc<Segment>>)) -> Result<()> {
         let _room = self.room.lock();
-        let mut asked = self.asked.lock();
-        let first = asked.first.take().unwrap();
-        asked.made += 1;
-        let id = SegmentId::new(asked.made);
-        drop(asked);
+        let mut requests = self.requests.lock();
+        let first = requests.first.take().unwrap();
+        requests.made += 1;
+        let id = SegmentId::new(requests.made);
+        drop(requests);
         offer(self.make(id, first, self.capacity));
         Ok(())
     }
 
     fn wait_for_work(&self) -> bool {
-        let mut asked = self.asked.lock();
-        while asked.first.is_none() && !asked.stop {
-            self.changed.wait(&mut asked);
+        let mut requests = self.requests.lock();
+        while requests.first.is_none() && !requests.stop {
+            self.changed.wait(&mut requests);
         }
-        asked.first.is_some()
+        requests.first.is_some()
     }
 
     fn stop(&self) {
-        self.asked.lock().stop = true;
+        self.requests.lock().stop = true;
         self.changed.notify_all();
     }
 }
 
-impl Manager {
+impl StubManager {
     fn make(&self, id: SegmentId, first_lsn: Lsn, capacity: u64) -> Result<Arc<Segment>> {
         let at = {
             let mut extents = self.device.extents.lock().unwrap();
-            extents.push(Extent { first: first_lsn, written: first_lsn, synced: first_lsn, is_left: false });
+            extents.push(Extent {
+                first: first_lsn,
+                written: first_lsn,
+                synced: first_lsn,
+                is_failed_over: false,
+            });
             extents.len() - 1
         };
         let generation = Generation {
@@ -150,12 +160,12 @@ impl Manager {
     }
 }
 
-/// A log in the model: what the threads of a scenario share.
+/// The log that the threads of a scenario share.
 #[derive(Clone)]
 struct Log {
     pipeline: Arc<Pipeline>,
     device: Arc<Device>,
-    /// Those on the first disk, if they can be given up.
+    /// The primary's timeouts, if they are enabled.
     calls: Option<Arc<TimedCalls>>,
 }
 
@@ -168,9 +178,9 @@ impl Log {
             calls
         });
         let device = Arc::new(device);
-        let segments = Arc::new(Manager {
+        let segments = Arc::new(StubManager {
             device: Arc::clone(&device),
-            asked: Mutex::default(),
+            requests: Mutex::default(),
             changed: Condvar::new(),
             room: Mutex::default(),
             capacity: options.capacity,
@@ -208,7 +218,7 @@ impl Log {
         self.pipeline.submit(&batch(len), SubmitOptions::new())
     }
 
-    /// Written before this returns, if that does not take too long.
+    /// Submits a batch and writes it without a sync. The write may time out and finish later.
     fn submit_soon(&self, len: usize) -> Result<Ticket> {
         self.pipeline.submit(&batch(len), SubmitOptions::new().flush(Flush::Soon))
     }
@@ -220,10 +230,10 @@ impl Log {
         Ok(first)
     }
 
-    /// Like an executor: polls, and sleeps until woken.
-    fn poll_to_the_end(&self, ticket: Ticket) -> Result<Lsn> {
+    /// Polls the ticket like an executor, sleeping until it is woken.
+    fn poll_until_done(&self, ticket: Ticket) -> Result<Lsn> {
         let end = ticket.end();
-        await_it(ticket).inspect(|_| self.check_acknowledged(end))?;
+        block_on(ticket).inspect(|_| self.check_acknowledged(end))?;
         Ok(end)
     }
 
@@ -231,17 +241,17 @@ impl Log {
         Submitting::new(&self.pipeline, batch(len))
     }
 
-    /// `None` if it would have to wait.
+    /// Returns `None` if the submit would block.
     fn try_submit(&self, len: usize) -> Result<Option<Ticket>> {
         self.pipeline.submit_waiting(&batch(len), SubmitOptions::new(), Wait::Never, || Ok(()), |_| {})
     }
 
-    /// Registers a callback that checks the outcome; `calls` counts.
+    /// Registers a callback that checks the outcome, and counts it in `calls`.
     fn on_done(&self, ticket: Ticket, calls: &Arc<Calls>) {
         let (log, calls, end) = (self.clone(), Arc::clone(calls), ticket.end());
         calls.registered.fetch_add(1, Ordering::SeqCst);
         ticket.on_done(move |outcome| {
-            // No lock is held, or this would not return.
+            // This would deadlock if the callback ran under the state lock.
             assert!(log.pipeline.end() >= end);
             match outcome {
                 Ok(_) => log.check_acknowledged(end),
@@ -253,7 +263,7 @@ impl Log {
     }
 }
 
-/// How many callbacks were registered, and called.
+/// Counts registered and invoked callbacks.
 #[derive(Debug, Default)]
 struct Calls {
     registered: AtomicUsize,
@@ -266,39 +276,40 @@ impl Calls {
     }
 }
 
-/// What a task sleeps on. Not `thread::park`, which shuttle may end by itself: that would hide a lost wake-up.
+/// A waker that a task sleeps on. `thread::park` would hide lost wake-ups, because shuttle may end
+/// it spuriously.
 #[derive(Debug, Default)]
-struct Bell {
-    rung: Mutex<bool>,
+struct Signal {
+    is_set: Mutex<bool>,
     changed: Condvar,
 }
 
-impl Wake for Bell {
+impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        *self.rung.lock() = true;
+        *self.is_set.lock() = true;
         self.changed.notify_all();
     }
 }
 
-impl Bell {
+impl Signal {
     fn sleep(&self) {
-        let mut rung = self.rung.lock();
-        while !*rung {
-            self.changed.wait(&mut rung);
+        let mut is_set = self.is_set.lock();
+        while !*is_set {
+            self.changed.wait(&mut is_set);
         }
-        *rung = false;
+        *is_set = false;
     }
 }
 
-fn await_it<F: Future>(future: F) -> F::Output {
-    let bell = Arc::new(Bell::default());
-    let waker = Waker::from(Arc::clone(&bell));
+fn block_on<F: Future>(future: F) -> F::Output {
+    let signal = Arc::new(Signal::default());
+    let waker = Waker::from(Arc::clone(&signal));
     let mut future = std::pin::pin!(future);
     loop {
         if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return done;
         }
-        bell.sleep();
+        signal.sleep();
     }
 }
 
@@ -312,7 +323,8 @@ fn schedules() -> usize {
     std::env::var("SEAWALL_SCHEDULES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)
 }
 
-/// Runs a scenario under many schedules: half of them random, half with a few well-placed preemptions.
+/// Runs a scenario under many schedules: half random, and half from PCT, which inserts a few
+/// preemptions.
 fn explore(scenario: impl Fn() + Send + Sync + 'static) {
     let scenario = Arc::new(scenario);
     let mut config = Config::new();
@@ -334,12 +346,12 @@ fn part(f: impl FnOnce(&Log) + Send + 'static) -> Part {
     Box::new(f)
 }
 
-/// Opens a log, runs the parts concurrently, closes it, and checks that every thread ends.
-fn together(options: &Options, failing: Option<usize>, parts: Vec<Part>) -> Result<()> {
-    together_on(Device { failing, ..Device::default() }, options, parts)
+/// Opens a log, runs each part on its own thread, and closes the log.
+fn run_concurrently(options: &Options, failing: Option<usize>, parts: Vec<Part>) -> Result<()> {
+    run_concurrently_on(Device { failing, ..Device::default() }, options, parts)
 }
 
-fn together_on(device: Device, options: &Options, parts: Vec<Part>) -> Result<()> {
+fn run_concurrently_on(device: Device, options: &Options, parts: Vec<Part>) -> Result<()> {
     let log = Log::open(options, device);
     let handles: Vec<_> = parts
         .into_iter()
@@ -352,7 +364,7 @@ fn together_on(device: Device, options: &Options, parts: Vec<Part>) -> Result<()
         handle.join().unwrap();
     }
     let closed = log.pipeline.close();
-    // Only then may somebody else use the files.
+    // The files stay in use until every abandoned call has returned.
     while log.calls.as_ref().is_some_and(|calls| calls.is_stalled()) {
         thread::yield_now();
     }
@@ -360,11 +372,11 @@ fn together_on(device: Device, options: &Options, parts: Vec<Part>) -> Result<()
 }
 
 fn options() -> Options {
-    // The model has no time: a wait for the marker block ends when the schedule says so.
+    // The model has no clock: the schedule decides when the wait for the idle marker ends.
     Options::new().idle_marker(Duration::ZERO)
 }
 
-/// After a failure the result is success, if durable, or the error; nothing else, and no one is left waiting.
+/// Asserts that an operation either succeeded or reported that the log is poisoned.
 fn poisoned_or<T>(result: Result<T>) {
     match result {
         Ok(_) | Err(Error::Poisoned { .. }) => {}
@@ -381,7 +393,7 @@ fn blocking_writers_are_all_acknowledged_after_their_sync() {
                 log.append(700).unwrap();
             })
         };
-        together(&options(), None, vec![writer(), writer(), writer()]).unwrap();
+        run_concurrently(&options(), None, vec![writer(), writer(), writer()]).unwrap();
     });
 }
 
@@ -395,7 +407,7 @@ fn tickets_are_flushed_whether_waited_for_polled_or_dropped() {
             }
         });
         let polls = part(|log| {
-            log.poll_to_the_end(log.submit(30).unwrap()).unwrap();
+            log.poll_until_done(log.submit(30).unwrap()).unwrap();
         });
         let drops = part(|log| {
             let dropped = log.submit(40).unwrap();
@@ -404,12 +416,12 @@ fn tickets_are_flushed_whether_waited_for_polled_or_dropped() {
             assert!(log.pipeline.wait_durable_beyond(Lsn::new(end.get() - 1)).unwrap());
             log.check_acknowledged(end);
         });
-        together(&options(), None, vec![waits, polls, drops]).unwrap();
+        run_concurrently(&options(), None, vec![waits, polls, drops]).unwrap();
     });
 }
 
 #[test]
-fn a_failed_sync_reaches_everybody_who_waits() {
+fn a_failed_sync_wakes_all_waiters() {
     for failing in 0..3 {
         explore(move || {
             let blocks = || {
@@ -420,20 +432,20 @@ fn a_failed_sync_reaches_everybody_who_waits() {
             };
             let tickets = part(|log| {
                 poisoned_or(log.submit(20).and_then(|t| log.wait(t)));
-                poisoned_or(log.submit(20).and_then(|t| log.poll_to_the_end(t)));
+                poisoned_or(log.submit(20).and_then(|t| log.poll_until_done(t)));
             });
             let follows = part(|log| poisoned_or(log.pipeline.wait_durable_beyond(Lsn::new(2000))));
             let last = part(move |log| {
-                // Enough syncs that the failing one is among them.
+                // Issue enough syncs to reach the failing one.
                 (0..4).for_each(|_| poisoned_or(log.append(600)));
             });
-            poisoned_or(together(&options(), Some(failing), vec![blocks(), tickets, follows, last]));
+            poisoned_or(run_concurrently(&options(), Some(failing), vec![blocks(), tickets, follows, last]));
         });
     }
 }
 
 #[test]
-fn a_block_that_finds_the_disk_full_is_written_when_there_is_room() {
+fn a_block_is_retried_after_freeing_space_on_a_full_disk() {
     for full in 0..4 {
         explore(move || {
             let writer = || part(|log| (0..3).for_each(|_| assert!(log.append(3000).is_ok())));
@@ -442,7 +454,7 @@ fn a_block_that_finds_the_disk_full_is_written_when_there_is_room() {
                 all.into_iter().for_each(|ticket| assert!(log.wait(ticket).is_ok()));
             });
             let device = Device { full: Some(full), ..Device::default() };
-            together_on(device, &options(), vec![writer(), writer(), tickets]).unwrap();
+            run_concurrently_on(device, &options(), vec![writer(), writer(), tickets]).unwrap();
         });
     }
 }
@@ -463,12 +475,12 @@ fn a_rotation_waits_for_its_segment_and_for_its_predecessor() {
                 log.wait(ticket).unwrap();
             }
         });
-        together(&options(), None, vec![writer(), writer(), tickets]).unwrap();
+        run_concurrently(&options(), None, vec![writer(), writer(), tickets]).unwrap();
     });
 }
 
 #[test]
-fn a_failed_sync_around_a_rotation_reaches_everybody() {
+fn a_failed_sync_during_a_rotation_wakes_all_waiters() {
     for failing in 1..4 {
         explore(move || {
             let writer = || part(|log| (0..3).for_each(|_| poisoned_or(log.append(3000))));
@@ -476,13 +488,13 @@ fn a_failed_sync_around_a_rotation_reaches_everybody() {
                 let all: Vec<_> = (0..3).map(|_| log.submit(2500)).collect();
                 all.into_iter().for_each(|t| poisoned_or(t.and_then(|t| log.wait(t))));
             });
-            poisoned_or(together(&options(), Some(failing), vec![writer(), writer(), tickets]));
+            poisoned_or(run_concurrently(&options(), Some(failing), vec![writer(), writer(), tickets]));
         });
     }
 }
 
 #[test]
-fn back_pressure_lets_everybody_through_in_the_end() {
+fn backpressure_starves_no_writer() {
     explore(|| {
         let submits = || {
             part(|log| {
@@ -495,12 +507,12 @@ fn back_pressure_lets_everybody_through_in_the_end() {
         let writer = part(|log| {
             log.append(600).unwrap();
         });
-        together(&options().max_staged_size(1000), None, vec![submits(), submits(), writer]).unwrap();
+        run_concurrently(&options().max_staged_size(1000), None, vec![submits(), submits(), writer]).unwrap();
     });
 }
 
 #[test]
-fn closing_while_others_wait_leaves_nobody_behind() {
+fn close_wakes_all_waiters() {
     fn closed_or<T>(result: Result<T>) {
         match result {
             Ok(_) | Err(Error::Closed) => {}
@@ -513,23 +525,23 @@ fn closing_while_others_wait_leaves_nobody_behind() {
             closed_or(log.append(10));
         });
         let tickets = part(|log| {
-            // What was submitted before the close is made durable by it.
+            // The close makes a batch durable that was submitted before it.
             let ticket = log.submit(20);
             match ticket {
                 Ok(ticket) => {
-                    log.poll_to_the_end(ticket).unwrap();
+                    log.poll_until_done(ticket).unwrap();
                 }
                 Err(e) => closed_or::<()>(Err(e)),
             }
         });
         let follows = part(|log| closed_or(log.pipeline.wait_durable_beyond(Lsn::new(100_000))));
         let closes = part(|log| log.pipeline.close().unwrap());
-        together(&options(), None, vec![writer, tickets, follows, closes]).unwrap();
+        run_concurrently(&options(), None, vec![writer, tickets, follows, closes]).unwrap();
     });
 }
 
 #[test]
-fn closing_a_log_whose_sync_fails_leaves_nobody_behind() {
+fn close_wakes_all_waiters_when_a_sync_fails() {
     explore(|| {
         let any = |result: Result<()>| match result {
             Ok(()) | Err(Error::Closed | Error::Poisoned { .. }) => {}
@@ -541,6 +553,6 @@ fn closing_a_log_whose_sync_fails_leaves_nobody_behind() {
         });
         let tickets = part(move |log| any(log.submit(20).and_then(|t| log.wait(t)).map(drop)));
         let closes = part(move |log| any(log.pipeline.close()));
-        any(together(&options(), Some(1), vec![writer, tickets, closes]));
+        any(run_concurrently(&options(), Some(1), vec![writer, tickets, closes]));
     });
 }

@@ -1,9 +1,9 @@
-//! Scenarios of batches that need not be durable at once.
+//! Scenarios for writes without an immediate sync.
 
 use super::*;
 
 impl Log {
-    /// The device has it when this returns, synced or not.
+    /// Writes a batch, and asserts that it has reached the device, synced or not.
     fn write(&self, len: usize) -> Result<Ticket> {
         let ticket = self.submit_soon(len)?;
         let is_written = ticket.is_written();
@@ -14,8 +14,8 @@ impl Log {
 }
 
 #[test]
-fn what_need_not_be_durable_is_written_beside_commits_and_synced_by_itself() {
-    // The interval has always passed, or never.
+fn unsynced_writes_run_alongside_commits_and_are_synced_eventually() {
+    // The sync interval has either always or never expired.
     for every in [Duration::ZERO, Duration::from_secs(3600)] {
         explore(move || {
             let writes = || {
@@ -28,15 +28,15 @@ fn what_need_not_be_durable_is_written_beside_commits_and_synced_by_itself() {
             let waits = part(|log| {
                 log.wait(log.write(20).unwrap()).unwrap();
                 log.append(2500).unwrap();
-                log.poll_to_the_end(log.write(30).unwrap()).unwrap();
+                log.poll_until_done(log.write(30).unwrap()).unwrap();
             });
-            together(&options().sync_every(every), None, vec![writes(), writes(), waits]).unwrap();
+            run_concurrently(&options().sync_every(every), None, vec![writes(), writes(), waits]).unwrap();
         });
     }
 }
 
 #[test]
-fn a_failure_reaches_those_who_write_without_waiting() {
+fn a_failed_sync_is_reported_to_unsynced_writers() {
     for failing in 0..3 {
         explore(move || {
             let writes = part(|log| {
@@ -45,13 +45,13 @@ fn a_failure_reaches_those_who_write_without_waiting() {
                 }
             });
             let commits = || part(|log| (0..3).for_each(|_| poisoned_or(log.append(2500))));
-            poisoned_or(together(&options(), Some(failing), vec![writes, commits(), commits()]));
+            poisoned_or(run_concurrently(&options(), Some(failing), vec![writes, commits(), commits()]));
         });
     }
 }
 
 #[test]
-fn what_could_not_be_written_early_is_written_whole_by_its_flush() {
+fn the_flush_rewrites_a_block_whose_unsynced_write_failed() {
     for full in 0..8 {
         explore(move || {
             let writes = || {
@@ -62,7 +62,7 @@ fn what_could_not_be_written_early_is_written_whole_by_its_flush() {
                 })
             };
             let device = Device { full: Some(full), ..Device::default() };
-            together_on(device, &options(), vec![writes(), writes(), writes()]).unwrap();
+            run_concurrently_on(device, &options(), vec![writes(), writes(), writes()]).unwrap();
         });
     }
 }
