@@ -133,7 +133,8 @@ impl Preallocator {
     /// Notes that the superblock durably records `segment`.
     pub(super) fn mark_recorded(&self, segment: &Arc<Segment>) {
         let mut chain = self.chain.lock();
-        chain.unrecorded = None;
+        // After a failover, `unrecorded` may be a different segment, whose file would leak.
+        chain.unrecorded.take_if(|unrecorded| unrecorded.id() == segment.id());
         chain.recorded.push(Arc::clone(segment));
     }
 
