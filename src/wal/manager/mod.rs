@@ -28,7 +28,7 @@
 //! |---|---|---|
 //! | 1 | the log's directory lock (`inner`) | to close the log, or to add or remove the standby |
 //! | 1 | [`Holds`] | during a release |
-//! | 2 | [`SegmentManager::pause_releases`] | during a release, and while a backup lists its files |
+//! | 2 | [`SegmentManager::pause_releases`] | during a release, or while a backup starts |
 //! | 2 | the commit path's write lock | by a flush leader, which may fail over or free space |
 //! | 3 | [`Preallocator::exclusive`] | to prepare a segment in the background, or to prevent that |
 //! | 4 | [`SharedSuperblock::lock`] | across a superblock update and the change that it permits |
@@ -47,6 +47,8 @@ mod disk_full;
 mod file_check;
 mod hold;
 mod jobs;
+#[cfg(all(test, shuttle))]
+mod model;
 mod next_segment;
 mod preallocator;
 mod recycle_pool;
