@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::header::CommandHeader;
+use crate::envelope::CommandHeader;
 
 /// Sessions that are remembered. Each run of a replica that proposes something is one.
 const SESSIONS: usize = 64;

@@ -14,12 +14,12 @@ use seawall::raft::{Apply, Driven, Node, NodeError, NodeResult, Output, ReadId, 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::applier::Applier;
+use crate::envelope::CommandHeader;
 use crate::error::Error;
 use crate::event::{Event, Report, Route, What};
-use crate::header::CommandHeader;
-use crate::machine::Applier;
 use crate::mailbox::{Alive, Mailbox, Presence, Reader, Requests};
-use crate::members::{heir, see_to};
+use crate::membership::{heir, see_to};
 use crate::network::{Frame, Network, send_snapshot};
 use crate::settings::Settings;
 use crate::view::View;

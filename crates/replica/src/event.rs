@@ -7,7 +7,7 @@ use seawall::raft::{NodeStatus, SnapshotReceiving};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::goal::{Goal, Reply};
+use crate::admin::{Goal, Reply};
 
 /// Where a group is driven: by whom, and at which place there.
 #[derive(Clone, Debug)]

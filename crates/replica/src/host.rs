@@ -12,13 +12,13 @@ use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog, SnapshotPolicy};
 
+use crate::applier::{Machine, State};
 use crate::driver::{Member, first_view};
 use crate::error::Error;
-use crate::machine::{Machine, State};
 use crate::mailbox::Mailbox;
 use crate::network::{Network, accept, introduce};
 use crate::replica::Replica;
-use crate::running::Running;
+use crate::runtime::Running;
 use crate::settings::Settings;
 use crate::state_machine::StateMachine;
 use crate::tasks::Tasks;

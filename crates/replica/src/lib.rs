@@ -46,12 +46,12 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
+mod admin;
 mod data;
 mod dedup;
 mod driver;
 mod error;
 mod event;
-mod goal;
 #[cfg(any(doc, doctest))]
 /// [Raft in an afternoon]: seawall::guide::raft
 /// [lost quorums]: seawall::guide::lost_quorum
@@ -60,15 +60,15 @@ mod goal;
 ///
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
-mod header;
+mod applier;
+mod envelope;
 mod host;
 mod in_memory;
-mod machine;
 mod mailbox;
-mod members;
+mod membership;
 mod network;
 mod replica;
-mod running;
+mod runtime;
 mod session;
 mod settings;
 mod state_machine;

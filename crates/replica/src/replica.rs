@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::admin::{Goal, Reply};
+use crate::applier::Machine;
 use crate::data::Data as _;
 use crate::error::Error;
 use crate::event::{Event, Route, What};
-use crate::goal::{Goal, Reply};
-use crate::machine::Machine;
 use crate::mailbox::Mailbox;
-use crate::running::Running;
+use crate::runtime::Running;
 use crate::session::Outcome;
 use crate::state_machine::StateMachine;
 use crate::status::{MemberStatus, Status};

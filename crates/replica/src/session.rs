@@ -11,8 +11,8 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::dedup::{Dedup, WINDOW};
+use crate::envelope::CommandHeader;
 use crate::error::Error;
-use crate::header::CommandHeader;
 
 /// Ticks after which a command that was sent to another member is sent again; twice as many each further time.
 const AGAIN: u64 = 10;

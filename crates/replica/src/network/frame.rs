@@ -18,7 +18,7 @@ use seawall::raft::protobuf::Message as _;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::goal::{Goal, Reply};
+use crate::admin::{Goal, Reply};
 
 /// Maximum length of a frame. A command may have 16 MiB, and a message has one entry or 1 MiB.
 const LONGEST: u32 = 17 << 20;

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::frame::{next_frame, put_frame};
-use super::shared::Network;
+use super::router::Network;
 use crate::transport::{Connection, Stream};
 
 /// For connecting and handshake.

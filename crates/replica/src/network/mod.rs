@@ -10,14 +10,14 @@
 mod frame;
 mod handshake;
 mod receiving;
+mod router;
 mod sending;
-mod shared;
 mod snapshots;
 
 use std::sync::Arc;
 
 pub(crate) use self::frame::Frame;
-pub(crate) use self::shared::Network;
+pub(crate) use self::router::Network;
 pub(crate) use self::snapshots::send_snapshot;
 use crate::tasks::Tasks;
 

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::frame::{ANY, Frame, next_frame};
 use super::handshake::{self, Purpose, welcome};
-use super::shared::Network;
+use super::router::Network;
 use super::snapshots;
 use crate::event::{Event, Route, What};
 use crate::transport::Connection;

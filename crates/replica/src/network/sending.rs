@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::frame::{Frame, put_frame};
 use super::handshake::{Purpose, connect};
-use super::shared::{Network, Peer};
+use super::router::{Network, Peer};
 use crate::transport::Connection;
 
 /// Between two attempts; twice as long each time.

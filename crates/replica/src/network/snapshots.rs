@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::frame::{ANY, Frame, next_frame};
 use super::handshake::{Purpose, connect, say};
-use super::shared::Network;
+use super::router::Network;
 use crate::event::{Event, Route, What};
 use crate::transport::Stream;
 

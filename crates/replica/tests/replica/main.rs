@@ -3,8 +3,8 @@
 mod cluster;
 mod commands;
 mod durable;
-mod members;
+mod identity;
+mod membership;
 mod mesh;
-mod names;
 mod over_tcp;
 mod settings;

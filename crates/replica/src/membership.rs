@@ -3,7 +3,7 @@
 use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use seawall::raft::{Node, PeerState};
 
-use crate::goal::{Goal, Reply};
+use crate::admin::{Goal, Reply};
 
 /// A learner that lacks no more entries may vote.
 const CLOSE: u64 = 1000;

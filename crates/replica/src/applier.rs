@@ -23,8 +23,8 @@ use tokio::sync::RwLock;
 
 use crate::data::Data as _;
 use crate::dedup::{Dedup, Verdict};
+use crate::envelope::CommandHeader;
 use crate::error::Error;
-use crate::header::CommandHeader;
 use crate::mailbox::{Mailbox, Presence};
 use crate::session::{Outcome, remembered};
 use crate::state_machine::StateMachine;

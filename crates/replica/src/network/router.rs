@@ -9,9 +9,9 @@ use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::frame::Frame;
+use crate::admin::{Goal, Reply};
+use crate::envelope::CommandHeader;
 use crate::event::{Event, Route, What};
-use crate::goal::{Goal, Reply};
-use crate::header::CommandHeader;
 use crate::tasks::Tasks;
 use crate::transport::AnyTransport;
 
