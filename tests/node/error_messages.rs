@@ -23,6 +23,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     snapshots_and_compaction,
     not_now,
     data_loss,
+    divergence,
     storage_errors,
     foreign_writer,
     failing_disk,
@@ -314,6 +315,28 @@ fn snapshots_and_compaction() -> Vec<Met> {
             "group 7: no compaction at index 6: the state machine has applied up to 5; apply first, or compact less",
         ),
     ]
+}
+
+fn divergence() -> Vec<Met> {
+    let append = |from, term| {
+        let (mut append, mut entry) = (message(MessageType::MsgAppend, from, 2, term), Entry::default());
+        (entry.index, entry.term, append.commit) = (1, term, 1);
+        append.set_entries(vec![entry].into());
+        append
+    };
+    let mut two = Member::new(2, &[1, 2, 3], &[]);
+    two.node().step(append(1, 1)).unwrap();
+    drop(two.settle());
+    two.node().step(append(1, 1)).unwrap();
+    assert_eq!(two.node().status().diverged, None, "a repeated append contradicts nothing");
+    let contradiction = two.node().step(append(3, 2)).unwrap_err();
+    assert_eq!(two.node().status().diverged, Some(1));
+    vec![met(
+        contradiction,
+        "group 7: the log of leader 3 contradicts the entry committed here at index 1: other members have lost \
+         acknowledged data, or belong to another cluster. Keep this directory, which may hold the only copy, and \
+         decide which history to continue",
+    )]
 }
 
 fn data_loss() -> Vec<Met> {

@@ -124,7 +124,26 @@ impl Node {
             }
             (index, term) = (entry.index, entry.term);
         }
-        Ok(())
+        self.check_committed_prefix(m)
+    }
+
+    /// Raft answers an append below its commit index without comparing anything
+    /// (`Raft::handle_append_entries`). If the leader's log differs there, the node would acknowledge
+    /// entries that it does not have, or wait forever without a word.
+    fn check_committed_prefix(&self, m: &Message) -> NodeResult<()> {
+        let log = &self.raft.raft_log;
+        // 0 for a compacted entry. Its term cannot exceed that of the last committed one.
+        let term_at = |index| log.term(index).unwrap_or(0);
+        let contradicts = |&(index, term): &(u64, u64)| match term_at(index) {
+            0 => (1..term).contains(&term_at(log.committed)),
+            ours => ours != term,
+        };
+        let positions =
+            [(m.index, m.log_term)].into_iter().chain(m.entries.iter().map(|e| (e.index, e.term)));
+        match positions.take_while(|(index, _)| *index <= log.committed).find(contradicts) {
+            Some((index, _)) => Err(NodeError::Diverged { group: self.group, from: m.from, index }),
+            None => Ok(()),
+        }
     }
 
     /// Guards `Raft::restore` and `RawNode::ready`.

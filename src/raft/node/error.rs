@@ -266,6 +266,23 @@ pub enum NodeError {
         /// Raft's message.
         what: String,
     },
+
+    /// A leader's log contradicts an entry that is committed here, so a majority of the group has lost
+    /// acknowledged data, or the leader belongs to another cluster. The message was dropped, and
+    /// [`NodeStatus::diverged`](super::NodeStatus::diverged) is set. Stop serving from this node.
+    #[error(
+        "group {group}: the log of leader {from} contradicts the entry committed here at index {index}: other members \
+         have lost acknowledged data, or belong to another cluster. Keep this directory, which may hold the only copy, \
+         and decide which history to continue"
+    )]
+    Diverged {
+        /// The group.
+        group: u64,
+        /// The leader.
+        from: u64,
+        /// The first index in the message at which the logs differ.
+        index: u64,
+    },
 }
 
 /// Prints the message rather than the fields, like [`crate::Error`].

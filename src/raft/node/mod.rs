@@ -147,6 +147,8 @@ pub struct Node {
     /// The output for the next `drive`, and the cause of failure. A failed node produces no output.
     out: Output,
     failed: Option<Arc<NodeError>>,
+    /// See [`NodeStatus::diverged`].
+    diverged: Option<u64>,
 
     /// The exclusive right to drive the group. Declared last so that it is released last.
     _drive: Drive,
@@ -199,6 +201,7 @@ impl Node {
             stuck: DiskStall::default(),
             out: Output::of(group),
             failed: None,
+            diverged: None,
             config,
             storage,
             _drive: drive,
@@ -269,7 +272,7 @@ impl Node {
     /// until it has caught up ([`NodeStatus::forgotten`]).
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
-        self.check_message(&message)?;
+        self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
         let proof = self.detect_data_loss(&message);
         let Some(message) = self.filter_after_data_loss(message)? else { return proof };
         let bytes: u64 = message.entries.iter().map(|e| e.data.len() as u64).sum();
@@ -334,6 +337,19 @@ impl Node {
         self.check_peer(peer)?;
         let status = if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.with_raft(|raft| raft.report_snapshot(peer, status))
+    }
+
+    fn note_divergence(&mut self, error: &NodeError) {
+        if let (NodeError::Diverged { index, .. }, None) = (error, self.diverged) {
+            self.diverged = Some(*index);
+            trace::event!(
+                error,
+                group = self.group,
+                node = self.config.id,
+                error = error.to_string(),
+                "log diverged"
+            );
+        }
     }
 
     fn wal(&self) -> &Wal {

@@ -160,6 +160,9 @@ pub struct NodeStatus {
     pub failed: bool,
     /// Information about the members, if it is the leader.
     pub peers: Vec<PeerStatus>,
+    /// A committed index at which a leader's log has contradicted this node's since it started
+    /// ([`NodeError::Diverged`](super::NodeError::Diverged)).
+    pub diverged: Option<u64>,
 }
 
 impl fmt::Display for NodeStatus {
@@ -197,6 +200,9 @@ impl fmt::Display for NodeStatus {
         if let Some(Forgotten { index, is_final, .. }) = self.forgotten {
             let least = if is_final { "" } else { "at least " };
             write!(f, " | has forgotten: does not vote before it has {least}{index} again")?;
+        }
+        if let Some(index) = self.diverged {
+            write!(f, " | DIVERGED from the leader at committed index {index}")?;
         }
         for peer in &self.peers {
             write!(
@@ -263,6 +269,7 @@ impl Node {
             membership: self.membership(),
             failed: self.failed.is_some(),
             peers,
+            diverged: self.diverged,
         }
     }
 }
