@@ -70,3 +70,73 @@ groups:
         annotations:
           summary: "The log on {{ $labels.instance }} takes more than twice what its groups need"
           description: "Is it purged? Does something hold segments, such as a backup?"
+
+  # For services on `seawall-replica` with its feature `metrics`.
+  - name: seawall-replica
+    rules:
+      - alert: SeawallReplicaFailed
+        expr: increase(seawall_replica_failures_total[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} has failed"
+          description: "The error of `Replica::ended` names the cause."
+
+      - alert: SeawallReplicaNoLeader
+        expr: seawall_replica_leaderless_groups > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A group on {{ $labels.instance }} has had no leader for a minute"
+          description: "The replica's status says why."
+
+      - alert: SeawallReplicaDiverged
+        expr: seawall_replica_diverged_groups > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The members of a group on {{ $labels.instance }} have different states"
+          description: "The replica's status names the member. Stop it, and replace it with a new one."
+
+      - alert: SeawallReplicaDataLoss
+        expr: seawall_replica_recovering_groups > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has lost its directory and does not vote yet"
+          description: "It votes again when a leader has brought it up to date."
+
+      - alert: SeawallReplicaPeerUnreachable
+        expr: seawall_replica_peer_unreachable > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach member {{ $labels.peer }}"
+          description: "The replica's status has the error."
+
+      - alert: SeawallReplicaOverloaded
+        expr: rate(seawall_replica_proposals_total{outcome="overloaded"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses commands because of overload"
+          description: "Reduce the load, or speed up the state machine."
+
+      - alert: SeawallReplicaSlowToApply
+        expr: seawall_replica_apply_lag_seconds > 5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The state machine of group {{ $labels.group }} on {{ $labels.instance }} is more than 5 seconds behind"
+
+      - alert: SeawallReplicaLeaderChanges
+        expr: increase(seawall_replica_elections_total[15m]) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} campaigns often"
+          description: "Check the network and the disks. With many groups, raise the threshold."
+
+      - alert: SeawallReplicaSnapshotsFail
+        expr: increase(seawall_replica_snapshots_total{event="failed"}[15m]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "Snapshots fail on {{ $labels.instance }}"
+          description: "The replica's status has the errors."

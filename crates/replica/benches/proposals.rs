@@ -1,8 +1,10 @@
-//! What `seawall-replica` costs beside a loop around `Node` that does the least: proposals a second, for one group and for a thousand.
+//! Compares the throughput of `seawall-replica` with that of a minimal loop around `Node`, for one
+//! group and for a thousand.
 //!
 //! `cargo bench -p seawall-replica --bench proposals -- --seconds 4 --rounds 5`
 //!
-//! Each group has one member, so nothing is sent. The clients are tasks, and each waits for an answer before it proposes again.
+//! Each group has one member, so nothing is sent. The clients are tasks, and each waits for its
+//! answer before it proposes again.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -22,7 +24,7 @@ static ALLOCATOR: counting::Counting = counting::Counting;
 
 const DATA: usize = 256;
 const TICK: Duration = Duration::from_millis(100);
-/// For proposals, which do not fail here.
+/// A timeout that no proposal reaches.
 const LONG: Duration = Duration::from_secs(60);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -47,7 +49,7 @@ fn main() -> Result<(), Failure> {
             median(replica.into_iter())
         );
         print!("{:<28} {rates}", format!("groups {groups}, clients of each {clients}"));
-        // With one group, it would be that of the log.
+        // With a single group, the log's own memory would dominate.
         if groups > 1 {
             print!(" {:>12.1} KiB", median(heap.into_iter()) / 1024.0);
         }
@@ -67,12 +69,12 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// A group, seen from a client.
+/// A client's handle on a group.
 trait Group: Clone + Send + 'static {
     fn propose(&self, data: Vec<u8>) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-/// Answers a second.
+/// Returns the answers per second.
 async fn load<G: Group>(groups: Vec<G>, clients: u64, span: Duration) -> Result<f64, Failure> {
     let begun = Instant::now();
     let clients = groups.iter().flat_map(|group| (0..clients).map(|_| group.clone()));
@@ -101,7 +103,7 @@ impl Group for Replica<InMemory<u64, Vec<u8>, ()>> {
     }
 }
 
-/// The rate, and the heap that an idle group takes.
+/// Returns the throughput, and the heap memory of an idle group.
 async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64, f64), Failure> {
     let dir = tempfile::tempdir()?;
     let log = RaftOptions::new().node_id(1).open(dir.path())?;
@@ -121,7 +123,7 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
     Ok((rate, heap))
 }
 
-/// A request to the loop: its group, its command, and who is told.
+/// A request to the loop: the group, the command, and the channel for the answer.
 type Request = (usize, Vec<u8>, oneshot::Sender<()>);
 
 #[derive(Clone)]
@@ -138,7 +140,7 @@ impl Group for Client {
     }
 }
 
-/// The groups whose logs have something to say.
+/// The groups that the log has woken.
 #[derive(Default)]
 struct Rung {
     groups: Mutex<Vec<usize>>,
@@ -156,7 +158,7 @@ impl Wake for Bell {
 
 struct Member {
     node: Node,
-    /// Whoever waits for an answer, in the order of the log.
+    /// The clients that wait for an answer, in log order.
     waiting: VecDeque<oneshot::Sender<()>>,
     count: u64,
     has_work: bool,
@@ -204,7 +206,7 @@ async fn run(
         }
         for (group, data, reply) in requests.drain(..) {
             let member = &mut members[group];
-            // The order of the log tells whose it is.
+            // Commands are applied in the order in which they were proposed.
             drop(member.node.propose(data, LONG)?);
             member.waiting.push_back(reply);
             member.has_work = true;

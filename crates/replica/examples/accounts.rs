@@ -1,7 +1,8 @@
-//! Accounts in a database of their own, redb: each member has one, and it is durable by itself.
+//! Accounts in a redb database. Each member has its own, which makes the state machine durable.
 //!
-//! Run it three times, each in its own terminal: `cargo run -p seawall-replica --example accounts 1`, and with 2 and 3. `alice bob 5` has
-//! Alice pay Bob, `bob` shows what he has. Everybody begins with 100.
+//! Run `cargo run -p seawall-replica --example accounts 1`, and the same with 2 and 3, each in its
+//! own terminal. Add `--restart` on later starts. Type `alice bob 5` to make Alice pay Bob, or
+//! `bob` to see his balance. Every account starts at 100.
 
 use std::io::{self, Read, Write};
 
@@ -12,13 +13,13 @@ use seawall_replica::{Durable, Host, StateMachine};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const BALANCES: TableDefinition<'_, &str, u64> = TableDefinition::new("balances");
-/// One row: where the database is in the log.
+/// A single row with the database's position in the log.
 const POSITION: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("position");
 const AT_FIRST: u64 = 100;
 
 struct Accounts {
     database: Database,
-    /// The open transaction, and what went wrong in it.
+    /// The open transaction, and its first error.
     open: Option<WriteTransaction>,
     failed: Option<Failure>,
 }
@@ -79,7 +80,8 @@ impl StateMachine for Accounts {
     type Answer = String;
 
     fn apply(&mut self, command: String) -> String {
-        // Without the database there is no answer: the transaction is not committed, and the replica ends.
+        // After a database error the transaction is not committed and the replica fails, so nobody
+        // sees this answer.
         self.pay(&command).unwrap_or_else(|e| {
             self.failed.get_or_insert(e);
             String::new()
@@ -131,7 +133,11 @@ async fn main() -> Result<(), Failure> {
     let log = RaftOptions::new().node_id(id).open(format!("accounts-{id}"))?;
     let addresses = [(1, "127.0.0.1:7201"), (2, "127.0.0.1:7202"), (3, "127.0.0.1:7203")];
     let host = Host::start(log, addresses).await?;
-    let accounts = host.create(1, [1, 2, 3], Accounts::open(&format!("accounts-{id}.redb"))?).await?;
+    let database = Accounts::open(&format!("accounts-{id}.redb"))?;
+    let accounts = match std::env::args().any(|arg| arg == "--restart") {
+        false => host.create(1, [1, 2, 3], database).await?,
+        true => host.open(1, database).await?,
+    };
 
     for line in io::stdin().lines() {
         let line = line?;

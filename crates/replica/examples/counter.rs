@@ -1,10 +1,11 @@
-//! A replicated counter. Run it three times, each in its own terminal: `cargo run -p seawall-replica --example counter 1`, and with 2 and 3.
-//! Type a number to add it. Stop one of them, and start it again.
+//! A replicated counter. Run `cargo run -p seawall-replica --example counter 1`, and the same with
+//! 2 and 3, each in its own terminal. Type a number to add it. Stop one member, and start it again
+//! with `--restart` after its id.
 
 use seawall::raft::RaftOptions;
 use seawall_replica::{Host, InMemory};
 
-/// What a command does. Every member does it, and whoever proposed the command gets the answer.
+/// Applies a command. Every member runs this, and the proposer receives the result.
 fn add(sum: &mut u64, number: u64) -> u64 {
     *sum = sum.saturating_add(number);
     *sum
@@ -16,13 +17,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let log = RaftOptions::new().node_id(id).open(format!("counter-{id}"))?;
     let addresses = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
     let host = Host::start(log, addresses).await?;
-    let counter = host.create(1, [1, 2, 3], InMemory::new(0, add)).await?;
+    // `create` is for the first start. `open` refuses a directory that has lost the group.
+    let counter = match std::env::args().any(|arg| arg == "--restart") {
+        false => host.create(1, [1, 2, 3], InMemory::new(0, add)).await?,
+        true => host.open(1, InMemory::new(0, add)).await?,
+    };
 
     println!("member {id} is up: type a number to add it; anything else shows the sum");
     for line in std::io::stdin().lines() {
         match counter.propose(line?.trim().parse().unwrap_or(0)).await {
             Ok(sum) => println!("{sum}"),
-            Err(e) => println!("{e}"),
+            Err(e) if e.is_transient() => println!("{e}"),
+            Err(e) => return Err(e.into()),
         }
     }
     host.shutdown().await;

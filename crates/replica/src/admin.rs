@@ -1,66 +1,101 @@
-//! What a leader is asked to see to: members, and who leads.
+//! Membership and leadership requests, which any member may send to the leader.
 //!
-//! A goal says how it should be, not what to do. So any leader can be asked for it, again and again, until it is so.
+//! A request names the desired state, not a step towards it. It is therefore idempotent, and the
+//! caller repeats it, across leader changes, until a leader confirms that state.
 
-/// How it should be; each with a member's id.
+use crate::cursor::{Cursor, put_text, put_u64};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Goal {
-    /// It is a member, at least one that learns.
-    Member(u64),
-    /// It votes.
-    Voter(u64),
-    /// It is no member.
-    Gone(u64),
-    /// It leads.
-    Leader(u64),
+pub(crate) enum Operation {
+    AddLearner = 1,
+    Promote = 2,
+    Remove = 3,
+    TransferLeader = 4,
+    /// Stores the member's address in the group. Protocol 2.
+    SetAddress = 5,
+    /// Appends an empty entry. A member that has lost its data learns from the next append how far
+    /// it must catch up, and an idle leader sends none. Protocol 2.
+    AppendEmpty = 6,
 }
 
-/// What a member says to a goal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    pub(crate) operation: Operation,
+    pub(crate) member: u64,
+    /// Skips the check for a live majority.
+    pub(crate) is_forced: bool,
+    /// The member's address as the caller knows it.
+    pub(crate) address: Option<String>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// It is so.
+    /// The group is in the requested state.
     Done,
-    /// Not yet, for this reason: ask again.
-    Later(String),
-    /// It will not be so, for this reason.
-    Never(String),
+    /// Not yet, for this reason; ask again.
+    Retry(String),
+    /// The leader refuses, for this reason.
+    Refused(String),
 }
 
-impl Goal {
-    pub(crate) fn encode(self) -> (u8, u64) {
-        match self {
-            Goal::Member(id) => (1, id),
-            Goal::Voter(id) => (2, id),
-            Goal::Gone(id) => (3, id),
-            Goal::Leader(id) => (4, id),
+/// Delivers a reply to the caller, on this host or another.
+pub(crate) type Responder = Box<dyn FnOnce(Reply) + Send>;
+
+impl Request {
+    pub(crate) fn new(operation: Operation, member: u64) -> Request {
+        Request { operation, member, is_forced: false, address: None }
+    }
+
+    /// The lowest protocol version that has this operation.
+    pub(crate) fn protocol(&self) -> u8 {
+        if matches!(self.operation, Operation::SetAddress | Operation::AppendEmpty) { 2 } else { 1 }
+    }
+
+    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+        to.push(self.operation as u8);
+        put_u64(to, self.member);
+        if protocol >= 2 {
+            to.push(u8::from(self.is_forced));
+            put_text(to, self.address.as_deref().unwrap_or_default());
         }
     }
 
-    pub(crate) fn decode(kind: u8, id: u64) -> Option<Goal> {
-        match kind {
-            1 => Some(Goal::Member(id)),
-            2 => Some(Goal::Voter(id)),
-            3 => Some(Goal::Gone(id)),
-            4 => Some(Goal::Leader(id)),
-            _ => None,
+    pub(crate) fn decode(protocol: u8, from: &mut Cursor<'_>) -> Option<Request> {
+        let operation = match from.u8()? {
+            1 => Operation::AddLearner,
+            2 => Operation::Promote,
+            3 => Operation::Remove,
+            4 => Operation::TransferLeader,
+            5 => Operation::SetAddress,
+            6 => Operation::AppendEmpty,
+            _ => return None,
+        };
+        let mut request = Request::new(operation, from.u64()?);
+        if protocol >= 2 {
+            request.is_forced = from.bool()?;
+            request.address = Some(from.text()?).filter(|address| !address.is_empty());
         }
+        (request.protocol() <= protocol).then_some(request)
     }
 }
 
 impl Reply {
-    pub(crate) fn encode(&self) -> (u8, &str) {
-        match self {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+        let (kind, why) = match self {
             Reply::Done => (0, ""),
-            Reply::Later(why) => (1, why),
-            Reply::Never(why) => (2, why),
-        }
+            Reply::Retry(why) => (1, why.as_str()),
+            Reply::Refused(why) => (2, why.as_str()),
+        };
+        to.push(kind);
+        to.extend_from_slice(why.as_bytes());
     }
 
-    pub(crate) fn decode(kind: u8, why: String) -> Option<Reply> {
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Reply> {
+        let (kind, why) = (from.u8()?, String::from_utf8_lossy(from.rest()).into_owned());
         match kind {
             0 => Some(Reply::Done),
-            1 => Some(Reply::Later(why)),
-            2 => Some(Reply::Never(why)),
+            1 => Some(Reply::Retry(why)),
+            2 => Some(Reply::Refused(why)),
             _ => None,
         }
     }

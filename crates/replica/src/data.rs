@@ -1,26 +1,27 @@
-//! How commands and answers become bytes.
+//! The encoding of commands and answers.
 
 use std::error::Error;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// A command or an answer: it is stored in the log and sent to other members.
+/// A command or an answer, which is stored in the log and sent to other members.
 ///
-/// Integers, `bool`, `()`, `String`, `Vec<u8>`, and `Option` and `Result` of such are. With the feature `json`, so is every type of `serde` that says
-/// `impl Json for MyType {}`. Others need these two functions. What an earlier version of the program has encoded may be in the log,
-/// so a later one must be able to decode it.
+/// It is implemented for integers, `bool`, `()`, `String`, `Vec<u8>`, and `Option` and `Result` of
+/// such types. With the feature `json`, `impl Json for MyType {}` implements it for a `serde` type.
+/// The log may hold values that an earlier version of the application encoded, so later versions
+/// must be able to decode them.
 pub trait Data: Sized + Send + 'static {
-    /// The bytes.
+    /// Encodes the value.
     ///
     /// # Errors
     /// If the value cannot be encoded. A command is then refused.
     fn encode(&self) -> Result<Vec<u8>, Failure>;
 
-    /// The value of these bytes.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// If they are none of this type. A replica that cannot decode a command stops: to leave it out would make it different from
-    /// the others.
+    /// If the bytes are not a value of this type. A replica that cannot decode a command fails,
+    /// because skipping the command would make it diverge from the other members.
     fn decode(bytes: &[u8]) -> Result<Self, Failure>;
 }
 
@@ -46,7 +47,7 @@ impl Data for () {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Failure> {
-        if bytes.is_empty() { Ok(()) } else { Err("bytes where none are expected".into()) }
+        if bytes.is_empty() { Ok(()) } else { Err("expected no bytes".into()) }
     }
 }
 
@@ -59,7 +60,7 @@ impl Data for bool {
         match bytes {
             [0] => Ok(false),
             [1] => Ok(true),
-            _ => Err("neither true nor false".into()),
+            _ => Err("not a valid bool".into()),
         }
     }
 }
@@ -93,7 +94,7 @@ impl<T: Data> Data for Option<T> {
         match bytes {
             [] => Ok(None),
             [1, value @ ..] => Ok(Some(T::decode(value)?)),
-            _ => Err("neither something nor nothing".into()),
+            _ => Err("not a valid Option".into()),
         }
     }
 }
@@ -110,7 +111,7 @@ impl<T: Data, E: Data> Data for Result<T, E> {
         match bytes {
             [0, value @ ..] => Ok(Ok(T::decode(value)?)),
             [1, e @ ..] => Ok(Err(E::decode(e)?)),
-            _ => Err("neither a result nor an error".into()),
+            _ => Err("not a valid Result".into()),
         }
     }
 }
@@ -121,7 +122,8 @@ fn tagged(tag: u8, value: &impl Data) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// A type of `serde` that is [`Data`] as JSON, which people can read in the log: `impl Json for MyCommand {}`.
+/// Implements [`Data`] for a `serde` type as JSON, which is also readable in the log:
+/// `impl Json for MyCommand {}`.
 #[cfg(feature = "json")]
 pub trait Json: serde::Serialize + serde::de::DeserializeOwned + Send + 'static {}
 
@@ -140,7 +142,7 @@ impl<T: Json> Data for T {
 mod tests {
     use super::*;
 
-    fn same<T: Data + PartialEq + std::fmt::Debug>(value: T) {
+    fn round_trip<T: Data + PartialEq + std::fmt::Debug>(value: T) {
         let bytes = value.encode().unwrap();
         assert_eq!(T::decode(&bytes).unwrap(), value);
         let longer = [&bytes[..], &[0xff]].concat();
@@ -148,28 +150,28 @@ mod tests {
     }
 
     #[test]
-    fn values_come_back() {
-        same(7_u64);
-        same(-7_i32);
-        same(());
-        same(true);
-        same("text".to_owned());
-        same(vec![1_u8, 2]);
-        same(Some(()));
-        same(None::<u64>);
-        same(Ok::<u64, String>(7));
-        same(Err::<u64, String>("no".to_owned()));
+    fn values_round_trip() {
+        round_trip(7_u64);
+        round_trip(-7_i32);
+        round_trip(());
+        round_trip(true);
+        round_trip("text".to_owned());
+        round_trip(vec![1_u8, 2]);
+        round_trip(Some(()));
+        round_trip(None::<u64>);
+        round_trip(Ok::<u64, String>(7));
+        round_trip(Err::<u64, String>("no".to_owned()));
     }
 
     #[cfg(feature = "json")]
     #[test]
-    fn a_type_of_serde_is_json() {
+    fn a_serde_type_is_encoded_as_json() {
         #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
         enum Command {
             Put { key: String },
         }
         impl Json for Command {}
-        same(Command::Put { key: "colour".to_owned() });
+        round_trip(Command::Put { key: "colour".to_owned() });
         assert_eq!(
             Command::Put { key: "colour".to_owned() }.encode().unwrap(),
             br#"{"Put":{"key":"colour"}}"#

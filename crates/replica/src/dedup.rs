@@ -1,59 +1,79 @@
-//! Which commands have been applied: the part of the replicated state that keeps one from being applied twice.
+//! The deduplication table: the part of the replicated state that keeps a command from being
+//! applied twice.
 //!
-//! A command may be in the log more than once: its proposer sends it again when it cannot know whether it arrived. Each copy has the
-//! same header. What is remembered changes with the state machine, entry by entry, and is in each snapshot, so that all members decide the
-//! same at the same index. How long answers are kept decides only whether a late copy gets its answer; releases may differ in that.
+//! A command may be in the log more than once, because its proposer resends it when it cannot know
+//! whether it arrived. All copies have the same session and number. The table changes entry by
+//! entry with the state machine and is part of every snapshot, so all members reach the same
+//! verdict at the same index. The retention of answers decides only whether a late copy gets its
+//! answer, so releases may differ in that.
 //!
-//! It is bounded, and forgets by rules that depend on the log alone:
+//! The table is bounded, and evicts by rules that depend only on the log:
 //!
-//! * A session says below which number it will not ask again. Those are forgotten.
-//! * Of more than [`SESSIONS`], the one that was used least recently is forgotten, and `floor` rises to where it was used last.
-//! * Of more than [`ANSWERS`] bytes in a session, the lowest answers are forgotten, but not that the commands were applied.
-//! * When a session begins, all answers of those that were not used for [`IDLE`] entries are forgotten in this way. Their processes have
-//!   ended, most likely, and what is remembered is written with each transaction of a durable state machine.
+//! * Each command says below which number its session will not resend. Those numbers are dropped.
+//! * Beyond [`MAX_SESSIONS`], the least recently used session is evicted, and `floor` rises to the
+//!   index of its last command.
+//! * Beyond [`MAX_ANSWER_BYTES`] in one session, the oldest answers are dropped. Their numbers
+//!   stay.
+//! * When a new session appears, sessions that have been idle for [`IDLE_ENTRIES`] lose all their
+//!   answers. Their processes have most likely exited, and a durable state machine writes the whole
+//!   table in every transaction.
 //!
-//! A session that is not here is new, or forgotten. It was opened before all of its commands, so one that was forgotten was opened below the
-//! floor. Its commands are refused, whether they were applied or not; one opened at the floor or above is new.
+//! A session that is not in the table is either new or evicted. A session is opened before all of
+//! its commands, so an evicted one was opened below the floor. The commands of such a session are
+//! ignored, whether or not they were applied. A session opened at or above the floor is new.
 
 use std::collections::BTreeMap;
 
-use crate::envelope::CommandHeader;
+use crate::cursor::{Cursor, put_u64};
 
-/// Sessions that are remembered. Each run of a replica that proposes something is one.
-const SESSIONS: usize = 64;
+/// Each run of a replica that proposes anything is one session.
+const MAX_SESSIONS: usize = 64;
 
-/// Bytes of answers that are remembered for a session.
-const ANSWERS: usize = 1 << 20;
+/// Bytes of cached answers per session.
+const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Entries after which hardly anybody asks a session for its last answers.
-const IDLE: u64 = 1_000_000;
+/// Log entries after which an idle session is unlikely to need its answers.
+const IDLE_ENTRIES: u64 = 1_000_000;
 
-/// The commands of a session that can be open at the same time.
+/// The range of command numbers that a session may have pending.
 pub(crate) const WINDOW: u64 = 16_384;
 
-/// What was decided about a copy of a command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// It is the first one: apply it, and [`Dedup::record`] the answer.
-    New,
-    /// It was applied. `None` if the answer is not remembered.
-    Repeated(Option<Vec<u8>>),
-    /// Its session does not ask for it any more.
-    Past,
-    /// Its session may have been forgotten, so whether it was applied is not known any more.
-    Forgotten,
+/// Identifies a command for deduplication. Every copy of a command has the same session and number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CommandHeader {
+    /// The session: one run of one replica.
+    pub(crate) session: u128,
+    /// An index that was applied before the session sent its first command.
+    pub(crate) opened: u64,
+    /// The command's sequence number in the session, from 1.
+    pub(crate) number: u64,
+    /// The session will not resend commands with lower numbers than this.
+    pub(crate) below: u64,
 }
 
-/// The commands that a session may still ask for.
+/// The verdict on one copy of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// This is the first copy: apply it, and [`Dedup::record`] the answer.
+    New,
+    /// The command was applied before. `None` if its answer is no longer cached.
+    Duplicate(Option<Vec<u8>>),
+    /// The session no longer waits for this command.
+    Stale,
+    /// The session may have been evicted, so it is unknown whether the command was applied.
+    Evicted,
+}
+
+/// The applied commands that a session may still resend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Session {
     /// The index of its last command.
     used: u64,
-    /// It will not ask for numbers below.
+    /// The session will not resend numbers below this one.
     below: u64,
-    /// The numbers applied, with the answers.
+    /// The answers of applied commands, by number.
     applied: BTreeMap<u64, Option<Vec<u8>>>,
-    /// Bytes of these answers.
+    /// The total size of those answers.
     bytes: usize,
 }
 
@@ -65,37 +85,37 @@ pub(crate) struct Dedup {
 }
 
 impl Dedup {
-    /// Decides about a copy of a command that was committed at this index.
-    pub(crate) fn judge(&mut self, index: u64, header: &CommandHeader) -> Verdict {
+    /// Classifies a copy of a command that was committed at this index.
+    pub(crate) fn classify(&mut self, index: u64, header: &CommandHeader) -> Verdict {
         if !self.sessions.contains_key(&header.session) {
             if header.opened < self.floor {
-                return Verdict::Forgotten;
+                return Verdict::Evicted;
             }
-            self.make_room();
-            self.forget_answers(index);
+            self.evict_if_full();
+            self.drop_idle_answers(index);
         }
         let session = self.sessions.entry(header.session).or_default();
         session.used = index;
         if header.number < session.below {
-            return Verdict::Past;
+            return Verdict::Stale;
         }
         let oldest = header.number.saturating_add(1).saturating_sub(WINDOW);
-        session.forget_below(header.below.min(header.number).max(oldest));
+        session.drop_below(header.below.min(header.number).max(oldest));
         match session.applied.get(&header.number) {
-            Some(answer) => Verdict::Repeated(answer.clone()),
+            Some(answer) => Verdict::Duplicate(answer.clone()),
             None => Verdict::New,
         }
     }
 
-    /// A command was applied, with this answer; `None` if it has none that can be remembered.
+    /// Records that a command was applied. `answer` is `None` if it could not be encoded.
     pub(crate) fn record(&mut self, header: &CommandHeader, answer: Option<Vec<u8>>) {
         if let Some(session) = self.sessions.get_mut(&header.session) {
             session.record(header.number, answer);
         }
     }
 
-    /// Whether the session may have been forgotten.
-    pub(crate) fn may_have_forgotten(&self, session: u128, opened: u64) -> bool {
+    /// Whether the session may have been evicted.
+    pub(crate) fn may_have_evicted(&self, session: u128, opened: u64) -> bool {
         !self.sessions.contains_key(&session) && opened < self.floor
     }
 
@@ -104,9 +124,9 @@ impl Dedup {
         self.sessions.get(&session)?.applied.get(&number).cloned()
     }
 
-    /// Forgets the session that was used least recently, if there are too many.
-    fn make_room(&mut self) {
-        if self.sessions.len() < SESSIONS {
+    /// Evicts the least recently used session if the table is full.
+    fn evict_if_full(&mut self) {
+        if self.sessions.len() < MAX_SESSIONS {
             return;
         }
         let oldest = self.sessions.iter().min_by_key(|(_, session)| session.used).map(|(id, _)| *id);
@@ -115,68 +135,55 @@ impl Dedup {
         }
     }
 
-    /// Forgets the answers of sessions that are not in use any more at this index.
-    fn forget_answers(&mut self, index: u64) {
-        for session in self.sessions.values_mut().filter(|session| session.used.saturating_add(IDLE) < index)
+    /// Drops the answers of the sessions that are idle at this index.
+    fn drop_idle_answers(&mut self, index: u64) {
+        for session in
+            self.sessions.values_mut().filter(|session| session.used.saturating_add(IDLE_ENTRIES) < index)
         {
             session.applied.values_mut().for_each(|answer| *answer = None);
             session.bytes = 0;
         }
     }
 
-    /// For a snapshot.
+    /// Encodes the table for a snapshot or a position.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = Vec::new();
-        let put = |to: &mut Vec<u8>, number: u64| to.extend_from_slice(&number.to_le_bytes());
-        put(&mut to, self.floor);
-        put(&mut to, self.sessions.len() as u64);
+        put_u64(&mut to, self.floor);
+        put_u64(&mut to, self.sessions.len() as u64);
         for (id, session) in &self.sessions {
             to.extend_from_slice(&id.to_le_bytes());
-            put(&mut to, session.used);
-            put(&mut to, session.below);
-            put(&mut to, session.applied.len() as u64);
+            put_u64(&mut to, session.used);
+            put_u64(&mut to, session.below);
+            put_u64(&mut to, session.applied.len() as u64);
             for (number, answer) in &session.applied {
-                put(&mut to, *number);
-                put(&mut to, answer.as_ref().map_or(u64::MAX, |answer| answer.len() as u64));
+                put_u64(&mut to, *number);
+                put_u64(&mut to, answer.as_ref().map_or(u64::MAX, |answer| answer.len() as u64));
                 to.extend_from_slice(answer.as_deref().unwrap_or_default());
             }
         }
         to
     }
 
-    /// From a snapshot; `None` if the bytes are something else.
-    pub(crate) fn decode(mut from: &[u8]) -> Option<Dedup> {
-        fn number(from: &mut &[u8]) -> Option<u64> {
-            let (number, rest) = from.split_first_chunk()?;
-            *from = rest;
-            Some(u64::from_le_bytes(*number))
-        }
-        let from = &mut from;
-        let mut dedup = Dedup { floor: number(from)?, ..Dedup::default() };
-        for _ in 0..number(from)? {
-            let (id, rest) = from.split_first_chunk()?;
-            *from = rest;
-            let mut session = Session { used: number(from)?, below: number(from)?, ..Session::default() };
-            for _ in 0..number(from)? {
-                let (command, len) = (number(from)?, number(from)?);
-                let answer = match len {
-                    u64::MAX => None,
-                    len => {
-                        let (answer, rest) = from.split_at_checked(usize::try_from(len).ok()?)?;
-                        *from = rest;
-                        Some(answer.to_vec())
-                    }
-                };
-                session.record(command, answer);
+    /// Returns `None` if the bytes are malformed.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Dedup> {
+        let from = &mut Cursor::new(bytes);
+        let session = |from: &mut Cursor<'_>| {
+            let id = from.u128()?;
+            let mut session = Session { used: from.u64()?, below: from.u64()?, ..Session::default() };
+            for _ in 0..from.u64()? {
+                let (number, length) = (from.u64()?, from.u64()?);
+                let answer = if length == u64::MAX { None } else { Some(from.bytes(length)?.to_vec()) };
+                session.record(number, answer);
             }
-            dedup.sessions.insert(u128::from_le_bytes(*id), session);
-        }
+            Some((id, session))
+        };
+        let dedup = Dedup { floor: from.u64()?, sessions: from.list(session)? };
         from.is_empty().then_some(dedup)
     }
 }
 
 impl Session {
-    fn forget_below(&mut self, below: u64) {
+    fn drop_below(&mut self, below: u64) {
         self.below = self.below.max(below);
         while let Some(first) = self.applied.first_entry().filter(|first| *first.key() < self.below) {
             self.bytes -= first.remove().map_or(0, |answer| answer.len());
@@ -185,9 +192,9 @@ impl Session {
 
     fn record(&mut self, number: u64, answer: Option<Vec<u8>>) {
         self.bytes += answer.as_ref().map_or(0, Vec::len);
-        self.applied.insert(number, answer);
+        self.bytes -= self.applied.insert(number, answer).flatten().map_or(0, |replaced| replaced.len());
         for answer in self.applied.values_mut() {
-            if self.bytes <= ANSWERS {
+            if self.bytes <= MAX_ANSWER_BYTES {
                 break;
             }
             self.bytes -= answer.take().map_or(0, |answer| answer.len());
@@ -205,9 +212,9 @@ mod tests {
         CommandHeader { session, opened, number, below }
     }
 
-    /// Applies if it is to be, and answers with the index.
+    /// Applies the command if it is new, with its index as the answer.
     fn apply(dedup: &mut Dedup, index: u64, header: CommandHeader) -> Verdict {
-        let verdict = dedup.judge(index, &header);
+        let verdict = dedup.classify(index, &header);
         if verdict == Verdict::New {
             dedup.record(&header, Some(index.to_le_bytes().to_vec()));
         }
@@ -215,70 +222,71 @@ mod tests {
     }
 
     fn answer(index: u64) -> Verdict {
-        Verdict::Repeated(Some(index.to_le_bytes().to_vec()))
+        Verdict::Duplicate(Some(index.to_le_bytes().to_vec()))
     }
 
     #[test]
-    fn a_copy_gets_the_first_ones_answer() {
+    fn a_duplicate_gets_the_original_answer() {
         let mut dedup = Dedup::default();
         assert_eq!(apply(&mut dedup, 1, header(7, 0, 1, 1)), Verdict::New);
         assert_eq!(apply(&mut dedup, 2, header(7, 0, 2, 1)), Verdict::New);
         assert_eq!(apply(&mut dedup, 3, header(7, 0, 1, 1)), answer(1));
         assert_eq!(apply(&mut dedup, 4, header(8, 0, 1, 1)), Verdict::New);
-        // The first is done with, so its late copy is none of a new command.
+        // The session has finished command 1, so a late copy of it must not count as new.
         assert_eq!(apply(&mut dedup, 5, header(7, 0, 3, 2)), Verdict::New);
-        assert_eq!(apply(&mut dedup, 6, header(7, 0, 1, 1)), Verdict::Past);
+        assert_eq!(apply(&mut dedup, 6, header(7, 0, 1, 1)), Verdict::Stale);
         assert_eq!(apply(&mut dedup, 7, header(7, 0, 2, 2)), answer(2));
         assert_eq!(Dedup::decode(&dedup.encode()), Some(dedup));
     }
 
     #[test]
-    fn a_forgotten_session_is_not_taken_for_a_new_one() {
+    fn an_evicted_session_is_not_mistaken_for_a_new_one() {
         let mut dedup = Dedup::default();
-        for session in 0..=SESSIONS as u64 {
+        for session in 0..=MAX_SESSIONS as u64 {
             assert_eq!(apply(&mut dedup, session + 1, header(session.into(), session, 1, 1)), Verdict::New);
         }
-        assert!(dedup.may_have_forgotten(0, 0));
-        assert_eq!(apply(&mut dedup, 100, header(0, 0, 1, 1)), Verdict::Forgotten);
-        assert_eq!(apply(&mut dedup, 101, header(0, 0, 2, 1)), Verdict::Forgotten);
-        // The next one knows that the log has gone on.
+        assert!(dedup.may_have_evicted(0, 0));
+        assert_eq!(apply(&mut dedup, 100, header(0, 0, 1, 1)), Verdict::Evicted);
+        assert_eq!(apply(&mut dedup, 101, header(0, 0, 2, 1)), Verdict::Evicted);
+        // A session that was opened above the floor is new.
         assert_eq!(apply(&mut dedup, 102, header(1000, 101, 1, 1)), Verdict::New);
     }
 
     #[test]
-    fn answers_are_forgotten_before_commands() {
+    fn answers_are_dropped_before_command_numbers() {
         let mut dedup = Dedup::default();
-        let large = || Some(vec![1; ANSWERS / 2]);
+        let large = || Some(vec![1; MAX_ANSWER_BYTES / 2]);
         for number in [2, 3, 1] {
-            assert_eq!(dedup.judge(number, &header(7, 0, number, 1)), Verdict::New);
+            assert_eq!(dedup.classify(number, &header(7, 0, number, 1)), Verdict::New);
             dedup.record(&header(7, 0, number, 1), large());
         }
         assert_eq!(Dedup::decode(&dedup.encode()), Some(dedup.clone()));
-        assert_eq!(dedup.judge(4, &header(7, 0, 1, 1)), Verdict::Repeated(None));
-        assert_eq!(dedup.judge(5, &header(7, 0, 3, 1)), Verdict::Repeated(large()));
+        assert_eq!(dedup.classify(4, &header(7, 0, 1, 1)), Verdict::Duplicate(None));
+        assert_eq!(dedup.classify(5, &header(7, 0, 3, 1)), Verdict::Duplicate(large()));
         assert_eq!(dedup.answer(7, 1), Some(None));
         assert_eq!(dedup.answer(7, 4), None);
     }
 
     #[test]
-    fn the_answers_of_a_process_that_ended_long_ago_take_no_room() {
+    fn idle_sessions_lose_their_answers() {
         let mut dedup = Dedup::default();
         for session in 0..5 {
-            dedup.judge(session + 1, &header(session.into(), session, 1, 1));
-            dedup.record(&header(session.into(), session, 1, 1), Some(vec![1; ANSWERS]));
+            dedup.classify(session + 1, &header(session.into(), session, 1, 1));
+            dedup.record(&header(session.into(), session, 1, 1), Some(vec![1; MAX_ANSWER_BYTES]));
         }
-        apply(&mut dedup, IDLE + 4, header(9, IDLE, 1, 1));
-        // Two were used within so many entries.
-        assert!((2 * ANSWERS..3 * ANSWERS).contains(&dedup.encode().len()));
-        assert_eq!(apply(&mut dedup, IDLE + 5, header(0, 0, 1, 1)), Verdict::Repeated(None));
+        apply(&mut dedup, IDLE_ENTRIES + 4, header(9, IDLE_ENTRIES, 1, 1));
+        // Only the last two sessions are not idle yet.
+        assert!((2 * MAX_ANSWER_BYTES..3 * MAX_ANSWER_BYTES).contains(&dedup.encode().len()));
+        assert_eq!(apply(&mut dedup, IDLE_ENTRIES + 5, header(0, 0, 1, 1)), Verdict::Duplicate(None));
         assert_eq!(
-            apply(&mut dedup, IDLE + 6, header(4, 4, 1, 1)),
-            Verdict::Repeated(Some(vec![1; ANSWERS]))
+            apply(&mut dedup, IDLE_ENTRIES + 6, header(4, 4, 1, 1)),
+            Verdict::Duplicate(Some(vec![1; MAX_ANSWER_BYTES]))
         );
     }
 
-    /// Proposers that come and go, whose commands are in the log up to three times, late and in any order; and members that load a snapshot now
-    /// and then. All members decide alike, and nothing is applied twice.
+    /// Proposers come and go, and their commands are in the log up to three times, late and out of
+    /// order. Members occasionally load a snapshot. All members must reach the same verdicts and
+    /// apply nothing twice.
     #[test]
     fn members_agree_and_nothing_is_applied_twice() {
         let mut random = 7_u64;
@@ -290,7 +298,7 @@ mod tests {
         let (mut proposers, mut late, mut applied) = (Vec::new(), Vec::new(), BTreeSet::new());
         let (mut verdicts, mut sessions) = (BTreeSet::new(), 0);
         for index in 1..30_000 {
-            // More than can be remembered: most are idle for long.
+            // There are more sessions than the table holds, and most are idle for a long time.
             if proposers.len() < 80 || below(50) == 0 {
                 sessions += 1;
                 proposers.push(header(sessions, index - 1, 0, 1));
@@ -310,9 +318,9 @@ mod tests {
             }
             verdicts.insert(match decided[0] {
                 Verdict::New => "new",
-                Verdict::Repeated(_) => "repeated",
-                Verdict::Past => "past",
-                Verdict::Forgotten => "forgotten",
+                Verdict::Duplicate(_) => "repeated",
+                Verdict::Stale => "past",
+                Verdict::Evicted => "forgotten",
             });
             if below(100) == 0 {
                 let snapshot = members[0].encode();
@@ -324,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_refused() {
+    fn malformed_bytes_are_rejected() {
         let mut dedup = Dedup::default();
         apply(&mut dedup, 1, header(7, 0, 1, 1));
         let bytes = dedup.encode();

@@ -1,17 +1,18 @@
-//! Why something was not done, and whether to try again.
+//! The errors of this crate.
 
 use seawall::raft::NodeError;
 
-/// Why something was not done.
+/// The error of a call on a host or a replica.
 ///
-/// [`Error::is_transient`] says whether it may succeed later, [`Error::had_no_effect`] whether it certainly did nothing.
+/// [`Error::is_transient`] says whether a retry may succeed, and [`Error::had_no_effect`] whether
+/// the call certainly changed nothing.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// What the program gave does not fit together. Nothing was started or sent.
+    /// The arguments or options are invalid. Nothing was started or sent.
     #[error("{what}")]
     Invalid {
-        /// What is wrong, and what would be right.
+        /// The problem and its remedy.
         what: String,
     },
 
@@ -19,26 +20,30 @@ pub enum Error {
     #[error(transparent)]
     Storage(#[from] NodeError),
 
-    /// No leader has taken it in time. It had no effect, and never will.
-    #[error("group {group}: nobody has taken it in time: {why}. It had no effect; try again")]
+    /// The request was not accepted: there was no leader in time, or the group is overloaded. It
+    /// had no effect, and never will.
+    #[error("group {group}: the request was not accepted: {why}. It had no effect; retry")]
     Unavailable {
         /// The group.
         group: u64,
-        /// What stood in the way.
+        /// The cause.
         why: String,
     },
 
-    /// There was no result in time. A command may have been applied, or may still be: [`Replica::submit`](crate::Replica::submit)
-    /// makes one that can be sent again without being applied twice. A change of members or of the leader can be asked for again in any case.
-    #[error("group {group}: no result in time: {why}. It may have happened, and may still happen")]
+    /// There was no result before the timeout. A command may have been applied, or may still be;
+    /// [`Replica::submit`](crate::Replica::submit) allows waiting longer without applying it twice.
+    /// A membership change or leader transfer can always be repeated.
+    #[error(
+        "group {group}: no result before the timeout: {why}. The request may have taken effect, or may still"
+    )]
     Undecided {
         /// The group.
         group: u64,
-        /// What is known.
+        /// The most likely cause.
         why: String,
     },
 
-    /// A member refuses it, and would refuse it again.
+    /// A member refused the request, and a plain retry would be refused too.
     #[error("group {group}: refused: {why}")]
     Refused {
         /// The group.
@@ -47,7 +52,7 @@ pub enum Error {
         why: String,
     },
 
-    /// The command was applied, once, but its answer is gone.
+    /// The command was applied exactly once, but its answer is lost.
     #[error("group {group}: the command was applied, but its answer is not known: {why}")]
     NoAnswer {
         /// The group.
@@ -56,9 +61,11 @@ pub enum Error {
         why: String,
     },
 
-    /// Whether the command was applied is forgotten: while this member was away, many others have proposed, and a snapshot has replaced the entries
-    /// that it missed. The command was applied before that snapshot, or never will be. This member has the snapshot now, so
-    /// [`Replica::read`](crate::Replica::read) tells which. A command that has left nothing there can be proposed again.
+    /// It is no longer known whether the command was applied. While this member was disconnected,
+    /// the group evicted its session, and a snapshot replaced the entries that it missed. The
+    /// command was applied before that snapshot, or never will be. Check the state with
+    /// [`Replica::read`](crate::Replica::read), and propose the command again if it has left no
+    /// trace.
     #[error(
         "group {group}: a snapshot has replaced the entries that tell whether the command was applied. It was, or never will be: \
          read the state, and propose it again if it is not there"
@@ -68,24 +75,25 @@ pub enum Error {
         group: u64,
     },
 
-    /// This member is not in the group any more.
+    /// This member was removed from the group.
     #[error("group {group}: this member was removed from the group; ask another one")]
     Removed {
         /// The group.
         group: u64,
     },
 
-    /// This replica has ended, for this reason. Those of other groups go on.
-    #[error("group {group}: this replica has failed: {why}. When that is mended, start the process again")]
+    /// This replica has failed. The host's other groups keep running.
+    #[error("group {group}: this replica has failed: {why}. Fix the cause, then restart the process")]
     Failed {
         /// The group.
         group: u64,
-        /// What happened.
+        /// The cause.
         why: String,
     },
 
-    /// This host was shut down, or is about to be. Other members go on. A command that was under way may have been applied.
-    #[error("group {group}: this host is shut down; ask another member")]
+    /// This replica or its host has been stopped, or is stopping. The other members keep running. A
+    /// pending command may have been applied.
+    #[error("group {group}: this replica is stopped, or its host is shut down; ask another member")]
     Stopped {
         /// The group.
         group: u64,
@@ -93,14 +101,15 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same may succeed when it is tried again here. After any other error, this replica would only say it again, for ever: also after
-    /// [`Error::Stopped`], [`Error::Removed`] and [`Error::Failed`], when other members go on.
+    /// Whether the same call on this replica may succeed later. This is false for
+    /// [`Error::Stopped`], [`Error::Removed`] and [`Error::Failed`], although other members may
+    /// still serve the call.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self, Error::Unavailable { .. } | Error::Undecided { .. })
     }
 
-    /// Whether it certainly did nothing, and will do nothing: it can be tried again in any way.
+    /// Whether the call certainly had no effect and never will, so that any retry is safe.
     #[must_use]
     pub fn had_no_effect(&self) -> bool {
         matches!(self, Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. })

@@ -1,78 +1,114 @@
-//! What a driver is told by others.
+//! The events that connections and handles send to the driver of a group.
 
-use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::Message;
 use seawall::raft::{NodeStatus, SnapshotReceiving};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::admin::{Goal, Reply};
+use crate::admin::{Request, Responder};
+use crate::admission::Load;
 
-/// Where a group is driven: by whom, and at which place there.
-#[derive(Clone, Debug)]
+/// Leads to a running group: its driver, and its slot there.
+#[derive(Clone)]
 pub(crate) struct Route {
-    pub(crate) driver: mpsc::Sender<Event>,
-    pub(crate) place: usize,
+    driver: mpsc::Sender<Event>,
+    slot: usize,
+    /// The group's cluster id, for connections and handles; 0 if it has none yet.
+    cluster_id: Arc<AtomicU64>,
 }
 
-/// Something about the group at a place.
 pub(crate) struct Event {
-    pub(crate) place: usize,
-    pub(crate) what: What,
+    pub(crate) slot: usize,
+    pub(crate) kind: EventKind,
+    /// The event's share of the limit on inbound bytes.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
-pub(crate) enum What {
-    /// A message of raft.
-    Message(Box<Message>),
-    /// An entry that another member's replica proposes here, because this one leads.
+pub(crate) enum EventKind {
+    Raft(Box<Message>),
+    /// A follower forwards the data of an entry.
     Command {
         from: u64,
         entry: Vec<u8>,
     },
-    /// A command did not get into the log, for ever or for now.
-    NotTaken {
+    /// A forwarded command was not appended. With a `refusal`, no leader will append it.
+    Rejected {
         session: u128,
         number: u64,
-        never: Option<String>,
+        refusal: Option<String>,
     },
-    Goal {
-        goal: Goal,
-        reply: ReplyTo,
+    Admin {
+        request: Request,
+        responder: Responder,
     },
-    /// A snapshot is about to come in, behind this message.
-    Receive {
+    Load {
+        from: u64,
+        load: Load,
+    },
+    Digest {
+        from: u64,
+        index: u64,
+        digest: u64,
+    },
+    /// The data of the snapshot in this message is about to arrive.
+    ReceiveSnapshot {
         message: Box<Message>,
         reply: oneshot::Sender<Result<SnapshotReceiving, String>>,
     },
-    /// What became of a snapshot for this member.
     SnapshotSent {
         to: u64,
         delivered: bool,
     },
-    /// A message for this member was lost.
+    /// An append for this member was dropped.
     Unreachable {
         to: u64,
     },
     Report {
         reply: oneshot::Sender<Report>,
     },
+    /// Hand over leadership and stop this replica.
+    Stop,
 }
 
-/// Takes the reply to a goal to whoever asked for it.
-pub(crate) type ReplyTo = Box<dyn FnOnce(Reply) + Send>;
-
-/// What a driver knows about a group.
+/// The driver's part of a [`Status`](crate::Status).
 pub(crate) struct Report {
     pub(crate) node: NodeStatus,
-    /// Since when the leader, or nobody, leads.
+    /// When the leader last changed.
     pub(crate) since: Instant,
-    /// What the node has refused last, and why.
-    pub(crate) refused: Option<String>,
+    /// The apply lag of the members that have one, this member included.
+    pub(crate) lags: Vec<(u64, Duration)>,
+    /// The members whose state digest differs, with the index of the comparison.
+    pub(crate) diverged: Vec<(u64, u64)>,
 }
 
-impl fmt::Debug for Event {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Event").field("place", &self.place).finish_non_exhaustive()
+impl Route {
+    pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
+        Route { driver, slot, cluster_id: Arc::default() }
+    }
+
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.cluster_id.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_cluster_id(&self, id: u64) {
+        self.cluster_id.store(id, Ordering::Release);
+    }
+
+    /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.
+    pub(crate) async fn send(&self, kind: EventKind) {
+        self.send_charged(kind, None).await;
+    }
+
+    pub(crate) async fn send_charged(&self, kind: EventKind, permit: Option<OwnedSemaphorePermit>) {
+        drop(self.driver.send(Event { slot: self.slot, kind, _permit: permit }).await);
+    }
+
+    /// Drops the event if the driver's inbox is full.
+    pub(crate) fn try_send(&self, kind: EventKind) {
+        drop(self.driver.try_send(Event { slot: self.slot, kind, _permit: None }));
     }
 }

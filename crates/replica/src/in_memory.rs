@@ -1,4 +1,4 @@
-//! A ready-made state machine for states that are small enough to be written at once.
+//! A ready-made state machine for a state that is small enough to encode in one piece.
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -6,9 +6,10 @@ use std::io::{self, Read, Write};
 use crate::data::Data;
 use crate::state_machine::StateMachine;
 
-/// A state in memory and a function that applies a command to it: the shortest [`StateMachine`].
+/// The simplest [`StateMachine`]: a state in memory, and a function that applies a command to it.
 ///
-/// The state is any [`Data`]. It is encoded as a whole for each snapshot, so there must be memory for it twice.
+/// The state is any [`Data`]. Every snapshot encodes all of it, which temporarily doubles its
+/// memory.
 ///
 /// ```
 /// use seawall_replica::InMemory;
@@ -23,12 +24,13 @@ use crate::state_machine::StateMachine;
 pub struct InMemory<S, C, A> {
     /// The state.
     pub state: S,
-    // Not any closure: then the type of a replica could not be written down.
+    // A function pointer rather than a closure, so that the type of a replica can be named.
     apply: fn(&mut S, C) -> A,
 }
 
 impl<S, C, A> InMemory<S, C, A> {
-    /// The state before the first command, and how a command changes it. The function follows the rules of [`StateMachine::apply`].
+    /// Takes the initial state and the function, which must follow the rules of
+    /// [`StateMachine::apply`].
     pub fn new(state: S, apply: fn(&mut S, C) -> A) -> Self {
         InMemory { state, apply }
     }
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_brings_the_state_back() {
+    fn a_snapshot_restores_the_state() {
         let new = || {
             InMemory::new("a".to_owned(), |text: &mut String, more: String| {
                 text.push_str(&more);

@@ -1,7 +1,8 @@
 //! Replicated services on tokio.
 //!
-//! The program brings a state machine and its commands. This crate runs it on several machines, so that it goes on when one of them fails,
-//! and loses nothing that was answered. It stands on [`seawall::raft`], which keeps the commands of all groups in one log.
+//! The application provides a state machine and its commands. This crate replicates it with Raft,
+//! so that the service survives the failure of a minority of its machines and loses no acknowledged
+//! command. It is built on [`seawall::raft`], which stores the commands of all groups in one log.
 //!
 //! ```no_run
 //! # use std::io::{self, Read, Write};
@@ -19,62 +20,97 @@
 //! # }
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // The same on three machines, each with its own id.
+//! // Run this on three machines, each with its own id. After the first start, call `open`.
 //! let addresses = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 //! let log = RaftOptions::new().node_id(1).open("/var/lib/counter")?;
 //! let host = Host::start(log, addresses).await?;
 //! let counter = host.create(1, [1, 2, 3], Counter::default()).await?;
 //!
-//! let sum = counter.propose(5).await?;                   // applied everywhere, once
-//! let same = counter.read(|counter| counter.0).await?;   // nothing that was answered is missing
+//! let sum = counter.propose(5).await?;                   // applied exactly once
+//! let same = counter.read(|counter| counter.0).await?;   // a linearizable read
 //! # let _ = (sum, same);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! * **[`StateMachine`]** is what the program writes; [`Data`] is how its commands and answers become bytes.
-//! * **[`Host`]** is this process: a log, connections to the other members, and any number of groups.
-//! * **[`Replica`]** is its member of a group. Commands, reads and changes of members work at each member, whoever leads.
+//! * **[`StateMachine`]** is implemented by the application; [`Data`] encodes its commands and
+//!   answers.
+//! * **[`Host`]** is one process: a log, connections to the other members, and any number of
+//!   groups.
+//! * **[`Replica`]** is the host's member of one group. Commands, reads and membership changes work
+//!   on every member, whichever one leads.
 //!
-//! # Once
+//! # Exactly-once application
 //!
-//! A command is applied once, although it may be sent more than once: when a leader fails, when a message is lost, when a call is late.
-//! Which commands were applied is a part of the replicated state, and of each snapshot. It is bounded.
+//! A command may be sent more than once, after a leader change, a lost message or a delay, but it
+//! is applied only once. The bounded table that detects duplicates is part of the replicated state
+//! and of every snapshot.
 //!
-//! The [guide](mod@guide) leads from nothing to three processes, and says what errors mean.
+//! The [guide](mod@guide) builds a three-process service and explains the errors. [Running a
+//! cluster](mod@cluster) covers identity, membership, overload, upgrades, TLS and monitoring.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
-mod admin;
-mod data;
-mod dedup;
-mod driver;
-mod error;
-mod event;
 #[cfg(any(doc, doctest))]
-/// [Raft in an afternoon]: seawall::guide::raft
+/// [replicated service]: crate::guide
+/// [lost quorums]: seawall::guide::lost_quorum
+///
+#[doc = include_str!("../cluster.md")]
+pub mod cluster {}
+#[cfg(any(doc, doctest))]
+/// [running a cluster]: crate::cluster
 /// [lost quorums]: seawall::guide::lost_quorum
 /// [slow or dying disk]: seawall::guide::slow_disk
 /// [state machines]: seawall::guide::state_machine
 ///
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
+
+mod admin;
+mod admission;
 mod applier;
+mod clock;
+mod context;
+mod control;
+mod cursor;
+mod data;
+mod dedup;
+mod digests;
+mod driver;
 mod envelope;
+mod error;
+mod event;
+#[cfg(feature = "test-hooks")]
+#[doc(hidden)]
+pub mod fuzzing;
+#[cfg(test)]
+mod golden;
 mod host;
+mod identity;
 mod in_memory;
+mod leader;
+mod liveness;
 mod mailbox;
+mod member;
 mod membership;
+mod metadata;
 mod network;
+mod random;
+mod reads;
 mod replica;
 mod runtime;
 mod session;
 mod settings;
+mod state;
 mod state_machine;
 mod status;
 mod tasks;
+mod telemetry;
+#[cfg(feature = "tls")]
+mod tls;
 mod transport;
+mod troubles;
 mod view;
 mod wakeups;
 
@@ -85,8 +121,13 @@ pub use error::Error;
 pub use host::{Host, HostOptions};
 pub use in_memory::InMemory;
 pub use replica::{Proposal, Replica};
+#[cfg(feature = "test-hooks")]
+#[doc(hidden)]
+pub use settings::Guard;
 pub use state_machine::{Durable, StateMachine};
 pub use status::{MemberStatus, Status};
+#[cfg(feature = "tls")]
+pub use tls::Tls;
 pub use transport::{Tcp, Transport};
 pub use view::View;
 

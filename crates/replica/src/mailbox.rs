@@ -1,122 +1,138 @@
-//! What the handles of a group, its node and its state machine tell each other.
+//! The state that the handles, the driver and the applier of one group share.
 //!
 //! ```text
 //!   handles ──commands, reads──> Mailbox ──requests──> driver (owns the node)
-//!      ^                          │   ^                     │
-//!      └────────outcomes──────────┘   └── applied ── state machine <── committed entries
+//!      ^                          │   ^                   │
+//!      └────────outcomes──────────┘   └── applier <── committed entries
 //! ```
 //!
-//! It is a lock that is held for moments, and wakes the driver. A group that is idle has no task and no channel.
+//! It is a briefly held lock plus a wakeup for the driver, so an idle group needs no task and no
+//! channel of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::raft::SnapshotWriter;
+use seawall::raft::raft::eraftpb::Entry;
 use tokio::sync::{oneshot, watch};
-use tokio::time::Instant;
 
-use crate::dedup::Dedup;
+use crate::admission::{Admission, Backlog, Load};
+use crate::clock::Timestamp;
+use crate::context::Context;
+use crate::dedup::CommandHeader;
+use crate::envelope::SystemState;
 use crate::error::Error;
-use crate::session::{Outcome, Session};
+use crate::metadata::Metadata;
+use crate::session::{Command, Outcome, Pause, Session};
+use crate::settings::Guard;
+use crate::state::Effects;
+use crate::telemetry::{ProposalOutcome, event};
+use crate::troubles::Troubles;
 use crate::view::View;
 use crate::wakeups::Wakeup;
 
-/// Somebody who waits until the state machine may be read.
+/// The memory of a pending command besides its bytes.
+const COMMAND_OVERHEAD: u64 = 256;
+
+/// Tells a linearizable read that it may proceed.
 pub(crate) type Reader = oneshot::Sender<Result<(), Error>>;
 
-/// A state machine that waits at this index for the permission to save a snapshot.
-pub(crate) type Save = (u64, oneshot::Sender<SnapshotWriter>);
+/// The applier's request for a writer of a snapshot at this index.
+pub(crate) type SaveRequest = (u64, oneshot::Sender<SnapshotWriter>);
 
 pub(crate) struct Mailbox {
     group: u64,
+    context: Arc<Context>,
     wakeup: Arc<Wakeup>,
     inner: Mutex<Inner>,
     view: watch::Sender<View>,
+    troubles: Troubles,
 }
 
 struct Inner {
     session: Session,
-    /// The state machine has applied everything up to here.
-    applied: u64,
-    /// Who wants to read, and for whom no index has been asked yet.
+    admission: Admission,
+    /// The last index in the local log, as of the driver's last turn.
+    last_index: u64,
+    /// This member's apply lag, as of the last tick.
+    lag: Duration,
+    /// Reads for which no read index has been requested yet.
     readers: Vec<Reader>,
-    /// Who may read when an index is applied, and when that index was asked for.
-    waiting: BTreeMap<u64, (Instant, Vec<Reader>)>,
-    /// The state machine has everything that was committed at this moment.
-    fresh: Option<Instant>,
-    save: Option<Save>,
-    saved: Option<u64>,
-    /// No new commands are taken.
+    /// Reads that wait for an index to be applied, with the time at which it was requested.
+    waiting: BTreeMap<u64, (Timestamp, Vec<Reader>)>,
+    /// The state machine has everything that was committed at this time.
+    fresh_at: Option<Timestamp>,
+    progress: Progress,
+    /// New commands and reads are refused.
     is_closing: bool,
     ended: Option<Error>,
-    /// Nobody works on it any more.
-    is_left: bool,
-    /// What went wrong last and ended nothing.
-    trouble: Option<String>,
+    /// The last [`Activity`] is gone.
+    is_quiescent: bool,
 }
 
-/// Whoever works on a replica holds it: its driver, and its state machine while that has something to do. When nobody does any more, the group
-/// can begin here again.
-pub(crate) struct Presence(Arc<Mailbox>);
-
-impl Presence {
-    pub(crate) fn new(mailbox: &Arc<Mailbox>) -> Presence {
-        Presence(Arc::clone(mailbox))
-    }
+/// The applier's progress since the driver's last turn.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) applied: u64,
+    pub(crate) metadata: Option<Metadata>,
+    /// The index and value of the latest state digest.
+    pub(crate) digest: Option<(u64, u64)>,
+    pub(crate) save: Option<SaveRequest>,
+    /// The index of a snapshot that has become durable.
+    pub(crate) saved: Option<u64>,
 }
 
-impl Drop for Presence {
+/// Shared by the driver and by the applier's task while it runs. Once both have dropped it, the
+/// group can be started on this host again.
+pub(crate) struct Activity(pub(crate) Arc<Mailbox>);
+
+impl Drop for Activity {
     fn drop(&mut self) {
-        self.0.inner.lock().is_left = true;
-        // Whoever waits for this looks again.
+        self.0.inner.lock().is_quiescent = true;
+        // Wakes `Mailbox::quiescent`.
         self.0.view.send_modify(|_| {});
     }
 }
 
-/// Whoever drives a replica holds it. If its task panics, nobody else would answer those who wait.
-pub(crate) struct Alive(pub(crate) Arc<Mailbox>);
+/// Held by the driver. Fails the replica if the driver's task panics, so that no caller waits
+/// forever.
+pub(crate) struct FailOnDrop(pub(crate) Arc<Mailbox>);
 
-impl Drop for Alive {
+impl Drop for FailOnDrop {
     fn drop(&mut self) {
         if !self.0.has_ended() {
-            let why = "the task that drives it has ended unexpectedly: see the panic's message".to_owned();
-            self.0.end(&Error::Failed { group: self.0.group, why });
+            self.0.fail("its driver task ended unexpectedly; see the panic message".to_owned());
         }
     }
 }
 
-/// What a driver has to do for a group.
-pub(crate) struct Requests {
-    pub(crate) applied: u64,
-    pub(crate) save: Option<Save>,
-    pub(crate) saved: Option<u64>,
-    pub(crate) readers: Vec<Reader>,
-    /// Whose commands these are.
-    pub(crate) session: u128,
-    pub(crate) commands: Vec<(u64, Vec<u8>)>,
-}
-
 impl Mailbox {
-    pub(crate) fn new(group: u64, wakeup: Arc<Wakeup>, applied: u64, view: View) -> Mailbox {
+    pub(crate) fn new(group: u64, context: &Arc<Context>, wakeup: Arc<Wakeup>, applied: u64) -> Arc<Mailbox> {
         let inner = Inner {
             session: Session::new(),
-            applied,
+            admission: Admission::default(),
+            last_index: applied,
+            lag: Duration::ZERO,
             readers: Vec::new(),
             waiting: BTreeMap::new(),
-            fresh: None,
-            save: None,
-            saved: None,
+            fresh_at: None,
+            progress: Progress { applied, ..Progress::default() },
             is_closing: false,
             ended: None,
-            is_left: false,
-            trouble: None,
+            is_quiescent: false,
         };
-        Mailbox { group, wakeup, inner: Mutex::new(inner), view: watch::Sender::new(view) }
+        let (context, inner, view) = (Arc::clone(context), Mutex::new(inner), watch::Sender::default());
+        Arc::new(Mailbox { group, context, wakeup, inner, view, troubles: Troubles::default() })
     }
 
     pub(crate) fn group(&self) -> u64 {
         self.group
+    }
+
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        &self.context
     }
 
     pub(crate) fn wakeup(&self) -> &Arc<Wakeup> {
@@ -127,48 +143,53 @@ impl Mailbox {
         &self.view
     }
 
-    /// Why the replica has ended, if it has.
-    pub(crate) fn ended(&self) -> Option<Error> {
-        self.inner.lock().ended.clone()
-    }
-
-    pub(crate) fn trouble(&self) -> Option<String> {
-        self.inner.lock().trouble.clone()
-    }
-
-    pub(crate) fn set_trouble(&self, what: String) {
-        self.inner.lock().trouble = Some(what);
+    pub(crate) fn troubles(&self) -> &Troubles {
+        &self.troubles
     }
 
     pub(crate) fn has_ended(&self) -> bool {
         self.inner.lock().ended.is_some()
     }
 
-    /// Whether nobody works on the replica any more.
-    pub(crate) fn is_left(&self) -> bool {
-        self.inner.lock().is_left
+    /// The error for a call that found the replica ended.
+    pub(crate) fn end_reason(&self) -> Error {
+        self.inner.lock().ended.clone().unwrap_or(Error::Stopped { group: self.group })
     }
 
-    /// Whether nobody waits for anything.
+    /// Waits until neither the driver nor the applier works on the replica any more.
+    pub(crate) async fn quiescent(&self) {
+        // Cannot fail, because `self` owns the sender.
+        drop(self.view.subscribe().wait_for(|_| self.inner.lock().is_quiescent).await);
+    }
+
+    /// Whether no command or read is pending.
     pub(crate) fn is_idle(&self) -> bool {
         let inner = self.inner.lock();
         inner.session.is_idle() && inner.readers.is_empty() && inner.waiting.is_empty()
     }
 
-    /// Nothing more comes of this replica.
+    pub(crate) fn fail(&self, why: String) {
+        if !self.has_ended() {
+            self.context.metrics.failures.increment(1);
+            event!(error, "replica failed", member = self.context.id, group = self.group, error = why);
+        }
+        self.end(&Error::Failed { group: self.group, why });
+    }
+
+    /// Ends the replica and fails everything that is pending. The first reason is kept.
     pub(crate) fn end(&self, why: &Error) {
         let mut inner = self.inner.lock();
         inner.ended.get_or_insert_with(|| why.clone());
-        inner.session.end(why);
-        inner.save = None;
+        inner.session.fail_all(why);
+        inner.progress.save = None;
         let waiting = std::mem::take(&mut inner.waiting).into_values().flat_map(|(_, readers)| readers);
         let readers: Vec<_> = waiting.chain(std::mem::take(&mut inner.readers)).collect();
         drop(inner);
         readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone()))));
-        self.wakeup.send();
+        self.wakeup.wake_driver();
     }
 
-    /// Takes no new commands.
+    /// Refuses new commands and reads from now on.
     pub(crate) fn close(&self) {
         self.inner.lock().is_closing = true;
     }
@@ -176,64 +197,92 @@ impl Mailbox {
 
 /// For the handles.
 impl Mailbox {
-    pub(crate) fn submit(&self, command: Arc<[u8]>) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
+    /// Admits a command, or refuses it without effect.
+    pub(crate) fn submit(
+        &self,
+        bytes: Vec<u8>,
+        required_version: u32,
+    ) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
+        let (settings, members) = (&self.context.settings, self.view.borrow().members().count() as u64);
+        let overloaded = |why: String| {
+            self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
+            Error::Unavailable { group: self.group, why }
+        };
+        let (max_bytes, max_backlog) = match settings.enforces(Guard::Admission) {
+            true => (settings.max_pending_bytes, settings.max_backlog),
+            false => (u64::MAX, Duration::MAX),
+        };
         let mut inner = self.inner.lock();
-        inner.check(self.group)?;
-        let why = "too many commands of this replica have no outcome yet";
-        let busy = || Error::Unavailable { group: self.group, why: why.to_owned() };
-        let applied = inner.applied;
-        let opened = inner.session.open(applied, command).ok_or_else(busy)?;
+        inner.check_open(self.group)?;
+        let backlog = Backlog {
+            own: inner.session.pending(),
+            total: inner.unapplied() + inner.session.queued(),
+            members,
+        };
+        inner.admission.check(backlog, max_backlog).map_err(overloaded)?;
+        // One group gets at most half, so that a group without a leader does not block the others.
+        let size = bytes.len() as u64 + COMMAND_OVERHEAD;
+        let fits_group = inner.session.is_idle() || inner.session.bytes() + size <= max_bytes / 2;
+        let reservation = fits_group.then(|| self.context.pending_bytes.reserve(size, max_bytes)).flatten();
+        let too_large =
+            "overloaded: too many bytes of commands are pending (`HostOptions::max_pending_bytes`)";
+        let reservation = reservation.ok_or_else(|| overloaded(too_large.to_owned()))?;
+        let applied = inner.progress.applied;
+        let submitted = inner.session.submit(applied, Command { bytes, required_version, reservation });
         drop(inner);
-        self.wakeup.send();
-        Ok(opened)
+        self.wakeup.wake_driver();
+        submitted.ok_or_else(|| {
+            overloaded("overloaded: too many commands of this replica have no outcome yet".to_owned())
+        })
     }
 
-    /// Nobody waits for this command any more. Returns whether it certainly has no effect.
+    /// Abandons a command. Returns true if it certainly has no effect.
     pub(crate) fn withdraw(&self, number: u64) -> bool {
         self.inner.lock().session.withdraw(number)
     }
 
-    /// Asks to be told when the state machine has everything that is committed now.
-    pub(crate) fn ask_to_read(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
-        let (reader, may_read) = oneshot::channel();
+    /// The receiver completes when the state machine has everything that is committed now.
+    pub(crate) fn read_barrier(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
+        let (reader, barrier) = oneshot::channel();
         let mut inner = self.inner.lock();
-        inner.check(self.group)?;
+        inner.check_open(self.group)?;
         inner.readers.push(reader);
         drop(inner);
-        self.wakeup.send();
-        Ok(may_read)
+        self.wakeup.wake_driver();
+        Ok(barrier)
     }
 
-    /// The state machine has everything that was committed at this moment.
-    pub(crate) fn fresh(&self) -> Result<Option<Instant>, Error> {
+    /// The latest time at which the state machine is known to have had every committed command.
+    pub(crate) fn fresh_at(&self) -> Result<Option<Timestamp>, Error> {
         let inner = self.inner.lock();
-        inner.ended.clone().map_or(Ok(inner.fresh), Err)
+        inner.ended.clone().map_or(Ok(inner.fresh_at), Err)
+    }
+
+    pub(crate) fn lag(&self) -> Duration {
+        self.inner.lock().lag
     }
 }
 
 /// For the driver.
 impl Mailbox {
-    /// What there is to do at this tick. Reads and commands stay where they are while there is no leader.
-    pub(crate) fn take_requests(&self, now: u64, leader: Option<u64>, own: u64) -> Requests {
+    /// Also returns the new reads, unless there is no leader to ask.
+    pub(crate) fn take_progress(&self, last_index: u64, has_leader: bool) -> (Progress, Vec<Reader>) {
         let mut inner = self.inner.lock();
-        let (mut readers, mut commands) = (Vec::new(), Vec::new());
-        if leader.is_some() {
-            readers = std::mem::take(&mut inner.readers);
-            readers.retain(|reader| !reader.is_closed());
-            commands = inner.session.take_unsent(now, leader == Some(own));
-        }
-        Requests {
-            applied: inner.applied,
-            save: inner.save.take(),
-            saved: inner.saved.take(),
-            readers,
-            session: inner.session.id(),
-            commands,
-        }
+        inner.last_index = last_index;
+        let mut readers = if has_leader { std::mem::take(&mut inner.readers) } else { Vec::new() };
+        readers.retain(|reader| !reader.is_closed());
+        let applied = inner.progress.applied;
+        (std::mem::replace(&mut inner.progress, Progress { applied, ..Progress::default() }), readers)
     }
 
-    /// These have no index yet, and need another attempt.
-    pub(crate) fn give_back(&self, readers: Vec<Reader>) {
+    /// The session's id, and the next commands to send.
+    pub(crate) fn take_commands(&self, now: u64, is_leader: bool) -> (u128, Vec<(u64, Vec<u8>)>) {
+        let mut inner = self.inner.lock();
+        (inner.session.id(), inner.session.take_queued(now, is_leader))
+    }
+
+    /// Takes back reads that did not get a read index.
+    pub(crate) fn requeue_readers(&self, readers: Vec<Reader>) {
         let mut inner = self.inner.lock();
         match inner.ended.clone() {
             Some(why) => readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone())))),
@@ -241,101 +290,132 @@ impl Mailbox {
         }
     }
 
-    /// These may read when this index is applied, for which the leader was asked at this moment.
-    pub(crate) fn may_read_at(&self, index: u64, asked: Instant, readers: Vec<Reader>) {
+    /// Lets these reads proceed once `index`, which was requested at `requested`, is applied.
+    pub(crate) fn release_readers_at(&self, index: u64, requested: Timestamp, readers: Vec<Reader>) {
         let mut inner = self.inner.lock();
         if inner.ended.is_some() {
             drop(inner);
-            return self.give_back(readers);
+            return self.requeue_readers(readers);
         }
-        let (first, all) = inner.waiting.entry(index).or_insert_with(|| (asked, Vec::new()));
-        *first = asked.max(*first);
+        let (latest, all) = inner.waiting.entry(index).or_insert_with(|| (requested, Vec::new()));
+        *latest = requested.max(*latest);
         all.extend(readers);
-        inner.let_read();
+        inner.release_readers();
     }
 
-    /// A command did not get into the log: it is sent again at this tick, or when the driver looks after the group next.
-    pub(crate) fn was_not_sent(&self, session: u128, number: u64, due: Option<u64>) {
+    /// A copy of a command did not reach the log, and is to be sent again.
+    pub(crate) fn reject(&self, session: u128, number: u64, pause: Pause) {
         let mut inner = self.inner.lock();
         if inner.session.id() == session {
-            inner.session.was_not_sent(number, due);
+            inner.session.reject(number, pause);
         }
     }
 
-    pub(crate) fn refuse(&self, session: u128, number: u64, why: Error) {
+    /// No leader will ever append this command.
+    pub(crate) fn refuse(&self, session: u128, number: u64, why: String) {
         let mut inner = self.inner.lock();
         if inner.session.id() == session {
-            inner.session.answer(number, Err(why));
+            inner.session.complete(number, Err(Error::Refused { group: self.group, why }));
         }
     }
 
-    /// Another member leads, or the same in another term.
-    pub(crate) fn led_anew(&self) {
+    /// Stops resending the commands among these entries of the current leader.
+    pub(crate) fn confirm(&self, entries: &[Entry]) {
+        let session = &mut self.inner.lock().session;
+        if session.is_idle() {
+            return;
+        }
+        let own = session.id();
+        for header in
+            entries.iter().filter_map(|entry| CommandHeader::of(&entry.data)).filter(|h| h.session == own)
+        {
+            session.confirm(header.number);
+        }
+    }
+
+    /// There is a new leader, or the same one in a new term.
+    pub(crate) fn leader_changed(&self) {
         let mut inner = self.inner.lock();
         if !inner.session.is_idle() {
-            inner.session.send_all_again();
+            inner.session.resend_all();
             drop(inner);
-            self.wakeup.send();
+            self.wakeup.wake_driver();
         }
     }
 
-    pub(crate) fn tick(&self, now: u64) {
+    /// Takes the age of the oldest unapplied entry and the peers' loads. Returns this member's
+    /// load.
+    pub(crate) fn tick(&self, now: u64, oldest: Duration, peers: impl Iterator<Item = (u64, Load)>) -> Load {
         let mut inner = self.inner.lock();
         inner.readers.retain(|reader| !reader.is_closed());
-        if !inner.session.is_idle() {
-            inner.session.tick(now);
-        }
-    }
-
-    pub(crate) fn session(&self) -> u128 {
-        self.inner.lock().session.id()
+        inner.session.tick(now);
+        inner.admission.set_peers(peers, self.context.settings.max_backlog);
+        let load = inner.admission.load(inner.unapplied(), oldest);
+        inner.lag = load.lag;
+        load
     }
 }
 
-/// For the state machine.
+/// For the applier.
 impl Mailbox {
-    /// Everything up to here is applied, with these outcomes of own commands.
-    pub(crate) fn applied(&self, index: u64, outcomes: Vec<(u64, Outcome)>) {
+    pub(crate) fn session_id(&self) -> u128 {
+        self.inner.lock().session.id()
+    }
+
+    /// Publishes a batch that was applied up to `index`.
+    pub(crate) fn applied(&self, index: u64, effects: Effects) {
         let mut inner = self.inner.lock();
-        inner.applied = index;
-        for (number, outcome) in outcomes {
-            inner.session.answer(number, outcome);
+        let is_news = effects.metadata.is_some() || effects.digest.is_some() || effects.is_session_evicted;
+        inner.progress.applied = index;
+        inner.progress.metadata = effects.metadata.or(inner.progress.metadata.take());
+        inner.progress.digest = effects.digest.or(inner.progress.digest);
+        for (number, outcome) in effects.outcomes {
+            inner.session.complete(number, outcome);
         }
-        inner.let_read();
+        // After the outcomes, because a new session resends every command that has none.
+        if effects.is_session_evicted {
+            inner.session.renew(index);
+        }
+        inner.session.entries_applied();
+        inner.release_readers();
+        if is_news || inner.session.can_send() {
+            self.wakeup.wake_driver();
+        }
     }
 
-    /// All members have forgotten this replica's session.
-    pub(crate) fn renew_session(&self, applied: u64) {
-        self.inner.lock().session.renew(applied);
-        self.wakeup.send();
+    pub(crate) fn snapshot_installed(&self, index: u64, system: &SystemState) {
+        self.inner.lock().session.snapshot_installed(index, &system.dedup, self.group);
+        self.applied(index, Effects { metadata: Some(system.metadata.clone()), ..Effects::default() });
     }
 
-    /// A snapshot was installed.
-    pub(crate) fn skip_to(&self, applied: u64, dedup: &Dedup) {
-        self.inner.lock().session.skip_to(applied, dedup, self.group);
-        self.applied(applied, Vec::new());
+    pub(crate) fn record_batch(&self, elapsed: Duration, entries: u64) {
+        self.inner.lock().admission.record_batch(elapsed, entries);
     }
 
-    /// Asks for the permission to save a snapshot at this index, which is applied.
-    pub(crate) fn ask_to_save(&self, index: u64) -> oneshot::Receiver<SnapshotWriter> {
+    pub(crate) fn applier_idle(&self) {
+        self.inner.lock().admission.set_idle();
+    }
+
+    /// Asks the driver for a writer of a snapshot at `index`, which is applied.
+    pub(crate) fn request_writer(&self, index: u64) -> oneshot::Receiver<SnapshotWriter> {
         let (reply, writer) = oneshot::channel();
         let mut inner = self.inner.lock();
         if inner.ended.is_none() {
-            inner.save = Some((index, reply));
+            inner.progress.save = Some((index, reply));
         }
         drop(inner);
-        self.wakeup.send();
+        self.wakeup.wake_driver();
         writer
     }
 
-    pub(crate) fn saved(&self, index: u64) {
-        self.inner.lock().saved = Some(index);
-        self.wakeup.send();
+    pub(crate) fn snapshot_saved(&self, index: u64) {
+        self.inner.lock().progress.saved = Some(index);
+        self.wakeup.wake_driver();
     }
 }
 
 impl Inner {
-    fn check(&self, group: u64) -> Result<(), Error> {
+    fn check_open(&self, group: u64) -> Result<(), Error> {
         match &self.ended {
             Some(why) => Err(why.clone()),
             None if self.is_closing => Err(Error::Stopped { group }),
@@ -343,11 +423,16 @@ impl Inner {
         }
     }
 
-    /// Lets those read whose index is applied.
-    fn let_read(&mut self) {
-        while let Some(first) = self.waiting.first_entry().filter(|first| *first.key() <= self.applied) {
-            let (asked, readers) = first.remove();
-            self.fresh = self.fresh.max(Some(asked));
+    fn unapplied(&self) -> u64 {
+        self.last_index.saturating_sub(self.progress.applied)
+    }
+
+    fn release_readers(&mut self) {
+        while let Some(first) =
+            self.waiting.first_entry().filter(|first| *first.key() <= self.progress.applied)
+        {
+            let (requested, readers) = first.remove();
+            self.fresh_at = self.fresh_at.max(Some(requested));
             readers.into_iter().for_each(|reader| drop(reader.send(Ok(()))));
         }
     }
@@ -358,14 +443,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_waits_for_a_replica_whose_task_is_gone() {
-        let wakeup = Wakeup::new(0, &Arc::default());
-        let mailbox = Arc::new(Mailbox::new(7, wakeup, 0, View::default()));
-        let alive = Alive(Arc::clone(&mailbox));
-        let (_, mut outcome) = mailbox.submit(b"a command".as_slice().into()).unwrap();
-        drop(alive);
-        assert!(outcome.try_recv().is_ok(), "it still waits");
-        let refused = mailbox.submit(b"another one".as_slice().into());
-        assert!(matches!(refused, Err(Error::Failed { group: 7, .. })));
+    fn a_driver_that_panics_fails_the_pending_commands() {
+        let mailbox = Mailbox::new(7, &Context::for_test(), Wakeup::new(0, &Arc::default()), 0);
+        let guard = FailOnDrop(Arc::clone(&mailbox));
+        let (_, mut outcome) = mailbox.submit(b"a command".to_vec(), 0).unwrap();
+        drop(guard);
+        assert!(outcome.try_recv().is_ok(), "the command is still pending");
+        assert!(matches!(mailbox.submit(b"another".to_vec(), 0), Err(Error::Failed { group: 7, .. })));
     }
 }

@@ -1,84 +1,258 @@
-//! What a leader does to reach a goal.
+//! How the leader serves admin requests.
+//!
+//! Invariants:
+//!
+//! * **No stale answers.** Requests are served in order. Each waits for a read barrier, which
+//!   proves that this member still led after the request arrived, and for all earlier changes to be
+//!   applied.
+//! * **No change strands the group.** Unless it is forced, a change of the voters is proposed only
+//!   after a majority of the resulting voters has been heard from since the request arrived.
 
-use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
-use seawall::raft::{Node, PeerState};
+use std::collections::VecDeque;
 
-use crate::admin::{Goal, Reply};
+use seawall::raft::raft::eraftpb::ConfChangeType;
+use seawall::raft::{Node, NodeResult};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
-/// A learner that lacks no more entries may vote.
-const CLOSE: u64 = 1000;
+use crate::admin::{Operation, Reply, Request, Responder};
+use crate::control::{Controller, Group};
+use crate::error::Error;
+use crate::liveness::ACTIVE_TICKS;
+use crate::metadata::{Control, StoredAddress};
+use crate::network::Source;
+use crate::reads::NO_TIMEOUT;
+use crate::settings::Guard;
+use crate::telemetry::event;
 
-/// A change is asked about again and again, so nobody waits for it here.
-const WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
+/// A learner may be promoted when it lacks at most this many entries.
+const MAX_PROMOTION_LAG: u64 = 1000;
 
-/// Does the next step towards the goal, and says whether it is reached.
-pub(crate) fn see_to(node: &mut Node, goal: Goal, has_address: bool) -> Reply {
-    let own = node.id();
-    if !node.is_leader() {
-        return Reply::Later(format!("member {own} does not lead"));
+/// Ticks that a caller waits for a reply before it repeats its request.
+pub(crate) const REPLY_TICKS: u64 = 20;
+
+/// Ticks until a queued request is sent back, so that no copy outlives the caller's wait.
+const EXPIRY_TICKS: u64 = REPLY_TICKS - 2;
+
+const MAX_QUEUED: usize = 64;
+
+#[derive(Default)]
+pub(crate) struct AdminQueue(VecDeque<Queued>);
+
+struct Queued {
+    request: Request,
+    responder: Responder,
+    arrived: u64,
+    /// `None` once the read barrier has been passed.
+    barrier: Option<oneshot::Receiver<Result<(), Error>>>,
+}
+
+/// The result of looking at the first request.
+enum Step {
+    Reply(Reply),
+    /// Look again later. The reason is sent to the caller if the request expires.
+    Wait(&'static str),
+}
+
+fn retry(why: impl Into<String>) -> Step {
+    Step::Reply(Reply::Retry(why.into()))
+}
+
+fn refuse(why: impl Into<String>) -> Step {
+    Step::Reply(Reply::Refused(why.into()))
+}
+
+const UNCOMMITTED: Step = Step::Wait("the change is not committed yet");
+const DONE: Step = Step::Reply(Reply::Done);
+
+fn proposed(result: NodeResult<()>) -> Step {
+    result.map_or_else(|e| retry(e.to_string()), |()| UNCOMMITTED)
+}
+
+impl AdminQueue {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
-    let members = node.conf_state();
-    let (votes, learns) = (|id| members.voters.contains(&id), |id| members.learners.contains(&id));
-    if !members.voters_outgoing.is_empty() {
-        return Reply::Later("the group is between two sets of members".to_owned());
-    }
-    match goal {
-        Goal::Member(id) if votes(id) || learns(id) => Reply::Done,
-        Goal::Member(id) if !has_address => Reply::Never(format!(
-            "member {own}, which leads, has no address of member {id}: give it one first"
-        )),
-        Goal::Member(id) => change(node, id, ConfChangeType::AddLearnerNode),
-        Goal::Voter(id) if votes(id) => Reply::Done,
-        Goal::Voter(id) if !learns(id) => {
-            Reply::Never(format!("member {id} is not in the group: add it as a learner first"))
+
+    pub(crate) fn push(&mut self, group: &mut Group<'_>, request: Request, responder: Responder) {
+        if request.operation == Operation::AppendEmpty {
+            let appended = group.node.propose(Vec::new(), NO_TIMEOUT);
+            return responder(appended.map_or_else(|e| Reply::Retry(e.to_string()), |_| Reply::Done));
         }
-        Goal::Voter(id) => match lacks(node, id) {
-            0..=CLOSE => change(node, id, ConfChangeType::AddNode),
-            entries => Reply::Later(format!("member {id} still lacks {entries} entries")),
-        },
-        Goal::Gone(id) if !votes(id) && !learns(id) => Reply::Done,
-        Goal::Gone(id) if id == own => match heir(node) {
-            Some(heir) => hand_over(node, heir),
-            None => Reply::Never(format!("member {own} leads, and nobody else could")),
-        },
-        Goal::Gone(id) => change(node, id, ConfChangeType::RemoveNode),
-        Goal::Leader(id) if id == own => Reply::Done,
-        Goal::Leader(id) if !votes(id) => Reply::Never(format!("member {id} does not vote")),
-        Goal::Leader(id) => hand_over(node, id),
+        if self.0.len() >= MAX_QUEUED {
+            return responder(Reply::Retry("the leader has too many membership requests".to_owned()));
+        }
+        match group.mailbox.read_barrier() {
+            Ok(barrier) => {
+                self.0.push_back(Queued { request, responder, arrived: group.now, barrier: Some(barrier) })
+            }
+            Err(_) => responder(Reply::Retry("the leader is stopping".to_owned())),
+        }
+    }
+
+    pub(crate) fn serve(&mut self, group: &mut Group<'_>, controller: &mut Controller) {
+        while let Some(mut first) = self.0.pop_front() {
+            match first.step(group, controller) {
+                Step::Reply(reply) => (first.responder)(reply),
+                Step::Wait(why) if group.now >= first.arrived + EXPIRY_TICKS => {
+                    (first.responder)(Reply::Retry(why.to_owned()))
+                }
+                Step::Wait(_) => return self.0.push_front(first),
+            }
+        }
     }
 }
 
-fn change(node: &mut Node, id: u64, kind: ConfChangeType) -> Reply {
-    let mut single = ConfChangeSingle::default();
-    single.node_id = id;
-    single.set_change_type(kind);
-    let mut change = ConfChangeV2::default();
-    change.set_changes(vec![single].into());
-    match node.propose_conf_change(change, WITHIN) {
-        Ok(_) => Reply::Later("the change is not committed yet".to_owned()),
-        Err(e) => Reply::Later(e.to_string()),
+impl Drop for AdminQueue {
+    fn drop(&mut self) {
+        self.0
+            .drain(..)
+            .for_each(|queued| (queued.responder)(Reply::Retry("the leader has changed".to_owned())));
     }
 }
 
-fn hand_over(node: &mut Node, to: u64) -> Reply {
+impl Queued {
+    fn step(&mut self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+        match self.barrier.as_mut().map(oneshot::Receiver::try_recv) {
+            None | Some(Ok(Ok(()))) => self.barrier = None,
+            Some(Err(TryRecvError::Empty)) => {
+                return Step::Wait("the leader cannot confirm that it has a majority");
+            }
+            Some(_) => return retry("the leader is stopping"),
+        }
+        if !controller.is_settled(group) {
+            return UNCOMMITTED;
+        }
+        let (conf, own, id) = (group.node.conf_state(), group.node.id(), self.request.member);
+        if !conf.voters_outgoing.is_empty() {
+            return retry("the group is in a joint configuration");
+        }
+        let (is_voter, is_learner) = (conf.voters.contains(&id), conf.learners.contains(&id));
+        let not_a_member = || refuse(format!("member {id} is not in the group: add it as a learner first"));
+        match self.request.operation {
+            Operation::AddLearner if is_voter || is_learner => DONE,
+            Operation::AddLearner => self.add_learner(group, controller),
+            Operation::Promote if is_voter => DONE,
+            Operation::Promote if !is_learner => not_a_member(),
+            Operation::Promote => match lag(group.node, id) {
+                None => retry(format!("member {id} has not received any entry yet")),
+                Some(0..=MAX_PROMOTION_LAG) => self
+                    .check_majority(group, &[conf.voters, vec![id]].concat())
+                    .unwrap_or_else(|| self.change(group, controller, ConfChangeType::AddNode)),
+                Some(entries) => retry(format!("member {id} still lacks {entries} entries")),
+            },
+            Operation::Remove if is_learner => self.change(group, controller, ConfChangeType::RemoveNode),
+            Operation::Remove if is_voter => self.remove_voter(group, controller, conf.voters),
+            Operation::Remove | Operation::AppendEmpty => DONE,
+            Operation::TransferLeader if id == own => DONE,
+            Operation::TransferLeader if !is_voter => refuse(format!("member {id} does not vote")),
+            // A transfer blocks proposals until it times out, so none is started to a silent
+            // member.
+            Operation::TransferLeader if !group.liveness.is_active(id, group.now) => {
+                retry(format!("member {id} does not respond"))
+            }
+            Operation::TransferLeader => hand_over(group.node, id),
+            Operation::SetAddress if !is_voter && !is_learner => not_a_member(),
+            Operation::SetAddress => self.set_address(group, controller),
+        }
+    }
+
+    fn change(&self, group: &mut Group<'_>, controller: &mut Controller, kind: ConfChangeType) -> Step {
+        let Request { member, is_forced, .. } = self.request;
+        event!(
+            info,
+            "proposing a membership change",
+            group = group.node.group(),
+            peer = member,
+            change = format!("{kind:?}"),
+            forced = is_forced
+        );
+        proposed(controller.change_membership(group.node, member, kind))
+    }
+
+    fn add_learner(&self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+        let (own, id) = (group.node.id(), self.request.member);
+        if let Some(address) = self.request.address.clone() {
+            group.network.set_address(id, address, Source::Fallback);
+        }
+        let Some(address) = group.network.address(id) else {
+            return refuse(format!(
+                "member {own}, which leads, has no address of member {id}: give it one first"
+            ));
+        };
+        // The address precedes the change in the log, so every member that has the one has the
+        // other.
+        if group.metadata.cluster_id != 0
+            && let Err(e) = controller
+                .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
+        {
+            return retry(e.to_string());
+        }
+        self.change(group, controller, ConfChangeType::AddLearnerNode)
+    }
+
+    fn remove_voter(&self, group: &mut Group<'_>, controller: &mut Controller, mut voters: Vec<u64>) -> Step {
+        let (own, id) = (group.node.id(), self.request.member);
+        voters.retain(|voter| *voter != id);
+        if voters.is_empty() {
+            return refuse(format!("member {own} leads, and nobody else could"));
+        }
+        if let Some(step) = self.check_majority(group, &voters) {
+            return step;
+        }
+        if id != own {
+            return self.change(group, controller, ConfChangeType::RemoveNode);
+        }
+        match group.liveness.successor(group.node, self.arrived, group.now) {
+            Some(successor) => hand_over(group.node, successor),
+            None => Step::Wait("no other voter can take over from the leader yet"),
+        }
+    }
+
+    /// Returns `None` if the change to these voters may proceed.
+    fn check_majority(&self, group: &Group<'_>, voters: &[u64]) -> Option<Step> {
+        // A message counted at the tick of arrival may have been sent before the request.
+        let is_live = |id: u64| id == group.node.id() || group.liveness.was_heard_since(id, self.arrived + 1);
+        let silent: Vec<_> = voters.iter().copied().filter(|id| !is_live(*id)).collect();
+        let is_checked =
+            !self.request.is_forced && group.network.context().settings.enforces(Guard::LiveMajority);
+        if 2 * silent.len() < voters.len() || !is_checked {
+            return None;
+        }
+        if group.now <= self.arrived + ACTIVE_TICKS {
+            return Some(Step::Wait("the leader is checking which members are up"));
+        }
+        Some(refuse(format!(
+            "the change would leave no live majority: of the resulting voters {voters:?}, {silent:?} did not respond. \
+             Bring those back or remove them first, or insist with `Replica::forced`"
+        )))
+    }
+
+    fn set_address(&self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+        let Some(address) = self.request.address.clone() else { return refuse("the address is empty") };
+        let (id, address) = (self.request.member, StoredAddress { address, is_update: true });
+        // The moved member may be needed to commit the entry.
+        group.network.set_address(id, address.address.clone(), Source::Replicated);
+        match group.metadata.addresses.get(&id) {
+            _ if group.metadata.cluster_id == 0 => {
+                retry("addresses are stored only once every member speaks protocol 2")
+            }
+            Some(stored) if *stored == address => DONE,
+            _ => proposed(controller.propose(group.node, Control::SetAddress(id, address))),
+        }
+    }
+}
+
+fn hand_over(node: &mut Node, to: u64) -> Step {
     match node.transfer_leader(to) {
-        Ok(()) => Reply::Later(format!("member {to} is to lead, and does not yet")),
-        Err(e) => Reply::Later(e.to_string()),
+        Ok(()) => retry(format!("leadership is being transferred to member {to}")),
+        Err(e) => retry(e.to_string()),
     }
 }
 
-/// Entries that a member does not have yet.
-fn lacks(node: &Node, id: u64) -> u64 {
+/// The number of entries that a member lacks; `None` if it has none at all.
+fn lag(node: &Node, id: u64) -> Option<u64> {
     let status = node.status();
-    let has = status.peers.iter().find(|peer| peer.id == id).map_or(0, |peer| peer.matched);
-    // Until it has been sent something it lacks everything.
-    if has == 0 { u64::MAX } else { status.last - has.min(status.last) }
-}
-
-/// The voter that can lead soonest, if any can.
-pub(crate) fn heir(node: &Node) -> Option<u64> {
-    let (own, voters) = (node.id(), node.conf_state().voters);
-    let peers = node.status().peers;
-    let can = peers.iter().filter(|peer| peer.id != own && voters.contains(&peer.id) && peer.recent_active);
-    can.filter(|peer| peer.state != PeerState::Snapshot).max_by_key(|peer| peer.matched).map(|peer| peer.id)
+    let matched = status.peers.iter().find(|peer| peer.id == id).map(|peer| peer.matched);
+    matched.filter(|matched| *matched > 0).map(|matched| status.last.saturating_sub(matched))
 }

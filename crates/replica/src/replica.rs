@@ -1,4 +1,4 @@
-//! A handle on this host's member of a group.
+//! [`Replica`], the application's handle on one group, and [`Proposal`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,38 +7,44 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::admin::{Goal, Reply};
-use crate::applier::Machine;
+use crate::admin::{Operation, Reply, Request};
+use crate::applier::{AnyApplier as _, Applier};
 use crate::data::Data as _;
 use crate::error::Error;
-use crate::event::{Event, Route, What};
+use crate::event::{EventKind, Route};
 use crate::mailbox::Mailbox;
-use crate::runtime::Running;
+use crate::membership::REPLY_TICKS;
+use crate::network::{MAX_TEXT, Source};
+use crate::runtime::{Runtime, Started};
 use crate::session::Outcome;
+use crate::settings::Guard;
 use crate::state_machine::StateMachine;
-use crate::status::{MemberStatus, Status};
+use crate::status::Status;
+use crate::telemetry::ProposalOutcome;
 use crate::view::View;
 
-/// This host's member of a group. A clone is another handle on the same.
+/// This host's member of a group. Clones are handles on the same replica.
 ///
-/// All calls work at every member, whoever leads, and give up after the time limit ([`HostOptions::timeout`](crate::HostOptions::timeout),
-/// [`Replica::within`]).
+/// Every call works on every member, whichever one leads, and fails after a timeout
+/// ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
 pub struct Replica<M> {
-    running: Arc<Running>,
+    runtime: Arc<Runtime>,
     mailbox: Arc<Mailbox>,
-    machine: Arc<Machine<M>>,
+    applier: Arc<Applier<M>>,
     route: Route,
     timeout: Duration,
+    is_forced: bool,
 }
 
 impl<M> Clone for Replica<M> {
     fn clone(&self) -> Self {
         Replica {
-            running: Arc::clone(&self.running),
+            runtime: Arc::clone(&self.runtime),
             mailbox: Arc::clone(&self.mailbox),
-            machine: Arc::clone(&self.machine),
+            applier: Arc::clone(&self.applier),
             route: self.route.clone(),
             timeout: self.timeout,
+            is_forced: self.is_forced,
         }
     }
 }
@@ -48,51 +54,76 @@ impl<M> fmt::Debug for Replica<M> {
         let view = self.mailbox.view().borrow().clone();
         f.debug_struct("Replica")
             .field("group", &self.mailbox.group())
-            .field("id", &self.running.id)
+            .field("id", &self.runtime.context().id)
             .field("view", &view)
             .finish_non_exhaustive()
     }
 }
 
+fn after(time: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_add(time).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
+}
+
 impl<M: StateMachine> Replica<M> {
-    pub(crate) fn new(
-        running: &Arc<Running>,
-        mailbox: Arc<Mailbox>,
-        machine: Arc<Machine<M>>,
-        route: Route,
-    ) -> Self {
-        Replica { running: Arc::clone(running), mailbox, machine, route, timeout: running.settings.timeout }
+    pub(crate) fn new(runtime: Arc<Runtime>, Started { mailbox, applier, route }: Started<M>) -> Self {
+        Replica {
+            timeout: runtime.context().settings.timeout,
+            runtime,
+            mailbox,
+            applier,
+            route,
+            is_forced: false,
+        }
     }
 
-    /// The same replica with another time limit for each call.
+    /// A handle on the same replica with another timeout for each call.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Replica { timeout, ..self.clone() }
     }
 
-    /// Has a command applied by all members, once, and returns the state machine's answer. After that, the command is in this
-    /// member's state machine, too.
+    /// A handle whose [`promote`](Replica::promote) and [`remove`](Replica::remove) go ahead even
+    /// if no majority of the resulting voters is up. The group is then unavailable until one is.
+    #[must_use]
+    pub fn forced(&self) -> Self {
+        Replica { is_forced: true, ..self.clone() }
+    }
+
+    /// Replicates a command, applies it exactly once on every member, and returns the state
+    /// machine's answer. When it returns, this member's state includes the command.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if it had no effect, [`Error::Undecided`] if that is not known. In the second case the same command, proposed
-    /// again, would be another one: if that matters, use [`Replica::submit`].
+    /// [`Error::Unavailable`] if the command had no effect, for example because the group is
+    /// overloaded; [`Error::Undecided`] if that is not known. Proposing it again after `Undecided`
+    /// may apply it twice; [`Replica::submit`] avoids that.
     pub async fn propose(&self, command: M::Command) -> Result<M::Answer, Error> {
+        let (deadline, version) = (after(self.timeout), M::required_version(&command));
+        if self.check_version(version).is_err()
+            && version <= self.runtime.context().settings.application_version
+        {
+            // A group learns its members' versions shortly after it starts. `submit` reports a
+            // timeout.
+            let mut view = self.watch();
+            let is_supported = |view: &View| view.lowest_version >= version || self.mailbox.has_ended();
+            drop(timeout_at(deadline, view.wait_for(is_supported)).await);
+        }
         let mut proposal = match self.submit(command) {
             Err(e) if e.is_transient() => {
-                // Whoever tries again at once first lets those run who make room.
+                // A caller that retries in a loop must let the tasks run that drain the backlog.
                 tokio::task::yield_now().await;
                 return Err(e);
             }
             submitted => submitted?,
         };
-        match proposal.answer().await {
-            Err(Error::Undecided { .. }) if self.mailbox.withdraw(proposal.number) => Err(self.unavailable()),
+        match proposal.answer_by(deadline).await {
+            Err(Error::Undecided { .. }) if proposal.withdraw() => Err(self.unavailable()),
             answer => answer,
         }
     }
 
-    /// Begins to propose a command, whose answer can be awaited more than once: as long as this proposal exists, the command is on its way,
-    /// and it is applied once.
+    /// Starts to propose a command whose answer can be awaited repeatedly. The command is retried
+    /// for as long as the proposal exists, and is applied at most once.
     ///
     /// ```
     /// # use seawall_replica::{Error, Replica, StateMachine};
@@ -108,262 +139,333 @@ impl<M: StateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// The command cannot be encoded or is too large, too many have no outcome yet, or the replica has ended.
+    /// [`Error::Refused`] if the command cannot be encoded or is too large; [`Error::Unavailable`]
+    /// if the group is overloaded or a member lacks the [required
+    /// version](StateMachine::required_version); or the reason why the replica has ended.
     pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
-        let refused = |why| Error::Refused { group: self.mailbox.group(), why };
-        let command = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
-        let largest = self.running.settings.largest_command;
-        if command.len() as u64 > largest {
-            return Err(refused(format!(
-                "the command has {} bytes, and may have {largest}: see `HostOptions::largest_command`",
-                command.len()
-            )));
+        let (context, version) = (self.runtime.context(), M::required_version(&command));
+        let checked = self.check_version(version).and_then(|()| self.encode(&command));
+        if checked.is_err() {
+            context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
-        let (number, outcome) = self.mailbox.submit(command.into())?;
-        Ok(Proposal { replica: self.clone(), number, outcome, known: None })
+        let (number, outcome) = self.mailbox.submit(checked?, version)?;
+        Ok(Proposal {
+            replica: self.clone(),
+            number,
+            submitted: Instant::now(),
+            receiver: outcome,
+            outcome: None,
+        })
     }
 
-    /// Reads the state machine with everything that was applied anywhere before this call (linearizable): the leader is asked how far
-    /// that is. `read` runs on this thread, and commands wait for it.
+    fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
+        let refused = |why| Error::Refused { group: self.mailbox.group(), why };
+        let bytes = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
+        let (length, largest) = (bytes.len() as u64, self.runtime.context().settings.largest_command);
+        if length > largest {
+            return Err(refused(format!(
+                "the command has {length} bytes, and may have {largest}: see `HostOptions::largest_command`"
+            )));
+        }
+        Ok(bytes)
+    }
+
+    fn check_version(&self, required: u32) -> Result<(), Error> {
+        let (group, settings) = (self.mailbox.group(), &self.runtime.context().settings);
+        if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.mailbox.has_ended() {
+            return Ok(());
+        }
+        let (own, lowest) = (settings.application_version, self.mailbox.view().borrow().lowest_version);
+        let why = |what: String| format!("the command requires application version {required}, and {what}");
+        if required > own {
+            Err(Error::Refused {
+                group,
+                why: why(format!("this host has {own}: see `HostOptions::application_version`")),
+            })
+        } else if required > lowest {
+            Err(Error::Unavailable {
+                group,
+                why: why(format!("the lowest among the members is {lowest}: upgrade all of them first")),
+            })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Performs a linearizable read: the state includes every command that any member had applied
+    /// before this call. `read` runs on the calling task, and commands wait until it returns.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no leader has answered.
+    /// [`Error::Unavailable`] if no leader has confirmed the read, or this member has not caught
+    /// up, in time.
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        let may_read = self.mailbox.ask_to_read()?;
-        match timeout_at(self.deadline(), may_read).await {
-            Ok(Ok(Ok(()))) => self.look(read).await,
+        match timeout_at(after(self.timeout), self.mailbox.read_barrier()?).await {
+            Ok(Ok(Ok(()))) => self.read_local(read).await,
             Ok(Ok(Err(why))) => Err(why),
-            Ok(Err(_)) => Err(self.mailbox.ended().unwrap_or(Error::Stopped { group: self.mailbox.group() })),
+            Ok(Err(_)) => Err(self.mailbox.end_reason()),
             Err(_) => Err(self.unavailable()),
         }
     }
 
-    /// Reads the state machine with everything that was applied anywhere up to `age` ago. If this member knows that it has that, it asks
-    /// nobody; otherwise it does as [`Replica::read`]. With [`Duration::MAX`], it reads what is here, however old.
+    /// Reads a state that is at most `age` out of date. If an earlier read proves that, no other
+    /// member is contacted; otherwise this is [`Replica::read`]. With [`Duration::MAX`] it reads
+    /// the local state, however stale. Time during which the machine was suspended counts.
     ///
     /// # Errors
     /// As [`Replica::read`].
     pub async fn read_within<T>(&self, age: Duration, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        let fresh = self.mailbox.fresh()?.is_some_and(|fresh| fresh.elapsed() <= age);
-        if fresh || age == Duration::MAX { self.look(read).await } else { self.read(read).await }
+        let is_fresh = self.mailbox.fresh_at()?.is_some_and(|at| at.age() <= age);
+        if is_fresh || age == Duration::MAX { self.read_local(read).await } else { self.read(read).await }
     }
 
-    /// Adds a member that gets everything and does not vote. Start its host first, with [`Host::join`](crate::Host::join). Nothing happens
-    /// if it is a member already.
+    /// Adds a learner, which receives the log but does not vote. Start its host first, with
+    /// [`Host::join`](crate::Host::join). Succeeds if it is already a member.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the leader does not know its address; [`Error::Undecided`].
+    /// [`Error::Refused`] if neither this host nor the leader knows its address;
+    /// [`Error::Undecided`].
     pub async fn add_learner(&self, id: u64) -> Result<(), Error> {
-        self.reach(Goal::Member(id)).await
+        let address = self.runtime.network().address(id);
+        self.administer(Request { address, ..Request::new(Operation::AddLearner, id) }).await
     }
 
-    /// Lets a learner vote, as soon as it has nearly everything.
+    /// Makes a learner a voter, once it has nearly caught up.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it is not in the group; [`Error::Undecided`].
+    /// [`Error::Refused`] if it is not a member, or no majority of the resulting voters is up (see
+    /// [`Replica::forced`]); [`Error::Undecided`].
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        self.reach(Goal::Voter(id)).await
+        self.administer(Request::new(Operation::Promote, id)).await
     }
 
-    /// Removes a member. A leader hands over first. Its id must not be used again, unless its directory is complete.
+    /// Removes a member. If it leads, it transfers leadership first.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it is the only one that can lead; [`Error::Undecided`].
+    /// [`Error::Refused`] if it is the only voter, or no majority of the remaining voters is up
+    /// (see [`Replica::forced`]); [`Error::Undecided`].
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
-        self.reach(Goal::Gone(id)).await
+        self.administer(Request::new(Operation::Remove, id)).await
     }
 
-    /// Has this member lead, for example before another one is stopped.
+    /// Makes a voter the leader, for example before maintenance on the current one.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it does not vote; [`Error::Undecided`].
+    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`].
     pub async fn transfer_leader(&self, id: u64) -> Result<(), Error> {
-        self.reach(Goal::Leader(id)).await
+        self.administer(Request::new(Operation::TransferLeader, id)).await
     }
 
-    /// Who leads, and who is a member, now and whenever it changes.
+    /// Stores a member's new address in the group. Every member then uses it, even after a restart
+    /// with an outdated address list.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the address is empty or longer than 255 bytes; [`Error::Refused`] if
+    /// `id` is not a member; [`Error::Undecided`], also while a member speaks only protocol 1.
+    pub async fn set_address(&self, id: u64, address: impl Into<String>) -> Result<(), Error> {
+        let address = address.into();
+        if !(1..=MAX_TEXT).contains(&address.len()) {
+            return Err(Error::invalid(format!("an address must have 1 to {MAX_TEXT} bytes")));
+        }
+        if self.mailbox.view().borrow().members().any(|member| member == id) {
+            // The member that has moved may be the leader, or needed to elect one.
+            self.runtime.network().set_address(id, address.clone(), Source::Replicated);
+        }
+        self.administer(Request { address: Some(address), ..Request::new(Operation::SetAddress, id) }).await
+    }
+
+    /// The leader and the members, now and after every change.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<View> {
         self.mailbox.view().subscribe()
     }
 
-    /// Waits until this replica has ended, and returns why: its member was removed, it has failed, or the host is shut down. Then nothing of it
-    /// runs any more, and its state machine is dropped. So the host can begin the group again: after a removal with [`Host::join`](crate::Host::join), to be
-    /// added again.
+    /// Waits until this replica has ended, and returns why: it was removed, has failed, or was
+    /// stopped. Every application should watch this, because a failed replica does not end the
+    /// process.
+    ///
+    /// When it returns, the state machine has been dropped and the host can start the group again;
+    /// after a removal, with [`Host::join`](crate::Host::join).
     pub async fn ended(&self) -> Error {
-        let mut view = self.watch();
-        // The sender is here, so it is not gone.
-        drop(view.wait_for(|_| self.mailbox.is_left()).await);
-        self.machine.close().await;
-        self.mailbox.ended().unwrap_or(Error::Stopped { group: self.mailbox.group() })
+        self.mailbox.quiescent().await;
+        self.applier.close().await;
+        self.mailbox.end_reason()
     }
 
-    /// Whether this member leads, as far as it knows.
+    /// Whether this member believes that it leads. Another may have been elected in the meantime.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.mailbox.view().borrow().leader == Some(self.running.id)
+        self.mailbox.view().borrow().leader == Some(self.runtime.context().id)
     }
 
-    /// What a person asks first.
+    /// The replica's status, for operators and monitoring.
     ///
     /// # Errors
-    /// Why the replica has ended, if it has.
+    /// The reason why the replica has ended, if it has.
     pub async fn status(&self) -> Result<Status, Error> {
-        let group = self.mailbox.group();
-        let stopped = || self.mailbox.ended().unwrap_or(Error::Stopped { group });
         let (reply, report) = oneshot::channel();
-        self.tell(What::Report { reply }).await?;
-        let report = report.await.map_err(|_| stopped())?;
-        let (node, network) = (report.node, &self.running.network);
-        let view = self.mailbox.view().borrow().clone();
-        let voters = view.voters.iter().map(|id| (*id, true));
-        let members = voters.chain(view.learners.iter().map(|id| (*id, false))).map(|(id, votes)| {
-            let peer = node.peers.iter().find(|peer| peer.id == id);
-            MemberStatus {
-                id,
-                address: network.address(id),
-                votes,
-                lacks: peer.map(|peer| node.last.saturating_sub(peer.matched)),
-                state: peer.map(|peer| peer.state).filter(|_| id != node.id),
-                is_active: peer.map(|peer| peer.recent_active),
-                trouble: network.trouble(id),
-            }
-        });
-        let troubles = [self.mailbox.trouble(), report.refused, network.refused(), self.running.trouble()];
-        let mut status = Status {
-            group,
-            id: node.id,
-            leader: node.leader,
-            since: report.since.elapsed(),
-            why_no_leader: None,
-            uncommitted: node.last.saturating_sub(node.commit),
-            unapplied: node.commit.saturating_sub(node.applied),
-            snapshots_received: self.machine.snapshots_received(),
-            members: members.collect(),
-            troubles: troubles.into_iter().flatten().collect(),
-            node,
-        };
-        status.explain();
-        Ok(status)
+        self.route.send(EventKind::Report { reply }).await;
+        let report = report.await.map_err(|_| self.mailbox.end_reason())?;
+        let (network, received) = (self.runtime.network(), self.applier.snapshots_received());
+        Ok(Status::new(report, &self.mailbox, network, self.route.cluster_id(), received))
     }
 
-    async fn look<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        let ended = || self.mailbox.ended().unwrap_or(Error::Stopped { group: self.mailbox.group() });
-        self.machine.read(read).await.ok_or_else(ended)
+    async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
+        self.applier.read(read).await.ok_or_else(|| self.mailbox.end_reason())
     }
 
-    fn deadline(&self) -> Instant {
-        let now = Instant::now();
-        now.checked_add(self.timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
-    }
-
-    async fn tell(&self, what: What) -> Result<(), Error> {
-        let event = Event { place: self.route.place, what };
-        self.route.driver.send(event).await.map_err(|_| Error::Stopped { group: self.mailbox.group() })
-    }
-
-    /// Asks whoever leads for this, until it is so.
-    async fn reach(&self, goal: Goal) -> Result<(), Error> {
-        let (group, deadline) = (self.mailbox.group(), self.deadline());
-        let mut why = "no leader is known".to_owned();
+    /// Repeats a request to the current leader until one confirms or refuses it.
+    async fn administer(&self, request: Request) -> Result<(), Error> {
+        let request = Request { is_forced: self.is_forced, ..request };
+        let (context, group, deadline) = (self.runtime.context(), self.mailbox.group(), after(self.timeout));
+        let (mut why, mut view) = ("no leader is known".to_owned(), self.watch());
         loop {
-            if let Some(ended) = self.mailbox.ended() {
-                return Err(ended);
+            if self.mailbox.has_ended() {
+                return match self.mailbox.end_reason() {
+                    Error::Removed { .. }
+                        if (request.operation, request.member) == (Operation::Remove, context.id) =>
+                    {
+                        Ok(())
+                    }
+                    ended => Err(ended),
+                };
             }
-            let leader = self.mailbox.view().borrow().leader;
-            let answer = match leader {
-                None => None,
-                Some(leader) if leader == self.running.id => {
-                    let (reply, answer) = oneshot::channel();
-                    let reply = Box::new(move |said| drop(reply.send(said)));
-                    self.tell(What::Goal { goal, reply }).await?;
-                    Some(answer)
-                }
-                Some(leader) => Some(self.running.network.ask(leader, group, goal)),
-            };
-            if let Some(answer) = answer {
-                let soon = deadline.min(Instant::now() + 10 * self.running.settings.tick);
-                match timeout_at(soon, answer).await {
-                    Ok(Ok(Reply::Done)) => return Ok(()),
-                    Ok(Ok(Reply::Never(why))) => return Err(Error::Refused { group, why }),
-                    Ok(Ok(Reply::Later(reason))) => why = reason,
-                    Ok(Err(_)) | Err(_) => why = "the leader has not answered".to_owned(),
+            let leader = view.borrow().leader;
+            if let Some(leader) = leader {
+                let reply = timeout_at(
+                    deadline.min(after(context.settings.ticks(REPLY_TICKS))),
+                    self.ask(leader, request.clone()),
+                );
+                let is_obsolete = |view: &View| view.leader != Some(leader) || self.mailbox.has_ended();
+                let obsolete = async { drop(view.wait_for(is_obsolete).await) };
+                tokio::select! {
+                    biased;
+                    reply = reply => match reply {
+                        Ok(Some(Reply::Done)) => return Ok(()),
+                        Ok(Some(Reply::Refused(why))) => return Err(Error::Refused { group, why }),
+                        Ok(Some(Reply::Retry(reason))) => why = reason,
+                        Ok(None) | Err(_) => why = "the leader has not answered".to_owned(),
+                    },
+                    () = obsolete => why = "the leader has changed".to_owned(),
                 }
             }
             if Instant::now() >= deadline {
                 return Err(Error::Undecided { group, why });
             }
-            sleep(self.running.settings.tick).await;
+            sleep(context.settings.tick).await;
         }
     }
 
-    /// Why nothing happens.
-    fn obstacle(&self) -> String {
-        let view = self.mailbox.view().borrow().clone();
-        let trouble = |id: &u64| {
-            self.running.network.trouble(*id).map(|why| format!("member {id} cannot be reached ({why})"))
+    async fn ask(&self, leader: u64, request: Request) -> Option<Reply> {
+        if leader != self.runtime.context().id {
+            return self
+                .runtime
+                .network()
+                .request(leader, self.mailbox.group(), self.route.cluster_id(), request)
+                .await
+                .ok();
+        }
+        let (sender, reply) = oneshot::channel();
+        let responder = Box::new(move |reply| drop(sender.send(reply)));
+        self.route.send(EventKind::Admin { request, responder }).await;
+        reply.await.ok()
+    }
+
+    /// The most likely reason for a timeout.
+    fn diagnose(&self) -> String {
+        let (view, lag) = (self.mailbox.view().borrow().clone(), self.mailbox.lag());
+        let unreachable = |id: &u64| {
+            self.runtime.network().error(*id).map(|why| format!("member {id} cannot be reached ({why})"))
         };
         match view.leader {
+            Some(_) if lag > self.timeout / 2 => {
+                format!("this member is slow to apply, and is {} ms behind", lag.as_millis())
+            }
             Some(leader) => {
-                trouble(&leader).unwrap_or_else(|| format!("member {leader}, which leads, is slow"))
+                unreachable(&leader).unwrap_or_else(|| format!("member {leader}, which leads, is slow"))
             }
             None => {
-                let troubles: Vec<_> = view.voters.iter().filter_map(trouble).collect();
-                let more = if troubles.is_empty() { "" } else { ": " };
-                format!("no leader is known{more}{}", troubles.join(", "))
+                let reasons: Vec<_> = view.voters.iter().filter_map(unreachable).collect();
+                let separator = if reasons.is_empty() { "" } else { ": " };
+                format!("no leader is known{separator}{}", reasons.join(", "))
             }
         }
     }
 
     fn unavailable(&self) -> Error {
-        Error::Unavailable { group: self.mailbox.group(), why: self.obstacle() }
+        Error::Unavailable { group: self.mailbox.group(), why: self.diagnose() }
     }
 }
 
-/// A command on its way, made by [`Replica::submit`]. Dropped before there is an answer, it may still take effect, until this replica has
-/// proposed something else.
+/// A pending command, from [`Replica::submit`]. If it is dropped without an answer, the command may
+/// still be applied, until a later command of this replica is.
 #[must_use = "nobody learns the answer unless it is awaited"]
 pub struct Proposal<M: StateMachine> {
     replica: Replica<M>,
     number: u64,
-    outcome: oneshot::Receiver<Outcome>,
-    known: Option<Outcome>,
+    submitted: Instant,
+    receiver: oneshot::Receiver<Outcome>,
+    outcome: Option<Outcome>,
 }
 
 impl<M: StateMachine> fmt::Debug for Proposal<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proposal")
             .field("replica", &self.replica)
-            .field("is_known", &self.known.is_some())
+            .field("is_known", &self.outcome.is_some())
             .finish_non_exhaustive()
     }
 }
 
 impl<M: StateMachine> Proposal<M> {
-    /// The state machine's answer. After an error that [is transient](Error::is_transient) it can be awaited again, for as long again. Anything
-    /// else is final, and is returned again at once.
+    /// Waits for the state machine's answer. After a [transient](Error::is_transient) error, call
+    /// it again to wait for another timeout. Any other result is final, and later calls return it
+    /// at once.
     ///
     /// # Errors
-    /// [`Error::Undecided`] if there is none yet, [`Error::Forgotten`] if there will be none; otherwise as [`Replica::propose`].
+    /// [`Error::Undecided`] if there is no answer yet, [`Error::Forgotten`] if there never will be;
+    /// otherwise as [`Replica::propose`].
     pub async fn answer(&mut self) -> Result<M::Answer, Error> {
+        self.answer_by(after(self.replica.timeout)).await
+    }
+
+    async fn answer_by(&mut self, deadline: Instant) -> Result<M::Answer, Error> {
         let group = self.replica.mailbox.group();
-        if self.known.is_none() {
-            match timeout_at(self.replica.deadline(), &mut self.outcome).await {
-                Ok(outcome) => self.known = Some(outcome.unwrap_or(Err(Error::Stopped { group }))),
-                Err(_) => return Err(Error::Undecided { group, why: self.replica.obstacle() }),
-            }
+        if self.outcome.is_none() {
+            let undecided = |_| Error::Undecided { group, why: self.replica.diagnose() };
+            let received = timeout_at(deadline, &mut self.receiver).await.map_err(undecided)?;
+            self.finish(received.unwrap_or(Err(Error::Stopped { group })));
         }
-        let Some(outcome) = &self.known else { return Err(Error::Stopped { group }) };
+        let Some(outcome) = &self.outcome else { return Err(Error::Stopped { group }) };
         let answer = outcome.as_deref().map_err(Error::clone)?;
-        let unreadable = |e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") };
-        M::Answer::decode(answer).map_err(unreadable)
+        M::Answer::decode(answer)
+            .map_err(|e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") })
+    }
+
+    fn finish(&mut self, outcome: Outcome) {
+        let metrics = &self.replica.runtime.context().metrics;
+        metrics.count_proposal(ProposalOutcome::of(&outcome));
+        if outcome.is_ok() {
+            metrics.proposal_seconds.record(self.submitted.elapsed());
+        }
+        self.outcome = Some(outcome);
+    }
+
+    /// Stops retrying the command. Returns true if it certainly has no effect.
+    fn withdraw(&mut self) -> bool {
+        let (group, why) = (self.replica.mailbox.group(), String::new());
+        let has_no_effect = self.replica.mailbox.withdraw(self.number);
+        let withdrawn =
+            if has_no_effect { Error::Unavailable { group, why } } else { Error::Undecided { group, why } };
+        let outcome = self.receiver.try_recv().unwrap_or(Err(withdrawn));
+        self.finish(outcome);
+        has_no_effect
     }
 }
 
 impl<M: StateMachine> Drop for Proposal<M> {
     fn drop(&mut self) {
-        if self.known.is_none() {
-            self.replica.mailbox.withdraw(self.number);
+        if self.outcome.is_none() {
+            self.withdraw();
         }
     }
 }

@@ -1,176 +1,211 @@
-//! What runs while there is a handle: the drivers, the network, and the log under all groups.
+//! A running host: its drivers, its network, and the log under all its groups.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use seawall::raft::RaftLog;
-use tokio::sync::{mpsc, oneshot};
+use seawall::raft::raft::Storage as _;
+use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
-use crate::driver::{Control, Driver, Member};
+use crate::applier::{AnyApplier, Applier};
+use crate::context::Context;
+use crate::driver::DriverHandle;
+use crate::envelope::COMMAND_OVERHEAD;
 use crate::error::Error;
-use crate::event::{Event, Route};
+use crate::event::{EventKind, Route};
 use crate::mailbox::Mailbox;
+use crate::member::{Member, Parts};
 use crate::network::Network;
-use crate::settings::Settings;
-use crate::tasks::Tasks;
-use crate::wakeups::{Wakeup, Wakeups};
+use crate::state::State;
+use crate::state_machine::StateMachine;
 
-/// Events that may wait for a driver. Whoever has more waits.
-const EVENTS: usize = 4096;
-
-/// How often it is looked whether segments can be freed, and the bytes after which it is worth it.
-const PURGE_EVERY: Duration = Duration::from_secs(2);
+/// The log is purged at this interval if it has grown by this many bytes.
+const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 const PURGE_AFTER: u64 = 16 << 20;
 
-/// A running host. It ends when nobody has a handle on it any more, as if it were killed.
-pub(crate) struct Running {
-    pub(crate) id: u64,
-    pub(crate) settings: Settings,
-    pub(crate) network: Arc<Network>,
-    pub(crate) tasks: Arc<Tasks>,
-    /// `None` when the host was shut down.
+/// Bytes of committed entries that the node hands to the applier at a time, and in total.
+const MAX_APPLY_BYTES: u64 = 1 << 20;
+const MAX_UNAPPLIED_BYTES: u64 = 16 << 20;
+
+/// An entry's bytes besides the command: the envelope and the node's context.
+const ENTRY_OVERHEAD: u64 = COMMAND_OVERHEAD as u64 + 82;
+
+/// Dropping it stops the host abruptly, as if the process were killed.
+pub(crate) struct Runtime {
+    network: Arc<Network>,
+    /// `None` after a shutdown.
     log: Mutex<Option<RaftLog>>,
-    /// Held by whoever closes it.
+    /// Held while the log is being closed.
     closing: Arc<tokio::sync::Mutex<()>>,
-    drivers: Vec<Driving>,
-    next_driver: AtomicUsize,
-    mailboxes: Mutex<HashMap<u64, Arc<Mailbox>>>,
-    /// Why segments could not be freed last.
-    trouble: Arc<Mutex<Option<String>>>,
+    drivers: Vec<DriverHandle>,
+    /// Groups started so far. They are assigned to the drivers round-robin.
+    started: AtomicUsize,
+    groups: Mutex<HashMap<u64, Registration>>,
 }
 
-/// A running driver.
-struct Driving {
-    wakeups: Arc<Wakeups>,
-    events: mpsc::Sender<Event>,
-    control: mpsc::UnboundedSender<Control>,
-    next_place: AtomicUsize,
+/// The latest replica of a group on this host, which may have ended.
+#[derive(Clone)]
+struct Registration {
+    mailbox: Arc<Mailbox>,
+    route: Route,
+    applier: Weak<dyn AnyApplier>,
 }
 
-impl Running {
-    pub(crate) fn start(
-        settings: Settings,
-        log: RaftLog,
-        network: Arc<Network>,
-        tasks: Arc<Tasks>,
-    ) -> Running {
-        let id = network.id();
-        let drivers = (0..settings.drivers).map(|_| Driving::start(id, settings, &network, &tasks)).collect();
-        let trouble = Arc::default();
-        tasks.spawn(purge(log.clone(), Arc::clone(&tasks), Arc::clone(&trouble)));
-        Running {
-            id,
-            settings,
+/// A replica that has been started.
+pub(crate) struct Started<M> {
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) applier: Arc<Applier<M>>,
+    pub(crate) route: Route,
+}
+
+impl Runtime {
+    pub(crate) fn start(log: RaftLog, network: Arc<Network>) -> Runtime {
+        let context = network.context();
+        let drivers = (0..context.settings.drivers).map(|_| DriverHandle::start(context)).collect();
+        context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
+        Runtime {
             network,
-            tasks,
             log: Mutex::new(Some(log)),
             closing: Arc::default(),
             drivers,
-            next_driver: AtomicUsize::new(0),
-            mailboxes: Mutex::default(),
-            trouble,
+            started: AtomicUsize::new(0),
+            groups: Mutex::default(),
         }
+    }
+
+    pub(crate) fn network(&self) -> &Arc<Network> {
+        &self.network
+    }
+
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        self.network.context()
     }
 
     pub(crate) fn log(&self, group: u64) -> Result<RaftLog, Error> {
         self.log.lock().clone().ok_or(Error::Stopped { group })
     }
 
-    pub(crate) fn trouble(&self) -> Option<String> {
-        self.trouble.lock().clone()
-    }
+    /// Recovers a group's state and hands the group to a driver. Blocks.
+    pub(crate) fn start_group<M: StateMachine>(
+        &self,
+        storage: GroupStorage,
+        machine: M,
+    ) -> Result<Started<M>, Error> {
+        let (context, group) = (self.context(), storage.id());
+        let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
+        let state = State::recover(group, context, machine, storage.snapshot_source()?).map_err(failed)?;
+        let ((applied, term), has_digest) = (state.applied(), state.digest().map_err(failed)?.is_some());
+        let config = NodeConfig::new(context.id)
+            .max_apply_size(MAX_APPLY_BYTES)
+            .max_unapplied_size(MAX_UNAPPLIED_BYTES)
+            .max_entry_size(context.settings.largest_command + ENTRY_OVERHEAD)
+            .applied(applied, term);
+        let is_new = storage.last_index().map_err(|e| Error::invalid(e.to_string()))? == 0;
+        let mut node = Node::new(config, storage)?;
 
-    /// A place for a new group, and what wakes its driver.
-    pub(crate) fn assign(&self) -> (usize, Arc<Wakeup>) {
-        let driver = self.next_driver.fetch_add(1, Ordering::Relaxed) % self.drivers.len().max(1);
-        let (wakeups, place) = match self.drivers.get(driver) {
-            Some(driving) => {
-                (Arc::clone(&driving.wakeups), driving.next_place.fetch_add(1, Ordering::Relaxed))
-            }
-            None => (Arc::default(), 0),
+        // One voter of a new group campaigns at once, to save an election timeout. Which one
+        // depends on the group, to spread the leaders.
+        let mut voters = node.conf_state().voters;
+        voters.sort_unstable();
+        let first = voters.iter().min_by_key(|id| id.wrapping_add(group) % voters.len() as u64);
+        if first == Some(&context.id) && (is_new || voters.len() == 1) {
+            // If it cannot, it waits for its timeout like the others.
+            node.campaign().ok();
+        }
+
+        let (number, count) = (self.started.fetch_add(1, Ordering::Relaxed), self.drivers.len().max(1));
+        let driver = self.drivers.get(number % count).ok_or(Error::Stopped { group })?;
+        let (route, wakeup) = driver.address(number / count);
+        node.set_waker(&wakeup.waker());
+        let (mailbox, metadata) =
+            (Mailbox::new(group, context, wakeup, applied), state.system().metadata.clone());
+        let applier = Applier::new(&mailbox, state);
+        let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
+        let registration = Registration {
+            mailbox: Arc::clone(&mailbox),
+            route: route.clone(),
+            applier: Arc::downgrade(&erased),
         };
-        (driver, Wakeup::new(place, &wakeups))
-    }
-
-    /// Hands a group to its driver.
-    pub(crate) fn add(&self, driver: usize, mailbox: &Arc<Mailbox>, member: Member) -> Result<Route, Error> {
-        let group = mailbox.group();
-        let driving = self.drivers.get(driver).ok_or(Error::Stopped { group })?;
-        let added = driving.control.send(Control::Add(Box::new(member)));
-        added.map_err(|_| Error::Stopped { group })?;
-        let route = Route { driver: driving.events.clone(), place: mailbox.wakeup().place() };
+        let (network, shared) = (Arc::clone(&self.network), Arc::clone(&mailbox));
+        let parts = Parts {
+            network,
+            mailbox: shared,
+            applier: erased,
+            route: route.clone(),
+            applied,
+            metadata,
+            has_digest,
+        };
+        if !driver.add(Member::new(node, parts)) {
+            return Err(Error::Stopped { group });
+        }
         self.network.set_route(group, route.clone());
-        self.mailboxes.lock().insert(group, Arc::clone(mailbox));
-        Ok(route)
+        self.groups.lock().insert(group, registration);
+        Ok(Started { mailbox, applier, route })
     }
 
-    /// Hands leadership over, ends everything, and closes the log.
-    pub(crate) async fn stop(&self) {
-        let stopped: Vec<_> = self.drivers.iter().map(Driving::stop).collect();
-        for driver in stopped {
-            // One that is gone has stopped.
+    /// Stops a group's replica and drops its state machine. Returns the group's cluster id, or
+    /// `None` if the group has not been started on this host.
+    pub(crate) async fn stop_group(&self, group: u64) -> Option<u64> {
+        let Registration { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
+        route.send(EventKind::Stop).await;
+        mailbox.quiescent().await;
+        if let Some(applier) = applier.upgrade() {
+            applier.close().await;
+        }
+        Some(route.cluster_id())
+    }
+
+    /// Forgets a group that has been stopped.
+    pub(crate) fn unregister(&self, group: u64) {
+        self.network.remove_route(group);
+        self.groups.lock().remove(&group);
+    }
+
+    /// Hands leadership over, stops all tasks, and closes the log.
+    pub(crate) async fn shutdown(&self) {
+        let stopping: Vec<_> = self.drivers.iter().map(DriverHandle::stop).collect();
+        for driver in stopping {
+            // An error means that the driver had already exited.
             drop(driver.await);
         }
-        // Whoever stops the host too returns when the log is closed, not before.
+        // A concurrent caller also returns only after the log is closed.
         let closing = Arc::clone(&self.closing).lock_owned().await;
-        self.tasks.end().await;
-        self.end();
-        let log = self.log.lock().take();
-        // Closing it waits for the disk. It is open as long as the program has a handle of its own.
+        self.context().tasks.shutdown().await;
+        self.end_replicas();
+        let (log, network) = (self.log.lock().take(), Arc::clone(&self.network));
+        // Closing the log blocks. It stays open while the application has a handle of its own.
         let close = move || {
+            network.context().identity.close();
+            network.release_log();
             drop(log);
             drop(closing);
         };
         drop(tokio::task::spawn_blocking(close).await);
     }
 
-    fn end(&self) {
-        for (group, mailbox) in self.mailboxes.lock().drain() {
-            mailbox.end(&Error::Stopped { group });
+    fn end_replicas(&self) {
+        for (group, registration) in self.groups.lock().drain() {
+            registration.mailbox.end(&Error::Stopped { group });
         }
     }
 }
 
-impl Drop for Running {
+impl Drop for Runtime {
     fn drop(&mut self) {
-        self.end();
-        self.tasks.abort();
+        self.end_replicas();
+        self.context().tasks.abort();
+        self.context().identity.close();
+        self.network.release_log();
     }
 }
 
-impl Driving {
-    fn start(id: u64, settings: Settings, network: &Arc<Network>, tasks: &Tasks) -> Driving {
-        let wakeups = Arc::new(Wakeups::default());
-        let ((events, inbox), (control, controlled)) = (mpsc::channel(EVENTS), mpsc::unbounded_channel());
-        let driver = Driver {
-            id,
-            settings,
-            wakeups: Arc::clone(&wakeups),
-            network: Arc::clone(network),
-            own: events.clone(),
-            inbox,
-            control: controlled,
-            places: Vec::new(),
-            now: 0,
-        };
-        tasks.spawn(driver.run());
-        Driving { wakeups, events, control, next_place: AtomicUsize::new(0) }
-    }
-
-    fn stop(&self) -> oneshot::Receiver<()> {
-        let (reply, stopped) = oneshot::channel();
-        drop(self.control.send(Control::Stop(reply)));
-        stopped
-    }
-}
-
-/// Frees segments that no group needs, as long as the host runs.
-async fn purge(log: RaftLog, tasks: Arc<Tasks>, trouble: Arc<Mutex<Option<String>>>) {
-    let (mut clock, mut last) = (interval(PURGE_EVERY), log.wal().next_lsn());
+/// Frees the segments that no group needs, for as long as the host runs.
+async fn purge(log: RaftLog, context: Arc<Context>) {
+    let (mut clock, mut last) = (interval(PURGE_INTERVAL), log.wal().next_lsn());
     loop {
         clock.tick().await;
         let next = log.wal().next_lsn();
@@ -179,7 +214,9 @@ async fn purge(log: RaftLog, tasks: Arc<Tasks>, trouble: Arc<Mutex<Option<String
         }
         last = next;
         let log = log.clone();
-        let purged = tasks.block(move || log.purge().map(drop).map_err(|e| e.to_string())).await;
-        *trouble.lock() = purged.and_then(|purged| purged).err();
+        let purged = context.tasks.block(move || log.purge().map(drop).map_err(|e| e.to_string())).await;
+        if let Err(why) = purged.and_then(|purged| purged) {
+            context.troubles.record(&format!("cannot free log segments: {why}"));
+        }
     }
 }

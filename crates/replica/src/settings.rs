@@ -1,24 +1,88 @@
-//! What a host was told when it started.
+//! The options of a running host.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Entries that the log keeps behind a snapshot, for members that lag a little.
-const KEEP: u64 = 1000;
+/// The newest protocol version that this release speaks.
+pub(crate) const PROTOCOL: u8 = 2;
 
-#[derive(Clone, Copy, Debug)]
+/// Entries kept in the log below a snapshot, so that a follower that lags a little needs no
+/// snapshot.
+const RETAINED_ENTRIES: u64 = 1000;
+
+/// A safety check that the simulation disables to show that it would notice the check's absence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "test-hooks"), allow(unreachable_pub))]
+#[doc(hidden)]
+pub enum Guard {
+    /// Connections and frames from another cluster are refused.
+    ClusterIdentity,
+    /// A member whose directory was replaced does not vote.
+    DataLoss,
+    /// A membership change must leave a live majority.
+    LiveMajority,
+    /// Pending commands are limited in bytes and in backlog.
+    Admission,
+    /// A command is proposed and applied only at the application version that it requires.
+    ApplicationVersion,
+}
+
+/// See the methods of [`HostOptions`](crate::HostOptions) with the same names.
+#[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) tick: Duration,
     pub(crate) timeout: Duration,
     pub(crate) drivers: usize,
-    /// Bytes of a command.
     pub(crate) largest_command: u64,
-    /// Entries of a group after which a snapshot is saved; by default that depends on their bytes.
     pub(crate) snapshot_every: Option<u64>,
+    /// Empty if the cluster has no name.
+    pub(crate) cluster_name: String,
+    pub(crate) max_protocol: u8,
+    pub(crate) application_version: u32,
+    pub(crate) max_pending_bytes: u64,
+    pub(crate) max_backlog: Duration,
+    pub(crate) digest_interval: Duration,
+    /// Group and log index of each command to skip.
+    pub(crate) skipped: BTreeSet<(u64, u64)>,
+    pub(crate) disabled_guard: Option<Guard>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        Settings {
+            tick: Duration::from_millis(100),
+            timeout: Duration::from_secs(5),
+            // Each driver writes its own batches, so one can work while another waits for the disk.
+            // The other cores are left to the log and the application.
+            drivers: (cores / 2).clamp(2, 4),
+            largest_command: 8 << 20,
+            snapshot_every: None,
+            cluster_name: String::new(),
+            max_protocol: PROTOCOL,
+            application_version: 0,
+            max_pending_bytes: 128 << 20,
+            max_backlog: Duration::from_secs(1),
+            digest_interval: Duration::from_secs(60),
+            skipped: BTreeSet::new(),
+            disabled_guard: None,
+        }
+    }
 }
 
 impl Settings {
-    /// Entries that the log keeps behind a snapshot: not many more than a snapshot replaces.
-    pub(crate) fn keep(&self) -> u64 {
-        self.snapshot_every.map_or(KEEP, |every| every.min(KEEP))
+    /// The number of entries that compaction keeps below a snapshot.
+    pub(crate) fn retained_entries(&self) -> u64 {
+        self.snapshot_every.map_or(RETAINED_ENTRIES, |every| every.min(RETAINED_ENTRIES))
+    }
+
+    /// The duration of a number of ticks.
+    pub(crate) fn ticks(&self, count: u64) -> Duration {
+        self.tick.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
+    /// Always true, except in the negative controls of the simulation.
+    pub(crate) fn enforces(&self, guard: Guard) -> bool {
+        !cfg!(feature = "test-hooks") || self.disabled_guard != Some(guard)
     }
 }

@@ -1,13 +1,14 @@
-//! What the program brings.
+//! The traits that the application implements.
 
 use std::io::{self, Read, Write};
 
 use crate::data::Data;
 
-/// The business of a replicated service: a state that changes by commands.
+/// The application's logic: a state that changes only through commands.
 ///
-/// Each member has one, and each applies the same commands in the same order. So what a command does may depend on the state and
-/// the command alone: not on the clock, chance, the order of a `HashMap`, or files. What a command needs of these, its proposer puts into it.
+/// Every member applies the same commands in the same order to its own instance. The result must
+/// therefore depend only on the state and the command, and not on the clock, random numbers, the
+/// iteration order of a `HashMap`, or files. The proposer puts such inputs into the command.
 ///
 /// ```
 /// use std::io::{self, Read, Write};
@@ -38,46 +39,91 @@ use crate::data::Data;
 /// }
 /// ```
 pub trait StateMachine: Send + Sync + 'static {
-    /// What changes the state.
+    /// A change to the state.
     type Command: Data;
-    /// The answer to a command, for whoever proposed it.
+    /// The result of a command, which its proposer receives.
     type Answer: Data;
 
-    /// Applies a command. It cannot fail: a refusal is an answer, too.
+    /// Applies a command. It cannot fail: a rejection is an answer like any other.
     ///
-    /// It runs on a thread of the runtime, and readers wait for it, so it should take microseconds. If it panics, the replica fails, and
-    /// so will the others at the same command.
+    /// It may run on a thread of the tokio runtime, and reads wait for it, so it should be fast. A
+    /// panic fails this replica, and every other one when it reaches the same command.
     fn apply(&mut self, command: Self::Command) -> Self::Answer;
 
-    /// Writes the whole state: for the next start, and for members that lag far behind. Commands wait for it, reads do not.
+    /// Applies a command with its log index. The library calls only this method, which by default
+    /// calls [`StateMachine::apply`].
+    ///
+    /// The index is the same on every member and increases with every command, with gaps. That
+    /// makes it a fencing token, or a revision for watches.
+    fn apply_at(&mut self, index: u64, command: Self::Command) -> Self::Answer {
+        let _ = index;
+        self.apply(command)
+    }
+
+    /// The lowest [application version](crate::HostOptions::application_version) that applies this
+    /// command correctly; 0 by default.
+    ///
+    /// The command is accepted only while every member has that version. A member that has been
+    /// rolled back since then fails at the command instead of misinterpreting it.
+    fn required_version(command: &Self::Command) -> u32
+    where
+        Self: Sized,
+    {
+        let _ = command;
+        0
+    }
+
+    /// The lowest application version that can load what [`StateMachine::save`] would write now; 0
+    /// by default. A member with a lower version refuses the snapshot before storing it, and keeps
+    /// running. A snapshot also requires the version of every command in it.
+    fn snapshot_version(&self) -> u32 {
+        0
+    }
+
+    /// A hash of the whole state, or `None`, the default, for no comparisons.
+    ///
+    /// All members compute it at the same log index, once per
+    /// [`digest_interval`](crate::HostOptions::digest_interval), and a member whose digest differs
+    /// is reported in every member's status. The hash function must be the same on every platform
+    /// and in every version of the application. Commands wait for it, so a large state should
+    /// maintain it incrementally.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Writes a snapshot of the whole state, for restarts and for members that lag far behind.
+    /// Commands wait for it; reads do not.
     ///
     /// # Errors
-    /// Those of `to`, which are handed on.
+    /// Those of `to`.
     fn save(&self, to: &mut dyn Write) -> io::Result<()>;
 
-    /// Replaces the whole state by one that [`StateMachine::save`] has written, perhaps in an earlier version of the program.
+    /// Replaces the whole state with one written by [`StateMachine::save`], possibly in an earlier
+    /// version of the application.
     ///
     /// # Errors
-    /// Those of `from`, which are handed on; `InvalidData` if the bytes are no state.
+    /// Those of `from`; `InvalidData` if the bytes are not a valid state.
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()>;
 
-    /// A state machine that is durable by itself, because it is in a database, returns itself here. It then continues where it was after a
-    /// restart, instead of from the last snapshot.
+    /// A state machine that stores its state in a database returns itself here. After a restart it
+    /// then resumes from its last transaction instead of the last snapshot.
     fn durable(&mut self) -> Option<&mut dyn Durable> {
         None
     }
 }
 
-/// What a state machine in a database does besides [`StateMachine`]: it changes in transactions, and stores in each of them where it is.
+/// A [`StateMachine`] in a database. It changes in transactions, and stores its position in the log
+/// with each of them.
 ///
 /// ```text
 ///   begin ──> apply, apply, ... or load ──> commit(position) ──> (after a restart) position
 /// ```
 ///
-/// These calls, and those in between, are made on threads that may wait for the disk. An error ends the replica; what was not committed is then
-/// applied again after the next start. [`StateMachine::apply`] returns no error: keep the first one, and return it from [`Durable::commit`].
+/// These calls, and those between them, run on threads that may block. An error fails the replica,
+/// and the uncommitted commands are applied again after the next start. [`StateMachine::apply`]
+/// cannot return an error, so keep the first one and return it from [`Durable::commit`].
 pub trait Durable {
-    /// What the last transaction has stored; `None` if there was none.
+    /// The position that the last transaction stored; `None` if there has been none.
     ///
     /// # Errors
     /// Those of the database.
@@ -89,9 +135,10 @@ pub trait Durable {
     /// Those of the database.
     fn begin(&mut self) -> io::Result<()>;
 
-    /// Stores the position in place of the last one, and ends the transaction. After a power failure, all of it is there or nothing.
+    /// Overwrites the stored position and commits the transaction, atomically even across a power
+    /// failure.
     ///
     /// # Errors
-    /// Those of the database, also if it was met by an `apply` since [`Durable::begin`].
+    /// Those of the database, including one that `apply` met since [`Durable::begin`].
     fn commit(&mut self, position: &[u8]) -> io::Result<()>;
 }

@@ -1,4 +1,4 @@
-//! The tasks of a host, so that all of them can be ended.
+//! Tracks the tasks of a host, so that a shutdown can stop all of them.
 
 use std::future::Future;
 
@@ -8,9 +8,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 #[derive(Debug)]
 pub(crate) struct Tasks {
-    /// `None` when they were ended.
+    /// `None` after a shutdown.
     running: Mutex<Option<JoinSet<()>>>,
-    /// Each blocking function has a receiver: unlike a task, it cannot be ended.
+    /// Each blocking function holds a receiver. It cannot be aborted, so a shutdown waits for it.
     blocking: watch::Sender<()>,
 }
 
@@ -19,7 +19,7 @@ impl Tasks {
         Tasks { running: Mutex::new(Some(JoinSet::new())), blocking: watch::Sender::new(()) }
     }
 
-    /// Runs a task, unless they were ended.
+    /// Spawns a task, unless the host has shut down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(running) = self.running.lock().as_mut() {
             while running.try_join_next().is_some() {}
@@ -27,7 +27,7 @@ impl Tasks {
         }
     }
 
-    /// Runs a function that may wait for the disk. If it panics, the error says how.
+    /// Runs a function on the blocking pool. The error is the message of a panic.
     pub(crate) async fn block<T: Send + 'static>(
         &self,
         function: impl FnOnce() -> T + Send + 'static,
@@ -41,13 +41,13 @@ impl Tasks {
         done.await.map_err(|e| e.to_string())
     }
 
-    /// Ends all tasks where they are.
+    /// Aborts all tasks.
     pub(crate) fn abort(&self) {
         drop(self.running.lock().take());
     }
 
-    /// Ends all tasks where they are, and returns when nothing runs any more.
-    pub(crate) async fn end(&self) {
+    /// Aborts all tasks, and waits for them and for all blocking functions.
+    pub(crate) async fn shutdown(&self) {
         let running = self.running.lock().take();
         if let Some(mut running) = running {
             running.shutdown().await;

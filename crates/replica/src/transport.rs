@@ -1,4 +1,4 @@
-//! Streams of bytes between members: TCP, or what the program brings.
+//! Byte streams between members: TCP, or the application's own transport.
 
 use std::future::Future;
 use std::io;
@@ -8,8 +8,8 @@ use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 
-/// Opens streams of bytes between members, for example with TLS. Everything else is done above: who is at the other end, messages,
-/// snapshots, time limits, and when to connect again.
+/// Opens byte streams between members. The library does the rest on top: TLS if configured, the
+/// handshake, framing, timeouts and reconnection.
 ///
 /// ```
 /// use std::io;
@@ -19,10 +19,10 @@ use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 /// struct Plain(TcpListener);
 ///
 /// impl Transport for Plain {
-///     type Stream = TcpStream;                  // with TLS: tokio_rustls::TlsStream<TcpStream>
+///     type Stream = TcpStream;
 ///
 ///     async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-///         TcpStream::connect(address).await     // with TLS: and then the handshake
+///         TcpStream::connect(address).await
 ///     }
 ///
 ///     async fn accept(&self) -> io::Result<TcpStream> {
@@ -31,36 +31,46 @@ use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 /// }
 /// ```
 pub trait Transport: Send + Sync + 'static {
-    /// A stream in both directions.
+    /// A bidirectional stream.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
-    /// Opens a stream to the member at this address, as it was given to [`Host::start`](crate::Host::start). It is given up after a few seconds.
+    /// Opens a stream to the member at this address, in the form given to
+    /// [`Host::start`](crate::Host::start). The call is cancelled after 15 seconds.
     fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
-    /// Waits for a stream that another member opens. Several tasks call it at the same time, so that one that is slow to shake hands
-    /// keeps nobody waiting; but it needs a time limit for that.
+    /// Waits for a stream from another member. 64 tasks call this concurrently. An implementation
+    /// that performs a handshake here needs its own timeout, or silent callers can block all of
+    /// them.
     fn accept(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+
+    /// The remote address of an accepted stream, which the status shows for a refused connection.
+    fn remote_address(&self, stream: &Self::Stream) -> Option<String> {
+        let _ = stream;
+        None
+    }
 }
 
-/// TCP, for a network that only members can reach: nothing is encrypted, and members are trusted to be who they say they are.
+/// Plain TCP. Without `HostOptions::tls` nothing is encrypted or authenticated, so only members may
+/// be able to reach the port.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,
 }
 
 impl Tcp {
-    /// Listens at an address, which need not be the one by which others reach this member: `0.0.0.0:7001`, for example.
+    /// Listens on an address, which may differ from the one that other members connect to, such as
+    /// `0.0.0.0:7001`.
     ///
     /// # Errors
-    /// Those of the operating system, for example that the address is in use.
+    /// Any OS error, for example if the address is in use.
     pub async fn listen(address: impl ToSocketAddrs) -> io::Result<Tcp> {
         Ok(Tcp { listener: TcpListener::bind(address).await? })
     }
 
-    /// Where it listens.
+    /// The address that the listener is bound to.
     ///
     /// # Errors
-    /// Those of the operating system.
+    /// Any OS error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
@@ -80,22 +90,27 @@ impl Transport for Tcp {
         stream.set_nodelay(true)?;
         Ok(stream)
     }
+
+    fn remote_address(&self, stream: &TcpStream) -> Option<String> {
+        stream.peer_addr().ok().map(|address| address.to_string())
+    }
 }
 
-/// Any stream.
+/// A [`Transport::Stream`] as a trait object.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 pub(crate) type Connection = Box<dyn Stream>;
 
-type Opening<'a> = Pin<Box<dyn Future<Output = io::Result<Connection>> + Send + 'a>>;
+type Opening<'a, T = Connection> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// Any transport.
+/// A [`Transport`] as a trait object.
 pub(crate) trait AnyTransport: Send + Sync {
     fn open<'a>(&'a self, address: &'a str) -> Opening<'a>;
 
-    fn next(&self) -> Opening<'_>;
+    /// Accepts a connection. Also returns its remote address.
+    fn next(&self) -> Opening<'_, (Connection, Option<String>)>;
 }
 
 impl<T: Transport> AnyTransport for T {
@@ -103,7 +118,11 @@ impl<T: Transport> AnyTransport for T {
         Box::pin(async move { Ok(Box::new(self.connect(address).await?) as Connection) })
     }
 
-    fn next(&self) -> Opening<'_> {
-        Box::pin(async { Ok(Box::new(self.accept().await?) as Connection) })
+    fn next(&self) -> Opening<'_, (Connection, Option<String>)> {
+        Box::pin(async {
+            let stream = self.accept().await?;
+            let address = self.remote_address(&stream);
+            Ok((Box::new(stream) as Connection, address))
+        })
     }
 }

@@ -1,8 +1,8 @@
-//! Who leads a group, and who is in it.
+//! The leader and the members of a group.
 
 use seawall::raft::raft::eraftpb::ConfState;
 
-/// Who leads a group and who is in it, as far as this member knows.
+/// The leader and the members of a group, as far as this member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -11,17 +11,29 @@ pub struct View {
     pub leader: Option<u64>,
     /// The members that vote.
     pub voters: Vec<u64>,
-    /// The members that get everything and do not vote.
+    /// The members that receive the log but do not vote.
     pub learners: Vec<u64>,
+    /// The lowest [application version](crate::HostOptions::application_version) among the members,
+    /// as recorded in the log. It is 0 until a leader has heard from all of them.
+    pub lowest_version: u32,
+}
+
+fn sorted(ids: &[u64]) -> Vec<u64> {
+    let mut ids = ids.to_vec();
+    ids.sort_unstable();
+    ids
 }
 
 impl View {
-    pub(crate) fn set_members(&mut self, members: &ConfState) {
-        let sorted = |ids: &[u64]| {
-            let mut ids = ids.to_vec();
-            ids.sort_unstable();
-            ids
-        };
-        (self.voters, self.learners) = (sorted(&members.voters), sorted(&members.learners));
+    pub(crate) fn members(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub(crate) fn has_members(&self, conf: &ConfState) -> bool {
+        self.voters == sorted(&conf.voters) && self.learners == sorted(&conf.learners)
+    }
+
+    pub(crate) fn set_members(&mut self, conf: &ConfState) {
+        (self.voters, self.learners) = (sorted(&conf.voters), sorted(&conf.learners));
     }
 }

@@ -1,4 +1,4 @@
-//! How a driver learns which of its groups have something to do.
+//! Tells a driver which of its groups have work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,53 +7,52 @@ use std::task::{Wake, Waker};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The groups of a driver that have something to do, by their places.
+/// The slots of a driver's groups that have been woken.
 #[derive(Debug, Default)]
 pub(crate) struct Wakeups {
-    sent: Mutex<Vec<usize>>,
+    woken: Mutex<Vec<usize>>,
     notify: Notify,
 }
 
 impl Wakeups {
-    /// Waits until there is one.
+    /// Waits until a group is woken.
     pub(crate) async fn wait(&self) {
         self.notify.notified().await;
     }
 
-    pub(crate) fn take_sent(&self) -> Vec<usize> {
-        std::mem::take(&mut *self.sent.lock())
+    pub(crate) fn take(&self) -> Vec<usize> {
+        std::mem::take(&mut *self.woken.lock())
     }
 }
 
-/// Wakes the driver for one group. However often it is sent before the driver looks, it counts once.
+/// Wakes the driver for one group. Wakeups before the driver's next turn are coalesced.
 #[derive(Debug)]
 pub(crate) struct Wakeup {
-    place: usize,
-    is_sent: AtomicBool,
+    slot: usize,
+    is_pending: AtomicBool,
     wakeups: Arc<Wakeups>,
 }
 
 impl Wakeup {
-    pub(crate) fn new(place: usize, wakeups: &Arc<Wakeups>) -> Arc<Wakeup> {
-        Arc::new(Wakeup { place, is_sent: AtomicBool::new(false), wakeups: Arc::clone(wakeups) })
+    pub(crate) fn new(slot: usize, wakeups: &Arc<Wakeups>) -> Arc<Wakeup> {
+        Arc::new(Wakeup { slot, is_pending: AtomicBool::new(false), wakeups: Arc::clone(wakeups) })
     }
 
-    /// Where the driver keeps the group.
-    pub(crate) fn place(&self) -> usize {
-        self.place
+    /// The group's index in the driver's table.
+    pub(crate) fn slot(&self) -> usize {
+        self.slot
     }
 
-    /// Says that there is something to do.
-    pub(crate) fn send(&self) {
-        if !self.is_sent.swap(true, Ordering::AcqRel) {
-            self.wakeups.sent.lock().push(self.place);
+    pub(crate) fn wake_driver(&self) {
+        if !self.is_pending.swap(true, Ordering::AcqRel) {
+            self.wakeups.woken.lock().push(self.slot);
             self.wakeups.notify.notify_one();
         }
     }
 
-    /// The driver looks after the group now. What comes after this call wakes it again.
+    /// Called by the driver before it serves the group. Any later wakeup causes another turn.
     pub(crate) fn clear(&self) {
-        self.is_sent.store(false, Ordering::Release);
+        self.is_pending.store(false, Ordering::Release);
     }
 
     pub(crate) fn waker(self: &Arc<Self>) -> Waker {
@@ -63,10 +62,10 @@ impl Wakeup {
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        self.send();
+        self.wake_driver();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.send();
+        self.wake_driver();
     }
 }

@@ -1,4 +1,4 @@
-//! A state machine in SQLite: all that a service with such a database needs besides its business, which is in `queue`.
+//! A durable state machine in SQLite. This file is generic; the application's logic is in `queue`.
 
 use std::io::{self, Read, Write};
 
@@ -13,7 +13,7 @@ const BEGIN: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; -- Wh
 
 pub(crate) struct Database {
     pub(crate) connection: Mutex<Connection>,
-    /// The first error of this transaction, which must not be committed then.
+    /// The first error of the open transaction, which must then not be committed.
     failed: Option<Error>,
 }
 
@@ -31,7 +31,7 @@ impl StateMachine for Database {
     type Answer = Option<queue::Job>;
 
     fn apply(&mut self, command: queue::Command) -> Option<queue::Job> {
-        let done = queue::carry_out(self.connection.get_mut(), command);
+        let done = queue::execute(self.connection.get_mut(), command);
         done.unwrap_or_else(|e| {
             self.failed.get_or_insert(e);
             None

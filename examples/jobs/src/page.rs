@@ -1,4 +1,4 @@
-//! How the queue is, for people.
+//! The HTML status page.
 
 use seawall_replica::{MemberStatus, Status};
 
@@ -6,18 +6,18 @@ const STYLE: &str = "body { font: 16px/1.5 system-ui, sans-serif; max-width: 50r
 table { border-collapse: collapse; width: 100% } th, td { text-align: left; padding: .4rem .8rem; border-bottom: 1px solid #ccc }
 .bad { color: #b00020 } :root { color-scheme: light dark }";
 
-/// Text of others stays text.
+/// Escapes text for HTML.
 fn text(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// A page that renews itself each second.
+/// Renders a page that reloads itself every second.
 pub(crate) fn of(status: &Status) -> String {
     let leader = match (status.leader, &status.why_no_leader) {
-        (Some(leader), _) => format!("Member {leader} leads, since {} s.", status.since.as_secs()),
+        (Some(leader), _) => format!("Member {leader} leads, for {} s.", status.since.as_secs()),
         (None, why) => {
             let why = text(why.as_deref().unwrap_or_default());
-            format!("<span class=bad>Nobody leads, since {} s: {why}.</span>", status.since.as_secs())
+            format!("<span class=bad>Nobody leads, for {} s: {why}.</span>", status.since.as_secs())
         }
     };
     let members: String = status.members.iter().map(|member| row(member, status.leader)).collect();
@@ -38,15 +38,15 @@ pub(crate) fn of(status: &Status) -> String {
 
 fn row(member: &MemberStatus, leader: Option<u64>) -> String {
     let role = match member.votes {
-        _ if leader == Some(member.id) => "leads",
-        true => "votes",
-        false => "learns",
+        _ if leader == Some(member.id) => "leader",
+        true => "voter",
+        false => "learner",
     };
     let state = match (&member.trouble, member.lacks) {
         (Some(trouble), _) => format!("<span class=bad>{}</span>", text(trouble)),
         (None, Some(0)) => "up to date".to_owned(),
         (None, Some(lacks)) => format!("lacks {lacks} commands"),
-        (None, None) => "the leader knows".to_owned(),
+        (None, None) => "known only to the leader".to_owned(),
     };
     let address = text(member.address.as_deref().unwrap_or("not known"));
     format!("<tr><td>{}<td>{address}<td>{role}<td>{state}", member.id)

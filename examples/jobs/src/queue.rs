@@ -1,4 +1,4 @@
-//! The business: jobs in a table, and what workers do with them.
+//! The application's logic: a table of jobs, and the commands of workers.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 
@@ -6,13 +6,13 @@ use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 use seawall_replica::Json;
 use serde::{Deserialize, Serialize};
 
-/// Seconds after which a job that was taken and not done can be taken by somebody else.
-const PATIENCE: u64 = 60;
+/// Seconds after which an unfinished job can be taken by another worker.
+const LEASE_SECONDS: u64 = 60;
 
 pub(crate) const TABLES: &str = "CREATE TABLE IF NOT EXISTS jobs
     (id INTEGER PRIMARY KEY, what TEXT NOT NULL, worker TEXT, until INTEGER NOT NULL, done INTEGER NOT NULL)";
 
-/// All members do the same with a command. So it says what the time is.
+/// Commands carry the time, because every member must apply them identically.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
     Add { what: String },
@@ -27,7 +27,7 @@ pub(crate) struct Job {
     id: u64,
     what: String,
     worker: Option<String>,
-    /// Until when it is the worker's, in seconds since 1970.
+    /// The end of the worker's lease, in seconds since 1970.
     until: u64,
     done: bool,
 }
@@ -38,8 +38,8 @@ fn job(row: &Row<'_>) -> Result<Job> {
     Ok(Job { id: row.get(0)?, what: row.get(1)?, worker: row.get(2)?, until: row.get(3)?, done: row.get(4)? })
 }
 
-/// Carries out a command. The answer is the job that it was about, if there is one.
-pub(crate) fn carry_out(database: &Connection, command: Command) -> Result<Option<Job>> {
+/// Executes a command, and returns the job that it changed, if any.
+pub(crate) fn execute(database: &Connection, command: Command) -> Result<Option<Job>> {
     let changed = match command {
         Command::Add { what } => database
             .prepare_cached("INSERT INTO jobs (what, until, done) VALUES (?, 0, 0) RETURNING *")?
@@ -49,7 +49,7 @@ pub(crate) fn carry_out(database: &Connection, command: Command) -> Result<Optio
                 "UPDATE jobs SET worker = ?, until = ? WHERE id =
                 (SELECT id FROM jobs WHERE NOT done AND until < ? ORDER BY id LIMIT 1) RETURNING *",
             )?
-            .query_row(params![worker, now + PATIENCE, now], job),
+            .query_row(params![worker, now + LEASE_SECONDS, now], job),
         Command::Finish { id } => {
             database.prepare_cached("UPDATE jobs SET done = 1 WHERE id = ? RETURNING *")?.query_row([id], job)
         }
@@ -61,13 +61,13 @@ pub(crate) fn all(database: &Connection) -> Result<Vec<Job>> {
     database.prepare_cached("SELECT * FROM jobs ORDER BY id")?.query_map([], job)?.collect()
 }
 
-/// Writes all jobs, for members that have missed too much.
+/// Writes all jobs as a snapshot.
 pub(crate) fn save(database: &Connection, to: &mut dyn Write) -> io::Result<()> {
     let jobs = all(database).map_err(io::Error::other)?;
     jobs.iter().try_for_each(|job| writeln!(to, "{}", serde_json::to_string(job)?))
 }
 
-/// Replaces all jobs by those that another member has written.
+/// Replaces all jobs with those of a snapshot.
 pub(crate) fn load(database: &Connection, from: &mut dyn Read) -> io::Result<()> {
     database.execute_batch("DELETE FROM jobs").map_err(io::Error::other)?;
     let mut insert =

@@ -1,4 +1,4 @@
-//! Three processes and a fourth: what was answered stays, whoever is killed, and members come and go.
+//! Runs the service as real processes, with kills, membership changes, restarts and TLS.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A member, which is killed at the end.
+/// A member's process, which is killed when dropped.
 struct Member(Child);
 
 impl Drop for Member {
@@ -16,12 +16,12 @@ impl Drop for Member {
     }
 }
 
-fn start(id: u16, dir: &Path) -> Member {
+fn start(id: u16, dir: &Path, flags: &[&str]) -> Member {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
-    Member(command.arg(id.to_string()).current_dir(dir).stdout(Stdio::null()).spawn().unwrap())
+    Member(command.arg(id.to_string()).args(flags).current_dir(dir).stdout(Stdio::null()).spawn().unwrap())
 }
 
-/// Asks a member. `None` if it does not answer, or cannot yet.
+/// Sends one request. Returns `None` if the member is down or answers 503.
 fn once(id: u16, request: &str, body: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", 7400 + id)).ok()?;
     let length = body.len();
@@ -47,7 +47,8 @@ fn ask(id: u16, request: &str, body: &str) -> String {
     }
 }
 
-/// Asks for a change until the list of jobs shows it. A request without an answer may have taken effect, and is not simply made again.
+/// Repeats a change until the list of jobs shows it. It checks the list first, because an
+/// unanswered request may have taken effect.
 fn change(id: u16, request: &str, body: &str, shows: &str) {
     let begun = Instant::now();
     while !ask(id, "GET /jobs", "").contains(shows) {
@@ -57,12 +58,12 @@ fn change(id: u16, request: &str, body: &str, shows: &str) {
     }
 }
 
-/// Members have fixed ports. Whoever has this one, which no member has, may start some.
-fn alone() -> TcpListener {
+/// Members have fixed ports, so tests take turns by holding a port that no member uses.
+fn port_lock() -> TcpListener {
     let begun = Instant::now();
     loop {
         match TcpListener::bind(("127.0.0.1", 7400)) {
-            Ok(alone) => return alone,
+            Ok(port_lock) => return port_lock,
             Err(e) => assert!(begun.elapsed() < Duration::from_secs(600), "port 7400: {e}"),
         }
         std::thread::sleep(Duration::from_millis(100));
@@ -70,9 +71,9 @@ fn alone() -> TcpListener {
 }
 
 #[test]
-fn jobs_survive_whoever_is_killed() {
-    let (_alone, dir) = (alone(), tempfile::tempdir().unwrap());
-    let mut members: Vec<_> = (1..=3).map(|id| (id, start(id, dir.path()))).collect();
+fn jobs_survive_the_loss_of_the_leader() {
+    let (_port_lock, dir) = (port_lock(), tempfile::tempdir().unwrap());
+    let mut members: Vec<_> = (1..=3).map(|id| (id, start(id, dir.path(), &[]))).collect();
     let added = r#"{"id":1,"what":"wash <b>the car</b>","worker":null"#;
     change(1, "POST /jobs", "wash <b>the car</b>", added);
     change(2, "POST /take/ann", "", r#""worker":"ann""#);
@@ -92,9 +93,52 @@ fn jobs_survive_whoever_is_killed() {
     assert!(ask(alive, "POST /finish/1", "").contains(r#""done":true"#));
     assert!(ask(alive, "GET /", "").contains("Jobs, as member"));
 
-    // Another one takes the place of the one that is gone.
-    members.push((4, start(4, dir.path())));
-    ask(alive, "PUT /members/4", "");
+    // Replace the dead member: remove it first, then add the new one.
+    members.push((4, start(4, dir.path(), &["--first-start"])));
     ask(alive, &format!("DELETE /members/{leader}"), "");
+    ask(alive, "PUT /members/4", "");
     assert!(ask(4, "GET /jobs", "").contains(r#""done":true"#));
+}
+
+/// Writes an authority and the certificates of three members.
+fn write_certificates(dir: &Path) {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    std::fs::write(dir.join("ca.pem"), authority.pem()).unwrap();
+    for name in (1..=3).map(|id| format!("member-{id}")) {
+        let key = KeyPair::generate().unwrap();
+        let certificate =
+            CertificateParams::new([name.clone()]).unwrap().signed_by(&key, &authority).unwrap();
+        std::fs::write(dir.join(format!("{name}.pem")), certificate.pem()).unwrap();
+        std::fs::write(dir.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+    }
+}
+
+#[test]
+fn start_flags_tls_metrics_and_sigterm() {
+    let (_port_lock, dir) = (port_lock(), tempfile::tempdir().unwrap());
+    let dir = dir.path();
+    write_certificates(dir);
+    assert!(!start(1, dir, &["--restart"]).0.wait().unwrap().success(), "there is nothing to restart");
+    let mut members: Vec<_> = (1..=3).map(|id| start(id, dir, &["--first-start", "--tls", "."])).collect();
+    change(1, "POST /jobs", "sweep", "sweep");
+    assert!(
+        ask(1, "GET /metrics", "")
+            .contains(r#"seawall_replica_proposals_total{member="1",outcome="applied"}"#)
+    );
+
+    let mut first = members.remove(0);
+    if cfg!(unix) {
+        assert!(Command::new("kill").arg(first.0.id().to_string()).status().unwrap().success());
+        assert!(first.0.wait().unwrap().success(), "SIGTERM is a graceful shutdown");
+    }
+    drop(first);
+    assert!(
+        !start(1, dir, &["--first-start", "--tls", "."]).0.wait().unwrap().success(),
+        "it has run before"
+    );
+    members.push(start(1, dir, &["--restart", "--tls", "."]));
+    assert!(ask(1, "GET /jobs", "").contains("sweep"));
 }

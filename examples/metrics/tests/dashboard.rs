@@ -16,7 +16,11 @@ const ALERTS: &str = include_str!("../alerts.yml");
 /// The metric names that occur in `text`.
 fn names(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    words.filter(|word| word.starts_with("seawall_")).map(str::to_owned).collect()
+    // The tests of `seawall-replica` check the names of that package.
+    words
+        .filter(|word| word.starts_with("seawall_") && !word.starts_with("seawall_replica_"))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The expressions of all panels.

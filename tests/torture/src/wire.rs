@@ -102,6 +102,10 @@ impl Form {
             (Form::Replica, greeting) if greeting == MEMBER && frame.get(PURPOSE) == Some(&1) => {
                 Part::Greeting
             }
+            // The caller's introduction, which completes the handshake of protocol 2.
+            (Form::Replica, greeting) if greeting.len() > MEMBER.len() && frame.get(4) == Some(&9) => {
+                Part::Greeting
+            }
             (Form::Replica, greeting) if greeting.len() > MEMBER.len() => {
                 // Only Raft messages may be duplicated. Forwarded commands and admin requests may
                 // be lost, but never duplicated.

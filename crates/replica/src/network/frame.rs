@@ -1,251 +1,302 @@
-//! What goes through a connection: frames, each with its length in front.
-//!
-//! ```text
-//!   length: u32 | kind: u8 | group: u64 | ...                    little-endian
-//!                 1 a message of raft      protobuf
-//!                 2 a command              an entry's data
-//!                 3 a command not taken    session: u128 | number: u64 | for ever: u8 | why
-//!                 4 a goal                 number: u64 | which: u8 | member: u64
-//!                 5 a reply to a goal      number: u64 | which: u8 | why
-//!                 6 a snapshot             length: u64 | protobuf; its data are the following frames, as they are
-//! ```
-//!
-//! A frame of length 0 says that the sender is still there.
+//! Length-prefixed frames, and the encoding of those that follow the handshake. `docs/FORMAT.md`
+//! specifies them. An empty frame is a keepalive.
 
 use std::io;
+use std::time::Duration;
 
-use seawall::raft::protobuf::Message as _;
 use seawall::raft::raft::eraftpb::Message;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
 
-use crate::admin::{Goal, Reply};
+use super::protobuf;
+use crate::admin::{Reply, Request};
+use crate::admission::Load;
+use crate::cursor::{Cursor, put_u64};
 
-/// Maximum length of a frame. A command may have 16 MiB, and a message has one entry or 1 MiB.
-const LONGEST: u32 = 17 << 20;
+/// A command may have 16 MiB, and an append has either one entry or at most 1 MiB of them.
+pub(crate) const MAX_FRAME: u32 = 17 << 20;
+
+/// The unit in which progress is measured, and the buffer capacity that a connection keeps.
+pub(crate) const CHUNK: usize = 256 << 10;
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Frame {
-    Message { group: u64, message: Box<Message> },
-    Command { group: u64, entry: Vec<u8> },
-    NotTaken { group: u64, session: u128, number: u64, never: Option<String> },
-    Goal { group: u64, number: u64, goal: Goal },
-    Reply { group: u64, number: u64, reply: Reply },
-    Snapshot { group: u64, length: u64, message: Box<Message> },
+pub(crate) struct Frame {
+    pub(crate) group: u64,
+    /// The group's cluster id at the sender; 0 if it has none yet, and in protocol 1.
+    pub(crate) cluster_id: u64,
+    pub(crate) body: Body,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Body {
+    Raft(Box<Message>),
+    /// The data of an entry, forwarded to the leader.
+    Command(Vec<u8>),
+    /// A forwarded command was not appended. With a `refusal`, no leader will append it.
+    Rejected {
+        session: u128,
+        number: u64,
+        refusal: Option<String>,
+    },
+    AdminRequest {
+        number: u64,
+        request: Request,
+    },
+    AdminReply {
+        number: u64,
+        reply: Reply,
+    },
+    /// Announces a snapshot, whose `length` bytes follow in raw frames.
+    Snapshot {
+        length: u64,
+        message: Box<Message>,
+    },
+    Load(Load),
+    Digest {
+        index: u64,
+        digest: u64,
+    },
 }
 
 fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Appends a frame with this body.
-pub(crate) fn put_frame(to: &mut Vec<u8>, body: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(body.len()).ok().filter(|length| *length <= LONGEST);
-    let Some(length) = length else {
-        return Err(invalid(format!("{} bytes are too many for a frame", body.len())));
+fn length_prefix(length: usize) -> io::Result<[u8; 4]> {
+    let prefix = u32::try_from(length).ok().filter(|length| *length <= MAX_FRAME).map(u32::to_le_bytes);
+    prefix.ok_or_else(|| invalid(format!("{length} bytes exceed the maximum frame size")))
+}
+
+/// Awaits one I/O call, which fails if it makes no progress for `limit`.
+async fn progress<T>(limit: Duration, call: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let stalled =
+        |_| io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", limit.as_secs()));
+    timeout(limit, call).await.map_err(stalled)?
+}
+
+/// Writes and flushes bytes, however long that takes, unless the stream stalls for `stall`.
+pub(crate) async fn write_bytes(
+    to: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    stall: Duration,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match progress(stall, to.write(bytes)).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => bytes = bytes.get(written..).unwrap_or_default(),
+        }
+    }
+    progress(stall, to.flush()).await
+}
+
+pub(crate) async fn write_frame(
+    to: &mut (impl AsyncWrite + Unpin),
+    body: &[u8],
+    stall: Duration,
+) -> io::Result<()> {
+    write_bytes(to, &[&length_prefix(body.len())?, body].concat(), stall).await
+}
+
+/// Reads the next frame into `body`, however long that takes, unless the stream stalls for `stall`.
+/// Memory is allocated for the bytes that have arrived, not for the announced length.
+pub(crate) async fn read_frame(
+    from: &mut (impl AsyncRead + Unpin),
+    max_length: u32,
+    body: &mut Vec<u8>,
+    stall: Duration,
+) -> io::Result<()> {
+    let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection");
+    body.clear();
+    body.shrink_to(2 * CHUNK);
+    let length = match progress(stall, from.read_u32_le()).await {
+        Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Err(closed()),
+        length => length?,
     };
-    to.extend_from_slice(&length.to_le_bytes());
-    to.extend_from_slice(body);
+    if length > max_length {
+        return Err(invalid(format!(
+            "a frame of {length} bytes exceeds the limit of {max_length}: is that a member? If so, check that both \
+             ends agree on TLS"
+        )));
+    }
+    let mut rest = from.take(length.into());
+    while rest.limit() > 0 {
+        body.reserve(usize::try_from(rest.limit()).unwrap_or(usize::MAX).min(32 << 10));
+        if progress(stall, rest.read_buf(body)).await? == 0 {
+            return Err(closed());
+        }
+    }
     Ok(())
 }
 
-/// Reads the body of the next frame; `false` at the end of the stream. Memory is taken for what has arrived, not for what is announced.
-pub(crate) async fn next_frame(
-    from: &mut (impl AsyncRead + Unpin),
-    longest: u32,
-    body: &mut Vec<u8>,
-) -> io::Result<bool> {
-    body.clear();
-    let length = match from.read_u32_le().await {
-        Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
-        length => length?,
-    };
-    if length > longest.min(LONGEST) {
-        return Err(invalid(format!(
-            "a frame of {length} bytes was announced, and {longest} are the most: is that a member?"
-        )));
-    }
-    let length = u64::from(length);
-    if from.take(length).read_to_end(body).await? as u64 != length {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(true)
-}
-
-/// For [`next_frame`]: no limit but that of all frames.
-pub(crate) const ANY: u32 = LONGEST;
-
 impl Frame {
-    /// Bytes of memory that it holds, about.
+    /// The approximate memory that the frame holds, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        const LEAST: usize = 256;
-        LEAST
-            + match self {
-                Frame::Message { message, .. } => message.entries.iter().map(|e| e.data.len() + 64).sum(),
-                Frame::Command { entry, .. } => entry.len(),
-                _ => 0,
-            }
+        256 + match &self.body {
+            Body::Raft(message) => message.entries.iter().map(|entry| entry.data.len() + 128).sum(),
+            Body::Command(entry) => entry.len(),
+            _ => 0,
+        }
     }
 
-    pub(crate) fn put(&self, to: &mut Vec<u8>) -> io::Result<()> {
-        let mut body = Vec::new();
-        let mut head = |kind: u8, group: &u64| {
-            body.push(kind);
-            body.extend_from_slice(&group.to_le_bytes());
+    /// The lowest protocol version whose speakers may be sent this frame.
+    pub(crate) fn protocol(&self) -> u8 {
+        match &self.body {
+            _ if self.cluster_id != 0 => 2,
+            Body::Load(_) | Body::Digest { .. } => 2,
+            Body::AdminRequest { request, .. } => request.protocol(),
+            _ => 1,
+        }
+    }
+
+    /// Appends the frame with its length prefix.
+    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) -> io::Result<()> {
+        let start = to.len();
+        to.extend([0; 4]);
+        to.push(match self.body {
+            Body::Raft(_) => 1,
+            Body::Command(_) => 2,
+            Body::Rejected { .. } => 3,
+            Body::AdminRequest { .. } => 4,
+            Body::AdminReply { .. } => 5,
+            Body::Snapshot { .. } => 6,
+            Body::Load(_) => 7,
+            Body::Digest { .. } => 8,
+        });
+        put_u64(to, self.group);
+        if protocol >= 2 {
+            put_u64(to, self.cluster_id);
+        }
+        self.body.encode(protocol, to);
+        let prefix = length_prefix(to.len() - start - 4)?;
+        to.iter_mut().skip(start).zip(prefix).for_each(|(slot, byte)| *slot = byte);
+        Ok(())
+    }
+
+    /// Decodes a frame without its length prefix.
+    pub(crate) fn decode(protocol: u8, bytes: &[u8]) -> io::Result<Frame> {
+        let from = &mut Cursor::new(bytes);
+        let mut decode = || {
+            let (kind, group) = (from.u8()?, from.u64()?);
+            let cluster_id = if protocol >= 2 { from.u64()? } else { 0 };
+            Some(Frame { group, cluster_id, body: Body::decode(protocol, kind, from)? })
         };
-        match self {
-            Frame::Message { group, message } => {
-                head(1, group);
-                message.write_to_vec(&mut body)?;
-            }
-            Frame::Command { group, entry } => {
-                head(2, group);
-                body.extend_from_slice(entry);
-            }
-            Frame::NotTaken { group, session, number, never } => {
-                head(3, group);
-                body.extend_from_slice(&session.to_le_bytes());
-                body.extend_from_slice(&number.to_le_bytes());
-                body.push(u8::from(never.is_some()));
-                body.extend_from_slice(never.as_deref().unwrap_or_default().as_bytes());
-            }
-            Frame::Goal { group, number, goal } => {
-                head(4, group);
-                let (which, id) = goal.encode();
-                body.extend_from_slice(&number.to_le_bytes());
-                body.push(which);
-                body.extend_from_slice(&id.to_le_bytes());
-            }
-            Frame::Reply { group, number, reply } => {
-                head(5, group);
-                let (which, why) = reply.encode();
-                body.extend_from_slice(&number.to_le_bytes());
-                body.push(which);
-                body.extend_from_slice(why.as_bytes());
-            }
-            Frame::Snapshot { group, length, message } => {
-                head(6, group);
-                body.extend_from_slice(&length.to_le_bytes());
-                message.write_to_vec(&mut body)?;
-            }
-        }
-        put_frame(to, &body)
-    }
-
-    /// The frame with this body; `None` for an empty one.
-    pub(crate) fn read(body: &[u8]) -> io::Result<Option<Frame>> {
-        if body.is_empty() {
-            return Ok(None);
-        }
-        let frame = Body(body).frame()?;
-        frame.map(Some).ok_or_else(|| invalid("a frame that no member sends".to_owned()))
+        let frame = decode().filter(|frame| frame.protocol() <= protocol);
+        frame.ok_or_else(|| invalid(format!("received a frame that is not valid in protocol {protocol}")))
     }
 }
 
-/// What is left of a body.
-struct Body<'a>(&'a [u8]);
-
-impl Body<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*taken)
-    }
-
-    fn number(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
-    }
-
-    fn text(&self) -> String {
-        String::from_utf8_lossy(self.0).into_owned()
-    }
-
-    fn message(&self) -> io::Result<Box<Message>> {
-        Ok(Box::new(Message::parse_from_bytes(self.0)?))
-    }
-
-    fn frame(mut self) -> io::Result<Option<Frame>> {
-        let (Some([kind]), Some(group)) = (self.take(), self.number()) else { return Ok(None) };
-        Ok(match kind {
-            1 => Some(Frame::Message { group, message: self.message()? }),
-            2 => Some(Frame::Command { group, entry: self.0.to_vec() }),
-            6 => match self.number() {
-                Some(length) => Some(Frame::Snapshot { group, length, message: self.message()? }),
-                None => None,
-            },
-            _ => self.small(kind, group),
-        })
-    }
-
-    fn small(&mut self, kind: u8, group: u64) -> Option<Frame> {
-        match kind {
-            3 => {
-                let (session, number) = (u128::from_le_bytes(self.take()?), self.number()?);
-                let [never] = self.take()?;
-                Some(Frame::NotTaken { group, session, number, never: (never != 0).then(|| self.text()) })
+impl Body {
+    fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+        match self {
+            Body::Raft(message) => protobuf::encode(message, to),
+            Body::Command(entry) => to.extend_from_slice(entry),
+            Body::Rejected { session, number, refusal } => {
+                to.extend_from_slice(&session.to_le_bytes());
+                put_u64(to, *number);
+                to.push(u8::from(refusal.is_some()));
+                to.extend_from_slice(refusal.as_deref().unwrap_or_default().as_bytes());
             }
-            4 => {
-                let (number, [which]) = (self.number()?, self.take()?);
-                Some(Frame::Goal { group, number, goal: Goal::decode(which, self.number()?)? })
+            Body::AdminRequest { number, request } => {
+                put_u64(to, *number);
+                request.encode(protocol, to);
             }
-            5 => {
-                let (number, [which]) = (self.number()?, self.take()?);
-                Some(Frame::Reply { group, number, reply: Reply::decode(which, self.text())? })
+            Body::AdminReply { number, reply } => {
+                put_u64(to, *number);
+                reply.encode(to);
             }
-            _ => None,
+            Body::Snapshot { length, message } => {
+                put_u64(to, *length);
+                protobuf::encode(message, to);
+            }
+            Body::Load(load) => {
+                for time in [load.lag, load.cost] {
+                    put_u64(to, u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+                }
+            }
+            Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
         }
+    }
+
+    fn decode(protocol: u8, kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
+        Some(match kind {
+            1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
+            2 => Body::Command(from.rest().to_vec()),
+            3 => {
+                let (session, number, is_final) = (from.u128()?, from.u64()?, from.bool()?);
+                let refusal = is_final.then(|| String::from_utf8_lossy(from.rest()).into_owned());
+                Body::Rejected { session, number, refusal }
+            }
+            4 => Body::AdminRequest { number: from.u64()?, request: Request::decode(protocol, from)? },
+            5 => Body::AdminReply { number: from.u64()?, reply: Reply::decode(from)? },
+            6 => Body::Snapshot { length: from.u64()?, message: Box::new(protobuf::decode(from.rest())?) },
+            7 => Body::Load(Load {
+                lag: Duration::from_nanos(from.u64()?),
+                cost: Duration::from_nanos(from.u64()?),
+            }),
+            8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
+            _ => return None,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::Operation;
+    use crate::golden;
 
-    fn frames() -> Vec<Frame> {
+    const STALL: Duration = Duration::from_secs(10);
+
+    fn frames(protocol: u8) -> Vec<Frame> {
         let mut message = Box::new(Message::default());
         (message.to, message.term) = (2, 7);
-        vec![
-            Frame::Message { group: 1, message: message.clone() },
-            Frame::Command { group: 1, entry: b"add".to_vec() },
-            Frame::NotTaken { group: 1, session: 1 << 90, number: 2, never: None },
-            Frame::NotTaken { group: 1, session: 1 << 90, number: 2, never: Some("too long".to_owned()) },
-            Frame::Goal { group: 1, number: 3, goal: Goal::Voter(4) },
-            Frame::Reply { group: 1, number: 3, reply: Reply::Later("not yet".to_owned()) },
-            Frame::Snapshot { group: 1, length: 5, message },
-        ]
-    }
-
-    #[tokio::test]
-    async fn frames_come_back() {
-        let mut bytes = Vec::new();
-        frames().iter().for_each(|frame| frame.put(&mut bytes).unwrap());
-        let (mut from, mut body) = (&bytes[..], Vec::new());
-        for frame in frames() {
-            assert!(next_frame(&mut from, ANY, &mut body).await.unwrap());
-            assert_eq!(Frame::read(&body).unwrap(), Some(frame));
+        let mut bodies = vec![
+            Body::Raft(message.clone()),
+            Body::Command(b"add".to_vec()),
+            Body::Rejected { session: 1 << 90, number: 2, refusal: None },
+            Body::Rejected { session: 1 << 90, number: 2, refusal: Some("too long".to_owned()) },
+            Body::AdminRequest { number: 3, request: Request::new(Operation::Promote, 4) },
+            Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) },
+            Body::Snapshot { length: 5, message },
+        ];
+        if protocol == 2 {
+            let address = Some("10.0.0.4:7001".to_owned());
+            let request = Request { operation: Operation::SetAddress, member: 4, is_forced: true, address };
+            bodies.push(Body::AdminRequest { number: 4, request });
+            bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
+            bodies.push(Body::Digest { index: 10, digest: 11 });
         }
-        assert!(!next_frame(&mut from, ANY, &mut body).await.unwrap());
+        let cluster_id = if protocol == 2 { 9 } else { 0 };
+        bodies.into_iter().map(|body| Frame { group: 1, cluster_id, body }).collect()
     }
 
     #[tokio::test]
-    async fn what_no_member_sends_is_refused() {
-        let mut body = Vec::new();
-        let http = &mut &b"GET / HTTP/1.1\r\n"[..];
-        assert!(
-            next_frame(http, ANY, &mut body).await.unwrap_err().to_string().contains("is that a member?")
-        );
-        // Announced and not sent: an error, and no memory for it.
-        let cut = &mut &[0, 0, 0xff, 0, 1][..];
-        assert_eq!(next_frame(cut, ANY, &mut body).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        assert!(body.capacity() < 1 << 16);
-
-        for frame in frames() {
+    async fn frames_match_the_golden_files() {
+        for protocol in [1, 2] {
             let mut bytes = Vec::new();
-            frame.put(&mut bytes).unwrap();
-            for end in 5..13 {
-                assert!(Frame::read(&bytes[4..end]).is_err());
+            frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
+            let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
+            let (mut from, mut body) = (&bytes[..], Vec::new());
+            for frame in frames(protocol) {
+                read_frame(&mut from, MAX_FRAME, &mut body, STALL).await.unwrap();
+                assert_eq!(Frame::decode(protocol, &body).unwrap(), frame);
+                assert!((0..9).all(|length| Frame::decode(protocol, &body[..length]).is_err()));
             }
+            assert!(from.is_empty());
         }
-        assert!(Frame::read(&[9; 30]).is_err());
-        assert!(put_frame(&mut Vec::new(), &vec![0; LONGEST as usize + 1]).is_err());
+    }
+
+    #[tokio::test]
+    async fn invalid_frames_are_rejected() {
+        let mut body = Vec::new();
+        let e = read_frame(&mut &b"GET / HTTP/1.1\r\n"[..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        assert!(e.to_string().contains("is that a member?"));
+        // An announced length alone allocates little.
+        let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        assert_eq!(e.kind(), io::ErrorKind::UnexpectedEof);
+        assert!(body.capacity() < 1 << 17);
+        assert!(Frame::decode(2, &[99; 30]).is_err());
+        assert!(Frame::decode(1, &[7; 30]).is_err(), "protocol 1 has no load reports");
+        assert!(length_prefix(MAX_FRAME as usize + 1).is_err());
     }
 }

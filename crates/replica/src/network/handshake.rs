@@ -1,141 +1,278 @@
-//! The first words on a connection: who calls whom, and for what. Whoever is called refuses with a sentence that says what is wrong.
+//! The handshake: authenticates the peer, negotiates the protocol version, and checks identities.
 //!
 //! ```text
-//!   "seawall" | version: u8 | purpose: u8 | from: u64 | to: u64 | run: u64  ──>
-//!                                                     <──  0, or 1 | the reason
+//!   caller                                callee
+//!     hello ──────────────────────────────>      member ids, purpose
+//!           <──────────────────────────────      0 | introduction,  or  1 | reason
+//!     introduction ───────────────────────>      protocol 2 only
+//!           <──────────────────────────────      verdict
 //! ```
+//!
+//! A caller of protocol 1 ignores the bytes after the 0 and continues with regular frames. A callee
+//! of protocol 1 sends only the 0. So both ends learn the other's version on a single connection.
 
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::frame::{next_frame, put_frame};
+use super::frame::{MAX_FRAME, read_frame, write_frame};
+use super::greeting::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
+use super::peer::{Peer, Versions};
 use super::router::Network;
-use crate::transport::{Connection, Stream};
+use crate::settings::Guard;
+use crate::telemetry::event;
+use crate::transport::Connection;
 
-/// For connecting and handshake.
-pub(super) const WITHIN: Duration = Duration::from_secs(3);
+/// For connecting and the handshake together. It outlasts a resolver's usual five-second failover.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
-const MAGIC: [u8; 8] = *b"seawall\x01";
-const LONGEST: u32 = 4096;
-/// Earlier runs of a member that are remembered.
-const RUNS: usize = 16;
+/// The limit for all messages but the caller's introduction.
+const MAX_GREETING: u32 = 4096;
 
-/// What a connection is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
-    Messages = 1,
-    /// One snapshot.
-    Snapshot = 2,
+async fn send(stream: &mut Connection, body: &[u8]) -> Result<(), String> {
+    write_frame(stream, body, TIMEOUT).await.map_err(|e| e.to_string())
 }
 
-/// Connects to a member.
-pub(super) async fn connect(network: &Network, to: u64, purpose: Purpose) -> Result<Connection, String> {
-    let address = network.address(to).ok_or_else(|| format!("no address of member {to} is known"))?;
-    let connecting = async {
-        let mut stream = network.transport.open(&address).await.map_err(|e| e.to_string())?;
-        greet(network, to, purpose, &mut stream).await?;
-        Ok(stream)
-    };
-    let late = || Err(format!("no connection within {} s", WITHIN.as_secs()));
-    let connected: Result<_, String> = timeout(WITHIN, connecting).await.unwrap_or_else(|_| late());
-    connected.map_err(|why| format!("{address}: {why}"))
+async fn receive(stream: &mut Connection, max_length: u32) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    read_frame(stream, max_length, &mut body, TIMEOUT).await.map_err(|e| e.to_string())?;
+    Ok(body)
 }
 
-async fn greet(network: &Network, to: u64, purpose: Purpose, stream: &mut Connection) -> Result<(), String> {
-    let mut hello = MAGIC.to_vec();
-    hello.push(purpose as u8);
-    for number in [network.id, to, network.run] {
-        hello.extend_from_slice(&number.to_le_bytes());
-    }
-    say(stream, &hello).await?;
-    let mut answer = Vec::new();
-    match next_frame(stream, LONGEST, &mut answer).await {
-        Ok(true) => match answer.split_first() {
-            Some((0, _)) => Ok(()),
-            Some((_, why)) => Err(String::from_utf8_lossy(why).into_owned()),
-            None => Err("whoever listens there is no member".to_owned()),
-        },
-        Ok(false) => Err("whoever listens there has hung up".to_owned()),
-        Err(e) => Err(e.to_string()),
+fn introduce(network: &Network, peer: u64) -> Introduction {
+    let context = network.context();
+    Introduction {
+        min_protocol: 1,
+        max_protocol: context.settings.max_protocol,
+        application_version: context.settings.application_version,
+        is_blank: network.is_blank(),
+        cluster_name: context.settings.cluster_name.clone(),
+        address: network.address(context.id).filter(|own| own.len() <= MAX_TEXT).unwrap_or_default(),
+        roster: context.identity.roster_for(peer),
+        lost_groups: Vec::new(),
     }
 }
 
-/// Sends one frame.
-pub(super) async fn say(stream: &mut (impl Stream + ?Sized), body: &[u8]) -> Result<(), String> {
-    let mut frame = Vec::new();
-    put_frame(&mut frame, body).map_err(|e| e.to_string())?;
-    stream.write_all(&frame).await.map_err(|e| e.to_string())?;
-    stream.flush().await.map_err(|e| e.to_string())
-}
-
-/// Answers a handshake. Returns who calls, and for what; an error was told to the caller, too.
-pub(super) async fn welcome(network: &Network, stream: &mut impl Stream) -> Result<(u64, Purpose), String> {
-    let mut hello = Vec::new();
-    let read = next_frame(stream, LONGEST, &mut hello).await.map_err(|e| e.to_string())?;
-    let Some(hello) = Hello::read(&hello).filter(|_| read) else {
-        return Err("somebody connected who is no member, or has another version".to_owned());
-    };
-    match hello.check(network) {
-        Ok(()) => {
-            say(stream, &[0]).await?;
-            Ok((hello.from, hello.purpose))
-        }
-        Err(why) => {
-            say(stream, &[&[1], why.as_bytes()].concat()).await?;
-            Err(why)
-        }
+/// Returns the versions of the connection, or why the two hosts must not talk. Both ends reach the
+/// same conclusion.
+fn negotiate(
+    network: &Network,
+    ours: &Introduction,
+    peer: u64,
+    theirs: &Introduction,
+) -> Result<Versions, String> {
+    let context = network.context();
+    let (id, protocol) = (context.id, ours.max_protocol.min(theirs.max_protocol));
+    if protocol < theirs.min_protocol.max(2) {
+        return Err(format!(
+            "member {peer} speaks protocols {} to {}, and member {id} at most {}: upgrade the older one",
+            theirs.min_protocol, theirs.max_protocol, ours.max_protocol
+        ));
     }
+    let (our_name, their_name) = (&ours.cluster_name, &theirs.cluster_name);
+    if !our_name.is_empty() && !their_name.is_empty() && our_name != their_name {
+        return Err(format!(
+            "member {peer} belongs to another cluster, {their_name:?}, than member {id}, {our_name:?}: check the \
+             addresses"
+        ));
+    }
+    if !ours.party(id).is_same_cluster(theirs.party(peer))
+        && context.settings.enforces(Guard::ClusterIdentity)
+    {
+        return Err(format!(
+            "member {peer} belongs to another cluster than member {id}: they know different directories under the \
+             same member ids. Check the addresses. If these are right, members were started again with empty \
+             directories and have formed a new cluster"
+        ));
+    }
+    Ok(Versions { protocol, application: theirs.application_version })
 }
 
-struct Hello {
+/// Connects to a peer. After a failure, the next attempt uses its other address if it has two.
+pub(super) async fn connect(
+    network: &Network,
+    peer: &Peer,
     purpose: Purpose,
-    from: u64,
-    to: u64,
-    run: u64,
+) -> Result<(Connection, Versions), String> {
+    let address = peer.address();
+    let connecting = async {
+        let mut stream = network.transport().open(&address).await.map_err(|e| e.to_string())?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = network.tls() {
+            stream = tls.connect(peer.id(), stream).await?;
+        }
+        let versions = call(network, peer.id(), purpose, &mut stream).await?;
+        peer.set_versions(versions);
+        Ok((stream, versions))
+    };
+    let timed_out = |_| Err(format!("no connection within {} s", TIMEOUT.as_secs()));
+    timeout(TIMEOUT, connecting).await.unwrap_or_else(timed_out).map_err(|why| {
+        peer.address_failed(&address);
+        format!("{address}: {why}")
+    })
 }
 
-impl Hello {
-    fn read(bytes: &[u8]) -> Option<Hello> {
-        let ([magic @ .., purpose], rest) = bytes.split_first_chunk::<9>()?;
-        let (from, rest) = rest.split_first_chunk()?;
-        let (to, rest) = rest.split_first_chunk()?;
-        let run = rest.try_into().ok()?;
-        let purpose = match purpose {
-            1 => Purpose::Messages,
-            2 => Purpose::Snapshot,
-            _ => return None,
-        };
-        let [from, to, run] = [*from, *to, run].map(u64::from_le_bytes);
-        (*magic == MAGIC).then_some(Hello { purpose, from, to, run })
+async fn call(
+    network: &Network,
+    peer: u64,
+    purpose: Purpose,
+    stream: &mut Connection,
+) -> Result<Versions, String> {
+    let context = network.context();
+    let invalid = || "the listener there is not a member".to_owned();
+    send(stream, &Hello { purpose, from: context.id, to: peer, run: network.run() }.encode()).await?;
+    let theirs = match receive(stream, MAX_GREETING).await?.split_first() {
+        Some((0, rest)) if rest.is_empty() || context.settings.max_protocol < 2 => {
+            return Ok(Versions::LEGACY);
+        }
+        Some((0, rest)) => Introduction::decode(rest).ok_or_else(invalid)?,
+        Some((_, why)) => return Err(String::from_utf8_lossy(why).into_owned()),
+        None => return Err(invalid()),
+    };
+    let mut ours = introduce(network, peer);
+    let negotiated = negotiate(network, &ours, peer, &theirs);
+    let is_replaced = negotiated.is_ok() && theirs.party(peer).is_replaced_for(ours.party(context.id));
+    if is_replaced
+        && context.settings.enforces(Guard::DataLoss)
+        && context.settings.enforces(Guard::ClusterIdentity)
+    {
+        ours.lost_groups = network.groups_with(peer);
     }
+    // Sent even to a host that is refused, so that its status shows the problem too.
+    send(stream, &ours.encode()).await?;
+    let versions = negotiated?;
+    let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
+    let outcome = match verdict {
+        Verdict::Refused(why) => return Err(why),
+        Verdict::Unverified(why) if !is_replaced => return Err(why),
+        Verdict::Provisional if !is_replaced => return Ok(versions),
+        Verdict::Unverified(why) => Err(why),
+        Verdict::Accepted | Verdict::Provisional => Ok(versions),
+    };
+    if !context.identity.record(peer, &theirs.roster, is_replaced) {
+        return Err(format!("the directory of member {peer} changed during the handshake"));
+    }
+    if is_replaced {
+        event!(warn, "a member has a new directory", member = context.id, peer = peer);
+        context.troubles.record(&format!(
+            "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
+        ));
+    }
+    // A full disk must not cut this member off. The next handshake tries the write again.
+    context.sync_identity().await.ok();
+    outcome
+}
 
-    fn check(&self, network: &Network) -> Result<(), String> {
-        let (Hello { from, to, run, .. }, id) = (self, network.id);
-        if *to != id {
-            return Err(format!(
-                "this is member {id}, not member {to}: check the addresses of member {from}"
-            ));
-        }
-        if *from == id {
-            return Err(format!("two processes are member {id}: give each an id of its own"));
-        }
-        if network.address(*from).is_none() {
-            return Err(format!("member {id} has no address of member {from}: give it one"));
-        }
-        let mut runs = network.runs.lock();
-        let runs = runs.entry(*from).or_default();
-        match runs.iter().position(|known| known == run) {
-            None => {
-                runs.push(*run);
-                let too_many = runs.len().saturating_sub(RUNS);
-                runs.drain(..too_many);
-                Ok(())
-            }
-            Some(last) if last + 1 == runs.len() => Ok(()),
-            // A process that was started again does not come back in its earlier run.
-            Some(_) => Err(format!("two processes are member {from}: give each an id of its own")),
-        }
+/// A connection whose handshake has succeeded.
+pub(super) struct Incoming {
+    pub(super) stream: Connection,
+    pub(super) caller: Caller,
+    pub(super) purpose: Purpose,
+    /// The first regular frame of a caller of protocol 1, which the handshake has consumed.
+    pub(super) first_frame: Option<Vec<u8>>,
+}
+
+pub(super) struct Caller {
+    pub(super) id: u64,
+    pub(super) versions: Versions,
+    /// Set if the verdict was [`Verdict::Provisional`]: the address that the caller advertises.
+    pub(super) unconfirmed_address: Option<String>,
+}
+
+/// Answers a handshake. The caller is told the reason for a refusal.
+pub(super) async fn accept(network: &Network, stream: Connection) -> Result<Incoming, String> {
+    let timed_out = |_| format!("a caller did not complete its handshake within {} s", TIMEOUT.as_secs());
+    timeout(TIMEOUT, answer(network, stream)).await.map_err(timed_out)?
+}
+
+async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, String> {
+    #[cfg(feature = "tls")]
+    let mut certificate = None;
+    #[cfg(feature = "tls")]
+    if let Some(tls) = network.tls() {
+        (stream, certificate) = tls.accept(stream).await.map(|(stream, theirs)| (stream, Some(theirs)))?;
     }
+    let hello = Hello::decode(&receive(&mut stream, MAX_GREETING).await?);
+    let hello = hello.ok_or_else(|| "the caller is not a member: its hello is invalid".to_owned());
+    #[cfg(feature = "tls")]
+    let hello =
+        hello.and_then(|hello| certificate.map_or(Ok(()), |theirs| theirs.check(hello.from)).map(|()| hello));
+    let Hello { from, purpose, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
+        Ok(hello) => hello,
+        Err(why) => {
+            send(&mut stream, &[&[1], why.as_bytes()].concat()).await.ok();
+            return Err(why);
+        }
+    };
+    let ours = (network.context().settings.max_protocol >= 2).then(|| introduce(network, from));
+    send(&mut stream, &[vec![0], ours.as_ref().map(Introduction::encode).unwrap_or_default()].concat())
+        .await?;
+    let frame = receive(&mut stream, MAX_FRAME).await?;
+    let Some(ours) = ours.filter(|_| Introduction::is_one(&frame)) else {
+        let peer = network.peer(from).ok_or_else(|| unknown(network, from))?;
+        peer.set_versions(Versions::LEGACY);
+        peer.retry_now();
+        let caller = Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None };
+        return Ok(Incoming { stream, caller, purpose, first_frame: Some(frame) });
+    };
+    let admitted = admit(network, &ours, from, &frame).await;
+    let verdict = match &admitted {
+        Ok(Caller { unconfirmed_address: None, .. }) => &Verdict::Accepted,
+        Ok(_) => &Verdict::Provisional,
+        Err(verdict) => verdict,
+    };
+    let sent = send(&mut stream, &verdict.encode()).await;
+    match admitted {
+        Ok(caller) => sent.map(|()| Incoming { stream, caller, purpose, first_frame: None }),
+        Err(Verdict::Refused(why) | Verdict::Unverified(why)) => Err(why),
+        Err(Verdict::Accepted | Verdict::Provisional) => Err(unknown(network, from)),
+    }
+}
+
+fn unknown(network: &Network, caller: u64) -> String {
+    format!("member {} has no address of member {caller}: give it one", network.context().id)
+}
+
+fn check_hello(network: &Network, hello: Hello) -> Result<Hello, String> {
+    let (Hello { from, to, run, .. }, id) = (hello, network.context().id);
+    if to != id {
+        return Err(format!("this is member {id}, not member {to}: check the addresses of member {from}"));
+    }
+    let is_known = network.peer(from).is_some();
+    if from == id || (is_known && !network.runs().is_latest(from, run)) {
+        return Err(format!("two processes are member {from}: give each an id of its own"));
+    }
+    // An unknown caller may have been added while this host was down. It can prove that only with a
+    // cluster id.
+    if is_known || network.has_cluster_id() { Ok(hello) } else { Err(unknown(network, from)) }
+}
+
+/// Judges the caller's introduction and records what it says.
+async fn admit(network: &Network, ours: &Introduction, from: u64, frame: &[u8]) -> Result<Caller, Verdict> {
+    let context = network.context();
+    let invalid = || Verdict::Refused(format!("the introduction of member {from} is invalid"));
+    let theirs = Introduction::decode(frame).ok_or_else(invalid)?;
+    let versions = negotiate(network, ours, from, &theirs).map_err(Verdict::Refused)?;
+    if ours.party(context.id).is_replaced_for(theirs.party(from)) {
+        context.identity.mark_lost(&theirs.lost_groups);
+        context.sync_identity().await.map_err(Verdict::Refused)?;
+    }
+    let Some(peer) = network.peer(from) else {
+        return Ok(Caller { id: from, versions, unconfirmed_address: Some(theirs.address) });
+    };
+    // The peer is up, so there is no reason to wait for a backoff before calling it.
+    peer.retry_now();
+    if !context.identity.record(from, &theirs.roster, false)
+        && context.settings.enforces(Guard::ClusterIdentity)
+    {
+        return Err(Verdict::Unverified(format!(
+            "member {} knows member {from} with another directory, and accepts the new one only by calling member \
+             {from} at its address",
+            context.id
+        )));
+    }
+    // A full disk must not cut this member off. The next handshake tries the write again.
+    context.sync_identity().await.ok();
+    peer.set_versions(versions);
+    Ok(Caller { id: from, versions, unconfirmed_address: None })
 }

@@ -1,40 +1,49 @@
-//! Messages, commands and snapshots between members, over any streams.
+//! Raft messages, forwarded commands and snapshots between hosts, over any
+//! [`Transport`](crate::Transport).
 //!
 //! ```text
-//!   driver ──> a queue for each member ──> sending ──(connected when needed)──> receiving ──> driver
-//!         └──> snapshots ────────────────(a connection for each)──────────────> snapshots ──> driver
+//!   driver ──> two queues per peer ──> sending ──(control, bulk)──> receiving ──> driver
+//!         └──> snapshots ──────────(one connection each)──────────> snapshots ──> driver
 //! ```
 //!
-//! A queue that is full loses what comes, so a slow member holds up nobody. Nothing here is promised to arrive.
+//! Delivery is not guaranteed. A full queue drops new frames, so a slow peer blocks nobody.
 
 mod frame;
+mod greeting;
 mod handshake;
+mod peer;
+mod protobuf;
 mod receiving;
 mod router;
+mod runs;
+mod screening;
 mod sending;
 mod snapshots;
 
 use std::sync::Arc;
 
-pub(crate) use self::frame::Frame;
-pub(crate) use self::router::Network;
+use seawall::raft::RaftLog;
+
+pub(crate) use self::frame::{Body, Frame};
+pub(crate) use self::greeting::MAX_TEXT;
+#[cfg(feature = "test-hooks")]
+pub(crate) use self::greeting::{Hello, Introduction, Verdict};
+pub(crate) use self::peer::{Interest, Source};
+pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;
-use crate::tasks::Tasks;
+use crate::context::Context;
 
-/// Tasks that accept connections.
-const ACCEPTING: usize = 8;
-
-/// Begins to accept connections.
-pub(crate) fn accept(network: &Arc<Network>, tasks: &Tasks) {
-    for _ in 0..ACCEPTING {
-        tasks.spawn(receiving::accept(Arc::clone(network)));
+/// Starts to accept connections from these members.
+pub(crate) fn start(
+    context: &Arc<Context>,
+    log: RaftLog,
+    link: Link,
+    addresses: Vec<(u64, String)>,
+) -> Arc<Network> {
+    let network = Network::new(context, log, link, sending::start);
+    for (id, address) in addresses {
+        network.set_address(id, address, Source::Configured);
     }
-}
-
-/// Makes a member known, or known under another address.
-pub(crate) fn introduce(network: &Arc<Network>, tasks: &Tasks, id: u64, address: String) {
-    network.set_address(id, address);
-    if let Some((peer, queue)) = network.add_peer(id) {
-        tasks.spawn(sending::deliver(Arc::clone(network), id, peer, queue));
-    }
+    receiving::start(&network);
+    network
 }

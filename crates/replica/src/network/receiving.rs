@@ -1,92 +1,153 @@
-//! Takes the connections that other members open, and hands what they say to the drivers.
+//! Accepts connections from other members and passes their frames to the drivers.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::BufReader;
-use tokio::time::{sleep, timeout};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
-use super::frame::{ANY, Frame, next_frame};
-use super::handshake::{self, Purpose, welcome};
+use super::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
+use super::greeting::{Introduction, Purpose};
+use super::handshake::{self, Caller, Incoming};
 use super::router::Network;
+use super::screening::screen;
 use super::snapshots;
-use crate::event::{Event, Route, What};
+use crate::event::EventKind;
 use crate::transport::Connection;
 
-/// A member that says nothing for so long is gone: it would say that it is still there.
-const SILENCE: Duration = Duration::from_secs(30);
+/// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
+/// an application's transport may block in its own handshake.
+const ACCEPTORS: usize = 64;
 
-/// After an error of the listener, for example when there are too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_CONNECTIONS: usize = 1024;
 
-/// Accepts connections, for ever.
-pub(super) async fn accept(network: Arc<Network>) {
+/// The pause after an error of the listener, such as too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// A caller that sends no byte for this long is gone, because it would send keepalives.
+const DEAD_AFTER: Duration = Duration::from_secs(20);
+
+/// The interval of keepalives to a caller of protocol 2.
+const KEEPALIVE: Duration = Duration::from_secs(2);
+
+/// Frames up to this weight bypass the limit on inbound bytes, so heartbeats never wait for it.
+const SMALL: usize = 1024;
+
+pub(super) fn start(network: &Arc<Network>) {
+    let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    for _ in 0..ACCEPTORS {
+        network.context().tasks.spawn(accept(Arc::clone(network), Arc::clone(&connections)));
+    }
+}
+
+async fn accept(network: Arc<Network>, connections: Arc<Semaphore>) {
+    let context = network.context();
     loop {
-        match network.transport.next().await {
-            Ok(connection) => {
-                let Ok(permit) = Arc::clone(&network.connections).try_acquire_owned() else {
-                    network.set_refused("there are too many connections".to_owned());
-                    continue;
-                };
-                let this = Arc::clone(&network);
-                network.tasks.spawn(async move {
-                    if let Err(why) = serve(&this, connection).await {
-                        this.set_refused(why);
-                    }
-                    drop(permit);
-                });
-            }
+        let (connection, address) = match network.transport().next().await {
+            Ok(accepted) => accepted,
             Err(e) => {
-                network.set_refused(e.to_string());
-                sleep(PAUSE).await;
+                context.troubles.record(&format!("cannot accept a connection: {e}"));
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            }
+        };
+        let Ok(permit) = Arc::clone(&connections).try_acquire_owned() else {
+            context.metrics.refused_connections.increment(1);
+            context.troubles.record_from(address.as_deref(), "refused a connection: too many are open");
+            continue;
+        };
+        let network = Arc::clone(&network);
+        context.tasks.spawn(async move {
+            if let Err(why) = serve(&network, connection, address.as_deref()).await {
+                network.context().troubles.record_from(address.as_deref(), &why);
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&str>) -> Result<(), String> {
+    let Incoming { stream, caller, purpose, first_frame } =
+        handshake::accept(network, connection).await.map_err(|why| {
+            network.context().metrics.refused_connections.increment(1);
+            format!("refused a connection: {why}")
+        })?;
+    if purpose == Purpose::Snapshot {
+        return snapshots::receive(network, caller, stream, first_frame).await;
+    }
+    let (id, protocol, (from, to)) = (caller.id, caller.versions.protocol, tokio::io::split(stream));
+    let from = BufReader::with_capacity(1 << 16, from);
+    let ended = tokio::select! {
+        ended = read(network, caller, address, from, first_frame.unwrap_or_default()) => ended,
+        ended = send_keepalives(to), if protocol >= 2 => ended,
+    };
+    match ended {
+        Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(format!("member {id}: {e}")),
+        // The sending side reports a peer that has stopped or is unreachable.
+        _ => Ok(()),
+    }
+}
+
+/// Never returns. After a failed write the reader still reads the frames that have already arrived.
+async fn send_keepalives(mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    loop {
+        sleep(KEEPALIVE).await;
+        if write_frame(&mut to, &[], DEAD_AFTER).await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+async fn read(
+    network: &Arc<Network>,
+    mut caller: Caller,
+    address: Option<&str>,
+    mut from: impl AsyncRead + Unpin,
+    mut bytes: Vec<u8>,
+) -> io::Result<()> {
+    loop {
+        if !bytes.is_empty() && !Introduction::is_one(&bytes) {
+            let frame = Frame::decode(caller.versions.protocol, &bytes)?;
+            if let Err(why) = deliver(network, &mut caller, frame).await {
+                network.context().troubles.record_from(address, &why);
             }
         }
+        read_frame(&mut from, MAX_FRAME, &mut bytes, DEAD_AFTER).await?;
     }
 }
 
-async fn serve(network: &Arc<Network>, connection: Connection) -> Result<(), String> {
-    let mut stream = BufReader::with_capacity(1 << 16, connection);
-    let greeted = timeout(handshake::WITHIN, welcome(network, &mut stream)).await;
-    let (from, purpose) = greeted.map_err(|_| "somebody connected and said nothing")??;
-    if purpose == Purpose::Snapshot {
-        return snapshots::receive(network, from, &mut stream).await;
-    }
-    let mut body = Vec::new();
-    loop {
-        match timeout(SILENCE, next_frame(&mut stream, ANY, &mut body)).await {
-            Ok(Ok(true)) => {}
-            // The member has ended, or cannot be reached: that shows elsewhere.
-            Ok(Ok(false)) | Err(_) => return Ok(()),
-            Ok(Err(e)) if e.kind() != std::io::ErrorKind::InvalidData => return Ok(()),
-            Ok(Err(e)) => return Err(format!("member {from}: {e}")),
-        }
-        if let Some(frame) = Frame::read(&body).map_err(|e| format!("member {from}: {e}"))? {
-            hand_over(network, from, frame).await;
-        }
-    }
-}
-
-/// Gives a frame to the driver of its group. If that is behind, the member that sent it waits.
-async fn hand_over(network: &Arc<Network>, from: u64, frame: Frame) {
-    let (group, what) = match frame {
-        Frame::Message { group, message } if message.from == from => (group, What::Message(message)),
-        Frame::Command { group, entry } => (group, What::Command { from, entry }),
-        Frame::NotTaken { group, session, number, never } => {
-            (group, What::NotTaken { session, number, never })
-        }
-        Frame::Goal { group, number, goal } => {
-            let this = Arc::clone(network);
-            let reply = Box::new(move |reply| {
-                // If it is lost, the leader is asked again.
-                this.send(from, Frame::Reply { group, number, reply });
+/// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
+async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), String> {
+    let Some(route) = screen(network, caller, &frame)? else { return Ok(()) };
+    let (from, weight, Frame { group, cluster_id, body }) = (caller.id, frame.weight(), frame);
+    let kind = match body {
+        Body::Raft(message) if message.from == from => EventKind::Raft(message),
+        Body::Raft(_) | Body::Snapshot { .. } => return Ok(()),
+        Body::Command(entry) => EventKind::Command { from, entry },
+        Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
+        Body::Load(load) => EventKind::Load { from, load },
+        Body::Digest { index, digest } => EventKind::Digest { from, index, digest },
+        Body::AdminRequest { number, request } => {
+            let network = Arc::clone(network);
+            let responder = Box::new(move |reply| {
+                // If the reply is lost, the caller asks again.
+                network.send(from, Frame { group, cluster_id, body: Body::AdminReply { number, reply } });
             });
-            (group, What::Goal { goal, reply })
+            EventKind::Admin { request, responder }
         }
-        Frame::Reply { number, reply, .. } => return network.reply(number, reply),
-        Frame::Message { .. } | Frame::Snapshot { .. } => return,
+        Body::AdminReply { number, reply } => {
+            network.complete_request(number, reply);
+            return Ok(());
+        }
     };
-    if let Some(Route { driver, place }) = network.route(group) {
-        // A driver that is gone is like a lost message.
-        drop(driver.send(Event { place, what }).await);
+    let mut permit = None;
+    if weight > SMALL {
+        let bytes = u32::try_from(weight).unwrap_or(MAX_FRAME).min(MAX_FRAME);
+        permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
     }
+    // A driver that has stopped is like a lost message.
+    route.send_charged(kind, permit).await;
+    Ok(())
 }

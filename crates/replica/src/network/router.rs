@@ -1,194 +1,275 @@
-//! What the connections of a host share: who the members are and where, a queue for each, and where its own groups are.
+//! The host's table of peers and of local groups, through which every frame is routed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use seawall::raft::RaftLog;
+use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::frame::Frame;
-use crate::admin::{Goal, Reply};
-use crate::envelope::CommandHeader;
-use crate::event::{Event, Route, What};
-use crate::tasks::Tasks;
+use super::frame::{Body, Frame};
+use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
+use super::runs::Runs;
+use crate::admin::{Reply, Request};
+use crate::context::Context;
+use crate::dedup::CommandHeader;
+use crate::event::{EventKind, Route};
+use crate::random::random_id;
 use crate::transport::AnyTransport;
 
-/// Frames that may wait for a member, and their bytes. What is more is lost, and raft sends it again.
-const FRAMES: usize = 8192;
-const BYTES: usize = 64 << 20;
+/// Snapshots that are sent at the same time.
+const MAX_SNAPSHOTS: usize = 8;
 
-/// Connections that others may have opened here, and snapshots that may be on their way out, at the same time.
-const CONNECTIONS: usize = 1024;
-const SNAPSHOTS: usize = 8;
+/// Bytes of received frames that may wait for the drivers. Beyond that, connections are not read.
+const MAX_INBOUND_BYTES: usize = 32 << 20;
+
+/// How a host opens and accepts connections.
+pub(crate) struct Link {
+    pub(crate) transport: Arc<dyn AnyTransport>,
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<crate::tls::Tls>,
+}
+
+/// Starts the task that serves one send queue. The router cannot name it, because the task uses the
+/// router.
+pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane, mpsc::Receiver<Queued>);
 
 pub(crate) struct Network {
-    pub(super) id: u64,
-    /// Drawn for this run of the process.
-    pub(super) run: u64,
-    pub(super) transport: Arc<dyn AnyTransport>,
-    pub(super) tasks: Arc<Tasks>,
-    pub(super) connections: Arc<Semaphore>,
-    pub(super) snapshots: Arc<Semaphore>,
-    /// The runs of each member that have been heard of, the present one last.
-    pub(super) runs: Mutex<HashMap<u64, Vec<u64>>>,
-    addresses: RwLock<BTreeMap<u64, String>>,
+    context: Arc<Context>,
+    link: Link,
+    start_sender: StartSender,
+    /// `None` once the host has stopped, so that the log can close.
+    log: Mutex<Option<RaftLog>>,
+    /// Drawn at each start of the host.
+    run: u64,
+    runs: Runs,
+    own_address: Mutex<(String, Source)>,
     peers: RwLock<HashMap<u64, Arc<Peer>>>,
+    generation: Arc<AtomicU64>,
     /// By group.
     routes: RwLock<HashMap<u64, Route>>,
-    /// What others were asked to see to, by number.
-    goals: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
-    next_order: AtomicU64,
-    /// Why a connection from elsewhere was refused last.
-    refused: Mutex<Option<String>>,
-}
-
-/// What waits for a member.
-pub(super) struct Peer {
-    queue: mpsc::Sender<Frame>,
-    bytes: AtomicUsize,
-    trouble: Mutex<Option<String>>,
-}
-
-impl Peer {
-    /// A frame has left the queue.
-    pub(super) fn took(&self, frame: &Frame) {
-        self.bytes.fetch_sub(frame.weight(), Ordering::Relaxed);
-    }
-
-    /// Why it cannot be reached; `None` if it can.
-    pub(super) fn set_trouble(&self, what: Option<String>) {
-        *self.trouble.lock() = what;
-    }
+    /// Admin requests that wait for a reply, by their random number.
+    requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
+    snapshot_permits: Arc<Semaphore>,
+    inbound_bytes: Arc<Semaphore>,
 }
 
 impl Network {
-    pub(crate) fn new(
-        id: u64,
-        run: u64,
-        transport: Arc<dyn AnyTransport>,
-        tasks: &Arc<Tasks>,
+    pub(super) fn new(
+        context: &Arc<Context>,
+        log: RaftLog,
+        link: Link,
+        start_sender: StartSender,
     ) -> Arc<Network> {
         Arc::new(Network {
-            id,
-            run,
-            transport,
-            tasks: Arc::clone(tasks),
-            connections: Arc::new(Semaphore::new(CONNECTIONS)),
-            snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
-            runs: Mutex::default(),
-            addresses: RwLock::default(),
+            context: Arc::clone(context),
+            link,
+            start_sender,
+            log: Mutex::new(Some(log)),
+            run: random_id(),
+            runs: Runs::default(),
+            own_address: Mutex::new((String::new(), Source::Fallback)),
             peers: RwLock::default(),
+            generation: Arc::default(),
             routes: RwLock::default(),
-            goals: Mutex::default(),
-            next_order: AtomicU64::new(1),
-            refused: Mutex::default(),
+            requests: Mutex::default(),
+            snapshot_permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
+            inbound_bytes: Arc::new(Semaphore::new(MAX_INBOUND_BYTES)),
         })
     }
 
-    pub(crate) fn id(&self) -> u64 {
-        self.id
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        &self.context
     }
 
-    /// Where a member is.
+    pub(super) fn transport(&self) -> &dyn AnyTransport {
+        &*self.link.transport
+    }
+
+    #[cfg(feature = "tls")]
+    pub(super) fn tls(&self) -> Option<&crate::tls::Tls> {
+        self.link.tls.as_ref()
+    }
+
+    pub(super) fn run(&self) -> u64 {
+        self.run
+    }
+
+    pub(super) fn runs(&self) -> &Runs {
+        &self.runs
+    }
+
+    pub(super) fn snapshot_permits(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.snapshot_permits)
+    }
+
+    pub(super) fn inbound_bytes(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.inbound_bytes)
+    }
+
+    pub(crate) fn release_log(&self) {
+        let log = self.log.lock().take();
+        drop(log);
+    }
+
+    /// Whether no group in the log, running or not, has an entry.
+    pub(super) fn is_blank(&self) -> bool {
+        let Some(log) = self.log.lock().clone() else { return false };
+        log.groups().into_iter().filter_map(|id| log.group(id)).all(|group| group.last_index() == Ok(0))
+    }
+
+    /// The groups in the log, running or not, that have this member.
+    pub(super) fn groups_with(&self, member: u64) -> Vec<u64> {
+        let Some(log) = self.log.lock().clone() else { return Vec::new() };
+        let has_member = |id: &u64| {
+            let conf = log.group(*id).map(|group| group.conf_state()).unwrap_or_default();
+            [conf.voters, conf.learners, conf.voters_outgoing].iter().any(|ids| ids.contains(&member))
+        };
+        log.groups().into_iter().filter(has_member).collect()
+    }
+
+    pub(super) fn peer(&self, id: u64) -> Option<Arc<Peer>> {
+        self.peers.read().get(&id).cloned()
+    }
+
+    /// Changes whenever a member's address or versions do.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
     pub(crate) fn address(&self, id: u64) -> Option<String> {
-        self.addresses.read().get(&id).cloned()
+        self.sourced_address(id).map(|(address, _)| address)
     }
 
-    pub(super) fn set_address(&self, id: u64, address: String) {
-        self.addresses.write().insert(id, address);
+    pub(crate) fn sourced_address(&self, id: u64) -> Option<(String, Source)> {
+        if id == self.context.id {
+            return Some(self.own_address.lock().clone());
+        }
+        self.peer(id).map(|peer| peer.sourced_address())
     }
 
-    /// The queue of a member, if it is new.
-    pub(super) fn add_peer(&self, id: u64) -> Option<(Arc<Peer>, mpsc::Receiver<Frame>)> {
+    /// Adds a member or changes its address. Connections to a superseded address are closed.
+    pub(crate) fn set_address(self: &Arc<Self>, id: u64, address: String, source: Source) {
+        if id == self.context.id {
+            let mut own = self.own_address.lock();
+            match source {
+                Source::Configured | Source::Set => *own = (address, source),
+                // Keep the address, but stop replicating it over a later update.
+                Source::Replicated if own.0 != address => own.1 = Source::Configured,
+                Source::Replicated | Source::Fallback => return,
+            }
+            self.generation.fetch_add(1, Ordering::Release);
+            return;
+        }
         let mut peers = self.peers.write();
-        if id == self.id || peers.contains_key(&id) {
-            return None;
+        if let Some(peer) = peers.get(&id) {
+            return peer.set_address(address, source);
         }
-        let (queue, frames) = mpsc::channel(FRAMES);
-        let peer = Arc::new(Peer { queue, bytes: AtomicUsize::new(0), trouble: Mutex::default() });
+        let unreachable = self.context.metrics.peer_unreachable(id);
+        let (peer, queues) = Peer::new(id, (address, source), Arc::clone(&self.generation), unreachable);
         peers.insert(id, Arc::clone(&peer));
-        Some((peer, frames))
+        drop(peers);
+        self.generation.fetch_add(1, Ordering::Release);
+        for (lane, queue) in queues {
+            (self.start_sender)(self, Arc::clone(&peer), lane, queue);
+        }
     }
 
-    /// Why a member cannot be reached, if that was tried.
-    pub(crate) fn trouble(&self, id: u64) -> Option<String> {
-        self.peers.read().get(&id)?.trouble.lock().clone()
+    /// The versions of a member; `None` if there has been no handshake with it since this host
+    /// started.
+    pub(crate) fn versions(&self, id: u64) -> Option<Versions> {
+        let settings = &self.context.settings;
+        if id == self.context.id {
+            return Some(Versions {
+                protocol: settings.max_protocol,
+                application: settings.application_version,
+            });
+        }
+        self.peer(id)?.versions()
     }
 
-    /// Why a connection from elsewhere was refused last.
-    pub(crate) fn refused(&self) -> Option<String> {
-        self.refused.lock().clone()
+    /// Why a member is unreachable, if it is known to be.
+    pub(crate) fn error(&self, id: u64) -> Option<String> {
+        match self.peer(id) {
+            Some(peer) => peer.error(),
+            None => (id != self.context.id).then(|| "its address is not known".to_owned()),
+        }
     }
 
-    pub(super) fn set_refused(&self, why: String) {
-        *self.refused.lock() = Some(why);
+    pub(crate) fn keep_connected(&self, id: u64) -> Option<Interest> {
+        self.peer(id).map(Peer::register_interest)
     }
 
-    /// Queues a frame for a member. Never waits; `false` if the frame is lost.
+    /// Queues a frame for a member without waiting. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: u64, frame: Frame) -> bool {
-        let peers = self.peers.read();
-        let Some(peer) = peers.get(&to) else { return false };
-        let weight = frame.weight();
-        if peer.bytes.load(Ordering::Relaxed) + weight > BYTES {
-            return false;
-        }
-        peer.bytes.fetch_add(weight, Ordering::Relaxed);
-        let sent = peer.queue.try_send(frame).is_ok();
-        if !sent {
-            peer.bytes.fetch_sub(weight, Ordering::Relaxed);
-        }
-        sent
+        self.peers.read().get(&to).is_some_and(|peer| peer.send(frame))
     }
 
     pub(crate) fn set_route(&self, group: u64, route: Route) {
         self.routes.write().insert(group, route);
     }
 
+    pub(crate) fn remove_route(&self, group: u64) {
+        self.routes.write().remove(&group);
+    }
+
     pub(super) fn route(&self, group: u64) -> Option<Route> {
         self.routes.read().get(&group).cloned()
     }
 
-    /// Asks a member to see to this. It may not be the leader any more.
-    pub(crate) fn ask(&self, to: u64, group: u64, goal: Goal) -> oneshot::Receiver<Reply> {
-        let (reply, answer) = oneshot::channel();
-        let number = self.next_order.fetch_add(1, Ordering::Relaxed);
-        let mut goals = self.goals.lock();
-        goals.retain(|_, reply| !reply.is_closed());
-        goals.insert(number, reply);
-        drop(goals);
-        if !self.send(to, Frame::Goal { group, number, goal }) {
-            self.reply(number, Reply::Later(format!("member {to} cannot be reached")));
-        }
-        answer
+    pub(super) fn has_cluster_id(&self) -> bool {
+        self.routes.read().values().any(|route| route.cluster_id() != 0)
     }
 
-    pub(super) fn reply(&self, number: u64, reply: Reply) {
-        if let Some(asked) = self.goals.lock().remove(&number) {
-            drop(asked.send(reply));
+    /// Sends an admin request to a member, which may no longer be the leader.
+    pub(crate) fn request(
+        &self,
+        to: u64,
+        group: u64,
+        cluster_id: u64,
+        request: Request,
+    ) -> oneshot::Receiver<Reply> {
+        let ((sender, receiver), number) = (oneshot::channel(), random_id());
+        let mut requests = self.requests.lock();
+        requests.retain(|_, sender| !sender.is_closed());
+        requests.insert(number, sender);
+        drop(requests);
+        if !self.send(to, Frame { group, cluster_id, body: Body::AdminRequest { number, request } }) {
+            self.complete_request(number, Reply::Retry(format!("member {to} cannot be reached")));
+        }
+        receiver
+    }
+
+    pub(super) fn complete_request(&self, number: u64, reply: Reply) {
+        if let Some(sender) = self.requests.lock().remove(&number) {
+            // The caller may have timed out.
+            drop(sender.send(reply));
         }
     }
 
-    /// A frame certainly did not arrive. Whoever can do something about it is told, if there is time to listen.
-    pub(super) fn lost(&self, to: u64, frame: Frame) {
-        let (group, what) = match frame {
-            Frame::Message { group, message } if message.get_msg_type() == MessageType::MsgAppend => {
-                (group, What::Unreachable { to })
+    /// Reports a frame that was certainly not sent, so that its origin can retry early.
+    pub(super) fn report_unsent(&self, to: u64, frame: Frame) {
+        let kind = match frame.body {
+            Body::Raft(message) if message.get_msg_type() == MessageType::MsgAppend => {
+                EventKind::Unreachable { to }
             }
-            Frame::Command { group, entry } => match CommandHeader::split(&entry) {
-                Some((header, _)) => {
-                    (group, What::NotTaken { session: header.session, number: header.number, never: None })
+            Body::Command(entry) => match CommandHeader::of(&entry) {
+                Some(CommandHeader { session, number, .. }) => {
+                    EventKind::Rejected { session, number, refusal: None }
                 }
                 None => return,
             },
-            Frame::Goal { number, .. } => {
-                return self.reply(number, Reply::Later(format!("member {to} cannot be reached")));
+            Body::AdminRequest { number, .. } => {
+                let why = format!("member {to} cannot be reached, or needs an upgrade for this request");
+                return self.complete_request(number, Reply::Retry(why));
             }
             _ => return,
         };
-        if let Some(Route { driver, place }) = self.route(group) {
-            drop(driver.try_send(Event { place, what }));
+        if let Some(route) = self.route(frame.group) {
+            route.try_send(kind);
         }
     }
 }

@@ -1,95 +1,147 @@
-//! Takes a member's queue to that member: connects when there is something to send, and again after a pause when that fails.
+//! Writes one send queue to its peer, and reconnects with exponential backoff.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
-use super::frame::{Frame, put_frame};
-use super::handshake::{Purpose, connect};
-use super::router::{Network, Peer};
-use crate::transport::Connection;
+use super::frame::{CHUNK, write_bytes};
+use super::greeting::Purpose;
+use super::handshake::connect;
+use super::peer::{Lane, Peer, Queued};
+use super::router::Network;
 
-/// Between two attempts; twice as long each time.
-const SHORTEST: Duration = Duration::from_millis(50);
-const LONGEST: Duration = Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A member that takes nothing for so long is taken for gone.
-const STUCK: Duration = Duration::from_secs(10);
+/// An idle connection gets a keepalive after this time.
+const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// After such a silence a member is told that this one is still there.
-const QUIET: Duration = Duration::from_secs(5);
+/// A connection is dead if the peer's keepalives stop for this long. A successful write proves
+/// nothing, because it only fills a buffer. Protocol 1 sends nothing back, so there the only sign
+/// is a write that makes no progress for this long.
+const DEAD_AFTER: Duration = Duration::from_secs(10);
 
-/// Bytes that are written together.
-const TOGETHER: usize = 256 << 10;
+/// In protocol 2 a peer that applies backpressure is alive, so writes wait much longer.
+const MAX_BACKPRESSURE: Duration = Duration::from_secs(120);
 
-/// Sends what is queued for a member, as long as there is a queue. What comes while the member cannot be reached is lost: later it would be
-/// of no use.
-pub(super) async fn deliver(network: Arc<Network>, to: u64, peer: Arc<Peer>, mut queue: Receiver<Frame>) {
-    let mut pause = SHORTEST;
-    while let Some(first) = queue.recv().await {
-        peer.took(&first);
-        let why = match connect(&network, to, Purpose::Messages).await {
-            Ok(connection) => {
-                peer.set_trouble(None);
-                pause = SHORTEST;
-                forward(connection, first, &peer, &mut queue).await
+struct Sender {
+    network: Arc<Network>,
+    peer: Arc<Peer>,
+    lane: Lane,
+    queue: Receiver<Queued>,
+    /// Taken from the queue and not yet written.
+    next: Option<Queued>,
+    backoff: Duration,
+}
+
+pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane, queue: Receiver<Queued>) {
+    let sender = Sender { network: Arc::clone(network), peer, lane, queue, next: None, backoff: MIN_BACKOFF };
+    network.context().tasks.spawn(sender.run());
+}
+
+impl Sender {
+    async fn run(mut self) {
+        let (peer, is_control) = (Arc::clone(&self.peer), self.lane == Lane::Control);
+        let mut is_requested = false;
+        loop {
+            if self.next.is_none() && !(is_control && (is_requested || peer.has_interest())) {
+                tokio::select! {
+                    next = self.queue.recv() => self.next = next,
+                    () = peer.retry_requested(Lane::Control), if is_control => {}
+                }
             }
-            Err(why) => {
-                network.lost(to, first);
-                Err(why)
+            let address_changed = peer.address_changed();
+            tokio::pin!(address_changed);
+            let why = tokio::select! {
+                why = self.connect_and_send() => why,
+                () = &mut address_changed => continue,
+            };
+            if is_control {
+                peer.set_error(Some(why));
             }
-        };
-        let Err(why) = why else { return };
-        peer.set_trouble(Some(why));
-        let until = Instant::now() + pause;
-        while let Ok(frame) = timeout_at(until, queue.recv()).await {
-            let Some(frame) = frame else { return };
-            peer.took(&frame);
-            network.lost(to, frame);
+            let (lane, pause) = (self.lane, sleep(self.backoff));
+            self.backoff = MAX_BACKOFF.min(2 * self.backoff);
+            is_requested = tokio::select! {
+                biased;
+                () = self.discard() => false,
+                () = address_changed => true,
+                () = peer.retry_requested(lane) => true,
+                () = pause => false,
+            };
         }
-        pause = LONGEST.min(2 * pause);
+    }
+
+    /// Drops frames while the peer is unreachable. They would be stale when it returns.
+    async fn discard(&mut self) {
+        if let Some(queued) = self.next.take() {
+            self.network.report_unsent(self.peer.id(), queued.frame);
+        }
+        while let Some(queued) = self.queue.recv().await {
+            self.network.report_unsent(self.peer.id(), queued.frame);
+        }
+    }
+
+    /// Returns why the connection failed.
+    async fn connect_and_send(&mut self) -> String {
+        let (connection, versions) = match connect(&self.network, &self.peer, Purpose::Messages).await {
+            Ok(connected) => connected,
+            Err(why) => return why,
+        };
+        if self.lane == Lane::Control {
+            self.peer.set_error(None);
+        }
+        let (address, (from, to)) = (self.peer.address(), tokio::io::split(connection));
+        let why = tokio::select! {
+            biased;
+            why = watch_keepalives(from, versions.protocol) => why,
+            why = self.write(to, versions.protocol) => why,
+        };
+        self.backoff = MIN_BACKOFF;
+        format!("{address}: {why}")
+    }
+
+    /// Writes frames until that fails, and returns why.
+    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: u8) -> String {
+        let stall = if protocol >= 2 { MAX_BACKPRESSURE } else { DEAD_AFTER };
+        let (mut bytes, mut charges) = (Vec::new(), Vec::new());
+        loop {
+            while bytes.len() < CHUNK
+                && let Some(Queued { frame, charge }) =
+                    self.next.take().or_else(|| self.queue.try_recv().ok())
+            {
+                if frame.protocol() > protocol {
+                    self.network.report_unsent(self.peer.id(), frame);
+                } else if let Err(e) = frame.encode(protocol, &mut bytes) {
+                    return e.to_string();
+                }
+                charges.push(charge);
+            }
+            if bytes.is_empty() {
+                // A keepalive.
+                bytes.extend([0; 4]);
+            }
+            if let Err(e) = write_bytes(&mut to, &bytes, stall).await {
+                return e.to_string();
+            }
+            charges.clear();
+            bytes.clear();
+            bytes.shrink_to(2 * CHUNK);
+            self.next = timeout(KEEPALIVE, self.queue.recv()).await.ok().flatten();
+        }
     }
 }
 
-/// Writes frames until there is no queue any more, or an error.
-async fn forward(
-    connection: Connection,
-    first: Frame,
-    peer: &Peer,
-    queue: &mut Receiver<Frame>,
-) -> Result<(), String> {
-    let (mut from, mut to) = tokio::io::split(connection);
-    let (mut bytes, mut nothing) = (Vec::new(), [0]);
-    let mut next = Some(first);
+/// Reads the connection's return direction until the peer is gone, and returns how that showed.
+async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: u8) -> String {
     loop {
-        bytes.clear();
-        while let Some(frame) = next {
-            frame.put(&mut bytes).map_err(|e| e.to_string())?;
-            next = if bytes.len() < TOGETHER { queue.try_recv().ok() } else { None };
-            next.iter().for_each(|frame| peer.took(frame));
+        match timeout(DEAD_AFTER, from.read(&mut [0; 64])).await {
+            Ok(Ok(0)) => return "the peer closed the connection".to_owned(),
+            Ok(Err(e)) => return e.to_string(),
+            Err(_) if protocol >= 2 => return format!("no sign of life for {} s", DEAD_AFTER.as_secs()),
+            Ok(Ok(_)) | Err(_) => {}
         }
-        if bytes.is_empty() {
-            put_frame(&mut bytes, &[]).map_err(|e| e.to_string())?;
-        }
-        let writing = async {
-            to.write_all(&bytes).await?;
-            to.flush().await
-        };
-        match timeout(STUCK, writing).await {
-            Ok(written) => written.map_err(|e| e.to_string())?,
-            Err(_) => return Err(format!("it has taken nothing for {} s", STUCK.as_secs())),
-        }
-        tokio::select! {
-            frame = timeout(QUIET, queue.recv()) => match frame {
-                Ok(None) => return Ok(()),
-                frame => next = frame.ok().flatten(),
-            },
-            // Nothing is said in this direction.
-            _ = from.read(&mut nothing) => return Err("the connection was closed at the other end".to_owned()),
-        }
-        next.iter().for_each(|frame| peer.took(frame));
     }
 }

@@ -1,107 +1,139 @@
-//! Snapshots: each has a connection of its own, so that no message waits behind it, and memory for a piece at a time.
+//! Streams snapshots in chunks. Each has its own connection, so no message waits behind it.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::raft::OutgoingSnapshot;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
-use super::frame::{ANY, Frame, next_frame};
-use super::handshake::{Purpose, connect, say};
+use super::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
+use super::greeting::Purpose;
+use super::handshake::{Caller, connect};
 use super::router::Network;
-use crate::event::{Event, Route, What};
-use crate::transport::Stream;
+use super::screening::screen;
+use crate::envelope::check_snapshot;
+use crate::event::{EventKind, Route};
+use crate::transport::Connection;
 
-const PIECE: usize = 256 << 10;
+/// The longest time without progress. The receiver syncs the snapshot before it answers.
+const STALL: Duration = Duration::from_secs(60);
 
-/// For each piece, and for the answer, before which the receiver waits for its disk.
-const WITHIN: Duration = Duration::from_secs(60);
+/// Raft retries as soon as a failure is reported, so the report is delayed by this much.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// Sends a snapshot to the member that it is for, and tells the driver what became of it.
+fn text(e: io::Error) -> String {
+    e.to_string()
+}
+
+/// Sends a snapshot in the background, and reports the result to the group's driver.
 pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, snapshot: OutgoingSnapshot) {
-    // One that is dropped counts as failed, and raft asks for another one soon.
-    let Ok(permit) = Arc::clone(&network.snapshots).try_acquire_owned() else { return };
+    // The node counts a dropped snapshot as failed, and Raft asks for another one soon.
+    let Ok(permit) = network.snapshot_permits().try_acquire_owned() else { return };
     let (this, to) = (Arc::clone(network), snapshot.to());
-    network.tasks.spawn(async move {
-        let delivered = send(&this, group, snapshot).await.is_ok();
+    network.context().tasks.spawn(async move {
+        let (context, sent) = (this.context(), send(&this, group, route.cluster_id(), snapshot).await);
         drop(permit);
-        // A driver that is gone needs no report.
-        let what = What::SnapshotSent { to, delivered };
-        drop(route.driver.send(Event { place: route.place, what }).await);
+        match &sent {
+            Ok(()) => context.metrics.snapshots_sent.increment(1),
+            Err(why) => {
+                context.metrics.snapshots_failed.increment(1);
+                context
+                    .troubles
+                    .record(&format!("cannot send a snapshot of group {group} to member {to}: {why}"));
+                sleep(RETRY_AFTER).await;
+            }
+        }
+        route.send(EventKind::SnapshotSent { to, delivered: sent.is_ok() }).await;
     });
 }
 
-async fn send(network: &Network, group: u64, mut snapshot: OutgoingSnapshot) -> Result<(), String> {
-    let mut connection = connect(network, snapshot.to(), Purpose::Snapshot).await?;
-    let head =
-        Frame::Snapshot { group, length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
-    let late = |_| "the member takes too long".to_owned();
+async fn read_chunk(
+    network: &Network,
+    mut snapshot: OutgoingSnapshot,
+) -> Result<(OutgoingSnapshot, Vec<u8>), String> {
+    let reading = network.context().tasks.block(move || {
+        let mut chunk = Vec::new();
+        (&mut snapshot).take(CHUNK as u64).read_to_end(&mut chunk)?;
+        Ok((snapshot, chunk))
+    });
+    reading.await?.map_err(text)
+}
+
+async fn send(
+    network: &Network,
+    group: u64,
+    cluster_id: u64,
+    snapshot: OutgoingSnapshot,
+) -> Result<(), String> {
+    let peer = network.peer(snapshot.to()).ok_or("its address is not known")?;
+    let body = Body::Snapshot { length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
+    let (mut connection, versions) = connect(network, &peer, Purpose::Snapshot).await?;
+    let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
+    // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
+    check_snapshot(&chunk, versions.protocol, versions.application)?;
     let mut bytes = Vec::new();
-    head.put(&mut bytes).map_err(|e| e.to_string())?;
-    let body = bytes.get(4..).unwrap_or_default();
-    timeout(WITHIN, say(&mut connection, body)).await.map_err(late)??;
-    loop {
-        let reading = network.tasks.block(move || {
-            let mut piece = Vec::new();
-            let read = (&mut snapshot).take(PIECE as u64).read_to_end(&mut piece);
-            (snapshot, read.map(|_| piece))
-        });
-        let (rest, piece) = reading.await?;
-        snapshot = rest;
-        let piece = piece.map_err(|e| e.to_string())?;
-        if piece.is_empty() {
-            break;
+    Frame { group, cluster_id, body }.encode(versions.protocol, &mut bytes).map_err(text)?;
+    write_bytes(&mut connection, &bytes, STALL).await.map_err(text)?;
+    while !chunk.is_empty() {
+        write_frame(&mut connection, &chunk, STALL).await.map_err(text)?;
+        (snapshot, chunk) = read_chunk(network, snapshot).await?;
+    }
+    read_frame(&mut connection, MAX_FRAME, &mut bytes, STALL).await.map_err(text)?;
+    match bytes.split_first() {
+        Some((0, _)) => Ok(()),
+        refusal => {
+            let why = refusal.map(|(_, why)| String::from_utf8_lossy(why)).unwrap_or_default();
+            Err(format!("the member did not accept it. {why}"))
         }
-        timeout(WITHIN, say(&mut connection, &piece)).await.map_err(late)??;
-    }
-    let mut answer = Vec::new();
-    let answered = timeout(WITHIN, next_frame(&mut connection, ANY, &mut answer)).await.map_err(late)?;
-    match answered {
-        Ok(true) if answer == [0] => Ok(()),
-        _ => Err("the member has not taken it".to_owned()),
     }
 }
 
-/// Receives a snapshot, and says whether that went well.
-pub(super) async fn receive(network: &Network, from: u64, stream: &mut impl Stream) -> Result<(), String> {
-    let done = take(network, from, stream).await;
-    say(stream, &[u8::from(done.is_err())]).await?;
-    done
+/// Receives a snapshot and tells the sender the result.
+pub(super) async fn receive(
+    network: &Arc<Network>,
+    mut caller: Caller,
+    mut stream: Connection,
+    first_frame: Option<Vec<u8>>,
+) -> Result<(), String> {
+    let stored = store(network, &mut caller, &mut stream, first_frame).await;
+    let answer = stored.as_ref().map_or_else(|why| [&[1], why.as_bytes()].concat(), |()| vec![0]);
+    let answered = write_frame(&mut stream, &answer, STALL).await.map_err(text);
+    stored.and(answered).map_err(|why| format!("cannot receive a snapshot from member {}: {why}", caller.id))
 }
 
-async fn take(network: &Network, from: u64, stream: &mut impl Stream) -> Result<(), String> {
-    let late = |_| format!("member {from} stopped in the middle of a snapshot");
-    let mut body = Vec::new();
-    let read = timeout(WITHIN, next_frame(stream, ANY, &mut body)).await.map_err(late)?;
-    let frame = read.and_then(|_| Frame::read(&body)).map_err(|e| e.to_string())?;
-    let Some(Frame::Snapshot { group, length, message }) = frame else {
-        return Err(format!("member {from} sent something else than a snapshot"));
+async fn store(
+    network: &Arc<Network>,
+    caller: &mut Caller,
+    stream: &mut Connection,
+    first_frame: Option<Vec<u8>>,
+) -> Result<(), String> {
+    let context = network.context();
+    let mut chunk = first_frame.unwrap_or_default();
+    if chunk.is_empty() {
+        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
+    }
+    let frame = Frame::decode(caller.versions.protocol, &chunk).map_err(text)?;
+    let route =
+        screen(network, caller, &frame)?.ok_or_else(|| format!("group {} does not run here", frame.group))?;
+    let (mut remaining, message) = match frame.body {
+        Body::Snapshot { length, message } if message.from == caller.id => (length, message),
+        _ => return Err("its first frame does not announce a snapshot of that member".to_owned()),
     };
-    let Some(Route { driver, place }) = network.route(group).filter(|_| message.from == from) else {
-        return Err(format!("group {group} is not here, or the snapshot is not of member {from}"));
-    };
+    read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
+    check_snapshot(&chunk, context.settings.max_protocol, context.settings.application_version)?;
     let (reply, receiving) = oneshot::channel();
-    let gone = "this member is stopping";
-    let event = Event { place, what: What::Receive { message, reply } };
-    driver.send(event).await.map_err(|_| gone)?;
-    let mut receiving = receiving.await.map_err(|_| gone)??;
-    let mut left = length;
-    while left > 0 {
-        let is_there = timeout(WITHIN, next_frame(stream, ANY, &mut body)).await.map_err(late)?;
-        if !is_there.map_err(|e| e.to_string())? || body.is_empty() || body.len() as u64 > left {
-            return Err(format!("member {from} sent a snapshot of another length than it said"));
+    route.send(EventKind::ReceiveSnapshot { message, reply }).await;
+    let mut receiving = receiving.await.map_err(|_| "the replica has stopped")??;
+    loop {
+        let fits = remaining.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());
+        remaining = fits.ok_or("its length is not the announced one")?;
+        let writing = context.tasks.block(move || receiving.write_all(&chunk).map(|()| (receiving, chunk)));
+        (receiving, chunk) = writing.await?.map_err(text)?;
+        if remaining == 0 {
+            return context.tasks.block(move || receiving.finish()).await?.map_err(text);
         }
-        left -= body.len() as u64;
-        let piece = std::mem::take(&mut body);
-        let writing = network.tasks.block(move || {
-            let written = receiving.write_all(&piece);
-            (receiving, written)
-        });
-        let (rest, written) = writing.await?;
-        receiving = rest;
-        written.map_err(|e| e.to_string())?;
+        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
     }
-    network.tasks.block(move || receiving.finish()).await?.map_err(|e| e.to_string())
 }

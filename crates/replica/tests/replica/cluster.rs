@@ -1,4 +1,4 @@
-//! Hosts on simulated disks, connected by a [`Mesh`], in the paused time of a test.
+//! Hosts on simulated disks, connected by a [`Mesh`], usually in paused time.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Options};
-use seawall_replica::{Data, Error, Host, HostOptions, Proposal, Replica, StateMachine};
+use seawall_replica::{Data, Error, Host, HostOptions, Proposal, Replica, StateMachine, Status};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
@@ -17,12 +17,18 @@ use crate::mesh::Mesh;
 pub const GROUP: u64 = 7;
 const IDS: std::ops::RangeInclusive<u64> = 1..=5;
 
-/// A number, and bytes that only take space.
+/// A number, and a count of padding bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Note(pub u64, pub usize);
 
-/// The number of a command that can be proposed and not be read.
+/// A command that can be encoded, and whose decoder panics.
 pub const UNREADABLE: u64 = u64::MAX - 1;
+
+/// A command on which the state machine panics.
+pub const POISON: u64 = u64::MAX;
+
+/// Commands in this range require application version 2.
+pub const VERSIONED: std::ops::Range<u64> = 1 << 60..1 << 61;
 
 impl Data for Note {
     fn encode(&self) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
@@ -37,7 +43,7 @@ impl Data for Note {
     }
 }
 
-/// Remembers the numbers in their order, and answers with how often it has had this one.
+/// Records the numbers in order, and answers how often it has seen this one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Journal(pub Vec<u64>);
 
@@ -46,9 +52,13 @@ impl StateMachine for Journal {
     type Answer = u64;
 
     fn apply(&mut self, Note(command, _): Note) -> u64 {
-        assert_ne!(command, u64::MAX, "a command that the state machine does not survive");
+        assert_ne!(command, POISON, "a command that the state machine does not survive");
         self.0.push(command);
         self.0.iter().filter(|known| **known == command).count() as u64
+    }
+
+    fn required_version(command: &Note) -> u32 {
+        if VERSIONED.contains(&command.0) { 2 } else { 0 }
     }
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
@@ -73,13 +83,15 @@ pub enum How {
 pub struct Server {
     pub host: Host,
     pub replica: Replica<Journal>,
-    disk: SimDisk,
-    _syncing: Syncing,
+    pub disk: SimDisk,
+    pub syncing: Syncing,
 }
 
-#[derive(Default)]
 pub struct Cluster {
     pub mesh: Mesh,
+    /// The address list and, by member id, the options that hosts are started with.
+    pub addresses: Vec<(u64, String)>,
+    pub options: Box<dyn Fn(u64) -> HostOptions>,
     pub servers: BTreeMap<u64, Server>,
 }
 
@@ -87,7 +99,8 @@ pub fn address(id: u64) -> String {
     format!("member-{id}")
 }
 
-/// Syncs a log every two milliseconds, as long as it is there: a log without threads syncs when somebody waits for it.
+/// Syncs a log every two milliseconds until it is dropped. A log without threads syncs only for a
+/// waiting caller.
 pub struct Syncing(AbortHandle);
 
 impl Drop for Syncing {
@@ -117,36 +130,106 @@ pub fn log(id: Option<u64>, disk: &SimDisk) -> (RaftLog, Syncing) {
 
 /// A host on this disk.
 pub async fn host(mesh: &Mesh, id: u64, disk: &SimDisk) -> (Host, Syncing) {
+    host_with(mesh, id, disk, HostOptions::new()).await
+}
+
+pub async fn host_with(mesh: &Mesh, id: u64, disk: &SimDisk, options: HostOptions) -> (Host, Syncing) {
+    host_among(mesh, id, disk, options, &IDS.map(|id| (id, address(id))).collect::<Vec<_>>()).await
+}
+
+pub async fn host_among(
+    mesh: &Mesh,
+    id: u64,
+    disk: &SimDisk,
+    options: HostOptions,
+    addresses: &[(u64, String)],
+) -> (Host, Syncing) {
     let (log, syncing) = log(Some(id), disk);
-    let options = HostOptions::new().drivers(2).transport(mesh.listen(&address(id)));
-    (options.start(log, IDS.map(|id| (id, address(id)))).await.unwrap(), syncing)
+    let (_, own) = addresses.iter().find(|(member, _)| *member == id).unwrap();
+    (options.drivers(2).transport(mesh.listen(own)).start(log, addresses.to_vec()).await.unwrap(), syncing)
+}
+
+/// Polls a replica's status until it satisfies the condition.
+pub async fn status_when<M: StateMachine>(
+    replica: &Replica<M>,
+    condition: impl Fn(&Status) -> bool,
+) -> Status {
+    for _ in 0..1200 {
+        let status = replica.status().await.unwrap();
+        if condition(&status) {
+            return status;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    panic!("the condition was never met: {}", replica.status().await.unwrap());
+}
+
+pub async fn status_says<M: StateMachine>(replica: &Replica<M>, text: &str) -> Status {
+    status_when(replica, |status| status.to_string().contains(text)).await
+}
+
+/// The two other members of a group of three.
+pub fn others(id: u64) -> (u64, u64) {
+    (1 + id % 3, 1 + (id + 1) % 3)
 }
 
 impl Cluster {
+    /// No hosts yet.
+    pub fn new(seed: u64, options: impl Fn(u64) -> HostOptions + 'static) -> Cluster {
+        let addresses = IDS.map(|id| (id, address(id))).collect();
+        Cluster { mesh: Mesh::seeded(seed), addresses, options: Box::new(options), servers: BTreeMap::new() }
+    }
+
     /// A group of three.
     pub async fn of_three(seed: u64) -> Cluster {
-        let mut cluster = Cluster { mesh: Mesh::seeded(seed), servers: BTreeMap::new() };
+        Cluster::new(seed, |_| HostOptions::new()).with_three().await
+    }
+
+    pub async fn with_three(mut self) -> Cluster {
         for id in 1..=3 {
-            cluster.start(id, SimDisk::new(), How::Create(3)).await;
+            self.start(id, SimDisk::new(), How::Create(3)).await;
         }
-        cluster
+        self
+    }
+
+    /// Another cluster on the same network, with the same member ids and no hosts yet.
+    pub fn neighbour(&self, options: impl Fn(u64) -> HostOptions + 'static) -> Cluster {
+        let addresses = IDS.map(|id| (id, format!("test-{id}"))).collect();
+        Cluster { mesh: self.mesh.clone(), addresses, options: Box::new(options), servers: BTreeMap::new() }
+    }
+
+    /// Waits until every member has a cluster id and has caught up. Returns the leader.
+    pub async fn settle(&self) -> u64 {
+        for server in self.servers.values() {
+            status_when(&server.replica, |status| {
+                status.cluster_id.is_some() && status.leader.is_some() && status.node.forgotten.is_none()
+            })
+            .await;
+        }
+        sleep(Duration::from_millis(500)).await;
+        self.leader().await
+    }
+
+    pub async fn restart(&mut self, id: u64) {
+        let disk = self.kill(id, CrashStyle::KeepAll);
+        self.start(id, disk, How::Open).await;
     }
 
     pub async fn start(&mut self, id: u64, disk: SimDisk, how: How) {
-        let (host, syncing) = host(&self.mesh, id, &disk).await;
+        let (host, syncing) = host_among(&self.mesh, id, &disk, (self.options)(id), &self.addresses).await;
         let begun = match how {
             How::Create(members) => host.create(GROUP, 1..=members, Journal::default()).await,
             How::Join => host.join(GROUP, Journal::default()).await,
             How::Open => host.open(GROUP, Journal::default()).await,
         };
-        self.servers.insert(id, Server { replica: begun.unwrap(), host, disk, _syncing: syncing });
+        self.servers.insert(id, Server { replica: begun.unwrap(), host, disk, syncing });
     }
 
     pub fn replica(&self, id: u64) -> &Replica<Journal> {
         &self.servers[&id].replica
     }
 
-    /// Ends a host at once, as a power failure would. Returns its disk.
+    /// Stops a host as a power failure would. Returns its disk.
     pub fn kill(&mut self, id: u64, style: CrashStyle) -> SimDisk {
         let disk = self.servers.remove(&id).unwrap().disk;
         disk.crash(style)
@@ -162,7 +245,7 @@ impl Cluster {
         panic!("nobody leads");
     }
 
-    /// What all members have, once they have the same.
+    /// The journal, once it is the same on all members.
     pub async fn journal(&self) -> Vec<u64> {
         let mut all = Vec::new();
         for _ in 0..1000 {
@@ -182,7 +265,7 @@ impl Cluster {
 /// Commands that [`fill`] proposes.
 pub const FILL: u64 = 1300;
 
-/// Proposes so much that a snapshot is saved, and the log shortened behind it.
+/// Proposes enough for a snapshot to be saved and the log to be compacted.
 pub async fn fill(replica: &Replica<Journal>, from: u64) {
     for first in (from..from + FILL).step_by(100) {
         let proposals: Vec<_> =
@@ -191,13 +274,13 @@ pub async fn fill(replica: &Replica<Journal>, from: u64) {
             assert_eq!(proposal.answer().await.unwrap(), 1);
         }
     }
-    let status = replica.status().await.unwrap();
-    assert!(status.node.first > 1, "the log was not shortened: {status}");
+    status_when(replica, |status| status.node.first > 1).await;
 }
 
-/// The guide's loop. Rounds that do not wait would let nothing else run, not even a time limit: so they are counted.
+/// The retry loop of the guide. Its rounds are counted, because a loop that never waits would
+/// starve a timeout.
 pub async fn outcome(mut proposal: Proposal<Journal>) -> Result<u64, Error> {
-    for _ in 0..1000 {
+    for _ in 0..100 {
         match proposal.answer().await {
             Err(e) if e.is_transient() => {}
             done => return done,
@@ -206,7 +289,7 @@ pub async fn outcome(mut proposal: Proposal<Journal>) -> Result<u64, Error> {
     panic!("the loop does not end");
 }
 
-/// Proposes a command until there is an answer, which must be that it came once.
+/// Proposes a command until it is answered, and asserts that it was applied once.
 pub async fn once(replica: Replica<Journal>, command: u64) -> Result<(), Error> {
     let count = outcome(replica.submit(Note(command, 0))?).await?;
     assert_eq!(count, 1, "{command} was applied {count} times");

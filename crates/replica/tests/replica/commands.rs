@@ -6,7 +6,9 @@ use seawall::io::sim::CrashStyle;
 use seawall_replica::{Error, Proposal};
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, FILL, How, Journal, Note, Server, UNREADABLE, address, fill, once, outcome};
+use crate::cluster::{
+    Cluster, FILL, How, Journal, Note, POISON, Server, UNREADABLE, address, fill, once, outcome,
+};
 use crate::mesh::Faults;
 
 fn sorted(mut journal: Vec<u64>) -> Vec<u64> {
@@ -29,7 +31,7 @@ async fn every_member_answers_and_reads_what_was_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_are_lost_repeated_and_late() {
+async fn messages_are_lost_duplicated_and_reordered() {
     for seed in 0..3 {
         let cluster = Cluster::of_three(seed).await;
         cluster.leader().await;
@@ -41,18 +43,18 @@ async fn messages_are_lost_repeated_and_late() {
         while let Some(done) = clients.join_next().await {
             done.unwrap().unwrap();
         }
-        cluster.mesh.mend();
+        cluster.mesh.heal();
         assert_eq!(sorted(cluster.journal().await), (0..100).collect::<Vec<_>>(), "seed {seed}");
     }
 }
 
-/// The answer to its question takes longer than it waits before it asks again.
+/// The round trip to the leader is longer than the interval at which a read is retried.
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_far_away_reads() {
     let cluster = Cluster::of_three(21).await;
     let leader = cluster.leader().await;
     let far = 1 + leader % 3;
-    cluster.mesh.move_away(&address(far), Duration::from_millis(400));
+    cluster.mesh.set_latency(&address(far), Duration::from_millis(400));
     for command in 0..3 {
         cluster.replica(leader).propose(Note(command, 0)).await.unwrap();
         let read = cluster.replica(far).read(|journal| journal.0.len() as u64).await;
@@ -60,9 +62,10 @@ async fn a_member_that_is_far_away_reads() {
     }
 }
 
-/// Proposals go on at a member that stays, while the others lose their power in turn: between commit and answer, too.
+/// Leaders lose power in turn, also between commit and answer, while a surviving member has
+/// proposals pending.
 #[tokio::test(start_paused = true)]
-async fn leaders_lose_their_power() {
+async fn leaders_lose_power() {
     let mut cluster = Cluster::of_three(3).await;
     let mut clients = JoinSet::new();
     let mut commands = 0;
@@ -73,7 +76,7 @@ async fn leaders_lose_their_power() {
             clients.spawn(once(cluster.replica(survivor).clone(), commands));
             commands += 1;
         }
-        // Some of them are on their way, some are committed.
+        // Some commands are in flight and some are committed.
         tokio::time::sleep(Duration::from_millis(round)).await;
         let disk = cluster.kill(leader, CrashStyle::Chaos(round));
         while let Some(done) = clients.join_next().await {
@@ -94,11 +97,11 @@ async fn a_command_that_is_tried_again_is_applied_once() {
     let mut proposal = cut_off.submit(Note(2, 0)).unwrap();
     let e = proposal.answer().await.unwrap_err();
     assert!(matches!(e, Error::Undecided { .. }) && e.is_transient() && !e.had_no_effect(), "{e}");
-    // By now it knows that it has no leader, so this one goes nowhere.
+    // By now it knows that it has no leader, so this command is never sent.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let e = cut_off.propose(Note(3, 0)).await.unwrap_err();
     assert!(matches!(e, Error::Unavailable { .. }) && e.had_no_effect(), "{e}");
-    cluster.mesh.mend();
+    cluster.mesh.heal();
     let again = tokio::time::timeout(Duration::from_secs(60), async {
         loop {
             if let Ok(count) = proposal.answer().await {
@@ -110,7 +113,8 @@ async fn a_command_that_is_tried_again_is_applied_once() {
     assert_eq!(cluster.journal().await, [1, 2]);
 }
 
-/// Proposes 1 at this member. It reaches the leader, whose disk has no time to write it before the member is cut off.
+/// Proposes 1 at this member, and partitions the member after the leader has received the command
+/// but before it is committed.
 async fn submit_and_cut_off(cluster: &Cluster, proposer: u64) -> Proposal<Journal> {
     let proposal = cluster.replica(proposer).submit(Note(1, 0)).unwrap();
     for _ in 0..1000 {
@@ -120,7 +124,7 @@ async fn submit_and_cut_off(cluster: &Cluster, proposer: u64) -> Proposal<Journa
     proposal
 }
 
-/// The next leader has the command, and is sent it again.
+/// The next leader already has the command, and receives a second copy.
 #[tokio::test(start_paused = true)]
 async fn a_leader_dies_between_commit_and_answer() {
     let mut cluster = Cluster::of_three(8).await;
@@ -132,7 +136,7 @@ async fn a_leader_dies_between_commit_and_answer() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     cluster.kill(leader, CrashStyle::LoseAll);
-    cluster.mesh.mend();
+    cluster.mesh.heal();
     while let Err(e) = proposal.answer().await {
         assert!(e.is_transient(), "{e}");
     }
@@ -140,7 +144,8 @@ async fn a_leader_dies_between_commit_and_answer() {
     assert_eq!(cluster.journal().await, [0, 1, 2]);
 }
 
-/// The entries with its command are gone when it is back: the snapshot that it gets knows the answer.
+/// The command's entry is compacted before the proposer returns, so the answer comes from a
+/// snapshot.
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_answers_a_proposer_that_was_cut_off() {
     let cluster = Cluster::of_three(6).await;
@@ -152,14 +157,15 @@ async fn a_snapshot_answers_a_proposer_that_was_cut_off() {
     assert!(
         cluster.replica(proposer).read_within(Duration::MAX, |journal| journal.0.len() == 1).await.unwrap()
     );
-    cluster.mesh.mend();
+    cluster.mesh.heal();
     assert_eq!(proposal.answer().await.unwrap(), 1);
     assert_eq!(cluster.journal().await.len() as u64, FILL + 2);
 }
 
-/// Members remember 64 runs of replicas. One that was silent while there were more goes on, under another name.
+/// The group remembers 64 sessions. A replica whose idle session was evicted continues with a new
+/// one.
 #[tokio::test(start_paused = true)]
-async fn a_proposer_that_was_forgotten_goes_on() {
+async fn an_evicted_proposer_starts_a_new_session() {
     let mut cluster = Cluster::of_three(7).await;
     let quiet = cluster.replica(1).clone();
     quiet.propose(Note(0, 0)).await.unwrap();
@@ -172,9 +178,10 @@ async fn a_proposer_that_was_forgotten_goes_on() {
     assert_eq!(cluster.journal().await, (0..=71).collect::<Vec<_>>());
 }
 
-/// While a proposer is cut off, members forget it, and a snapshot replaces the entries. It learns that, and finds out what became of its commands.
+/// While a proposer is partitioned, its session is evicted and a snapshot replaces the entries. It
+/// gets `Forgotten`, and reads the state to learn the outcomes.
 #[tokio::test(start_paused = true)]
-async fn a_proposer_that_was_forgotten_while_it_was_cut_off_reads_the_state() {
+async fn a_proposer_evicted_during_a_partition_reads_the_state() {
     let mut cluster = Cluster::of_three(11).await;
     let leader = cluster.leader().await;
     let (proposer, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
@@ -188,7 +195,7 @@ async fn a_proposer_that_was_forgotten_while_it_was_cut_off_reads_the_state() {
         once(cluster.replica(other).clone(), 10 + run).await.unwrap();
     }
     fill(cluster.replica(leader), 100).await;
-    cluster.mesh.mend();
+    cluster.mesh.heal();
     for proposal in [arrived, lost] {
         let e = outcome(proposal).await.unwrap_err();
         assert!(matches!(e, Error::Forgotten { .. }), "{e}");
@@ -203,13 +210,13 @@ async fn a_host_is_shut_down_while_a_command_has_no_answer() {
     let mut cluster = Cluster::of_three(12).await;
     let stopping = 1 + cluster.leader().await % 3;
     cluster.mesh.cut(&address(stopping));
-    let Server { host, replica, .. } = cluster.servers.remove(&stopping).unwrap();
+    let Server { host, replica, syncing: _syncing, .. } = cluster.servers.remove(&stopping).unwrap();
     let waiting = tokio::spawn(outcome(replica.submit(Note(1, 0)).unwrap()));
-    // By whoever heard of the signal first, and by whoever comes to the end of the program.
+    // A signal handler and the end of `main` may both shut the host down.
     tokio::join!(host.clone().shutdown(), host.shutdown());
     let e = waiting.await.unwrap().unwrap_err();
     assert!(matches!(e, Error::Stopped { .. }), "{e}");
-    // Whoever proposes or reads again and again ends, too.
+    // A retry loop ends too.
     assert!(!replica.propose(Note(2, 0)).await.unwrap_err().is_transient());
     assert!(!replica.read(|_| ()).await.unwrap_err().is_transient());
 }
@@ -217,7 +224,7 @@ async fn a_host_is_shut_down_while_a_command_has_no_answer() {
 #[tokio::test(start_paused = true)]
 async fn a_broken_state_machine_ends_its_replica_only() {
     for (command, why) in [
-        (u64::MAX, "a command that the state machine does not survive"),
+        (POISON, "a command that the state machine does not survive"),
         (UNREADABLE, "a command whose decoder has a fault"),
     ] {
         let cluster = Cluster::of_three(5).await;

@@ -1,4 +1,4 @@
-//! A state machine that is durable by itself is in step with its log after each crash.
+//! A durable state machine is consistent with its log after every crash.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use seawall_replica::{Durable, Error, StateMachine};
 use crate::cluster::{GROUP, Journal, Note, host};
 use crate::mesh::Mesh;
 
-/// Stands for a database: what was committed, and the position that came with it.
+/// A stand-in for a database: the committed journal and its position.
 type Tables = Arc<Mutex<(Journal, Option<Vec<u8>>)>>;
 
 struct Database {
     tables: Tables,
-    /// As the open transaction sees it.
+    /// The journal in the open transaction.
     journal: Journal,
 }
 
@@ -56,7 +56,7 @@ impl Durable for Database {
     }
 }
 
-/// State machines of two groups in one database, which has one transaction at a time.
+/// State machines of two groups in one database, which allows one transaction at a time.
 struct Shared {
     journal: Journal,
     is_locked: Arc<Mutex<bool>>,
@@ -115,7 +115,7 @@ impl Drop for Shared {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_transaction_keeps_no_other_group_waiting() {
+async fn a_failed_transaction_does_not_block_another_group() {
     let (host, _syncing) = host(&Mesh::default(), 1, &SimDisk::new()).await;
     let is_locked = Arc::default();
     let machine =
@@ -128,7 +128,7 @@ async fn a_failed_transaction_keeps_no_other_group_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_database_goes_on_where_it_was() {
+async fn a_database_resumes_from_its_last_transaction() {
     let (mut disk, tables) = (SimDisk::new(), Tables::default());
     for run in 0..30 {
         let (host, _syncing) = host(&Mesh::default(), 1, &disk).await;
@@ -137,7 +137,7 @@ async fn a_database_goes_on_where_it_was() {
         for command in run * 10..run * 10 + 10 {
             assert_eq!(replica.propose(Note(command, 0)).await.unwrap(), 1);
         }
-        // One that nobody waits for, which may be in the log, in the database, or nowhere.
+        // An abandoned command, which may end up in the log, in the database, or nowhere.
         drop(replica.submit(Note(1000 + run, 0)).unwrap());
         disk = disk.crash(CrashStyle::Chaos(run));
     }

@@ -1,13 +1,17 @@
-//! Who is who is checked: before anything starts, and when members meet.
+//! Member ids, directories and clusters are never mistaken for one another.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::io::sim::SimDisk;
+use seawall::io::Disk as _;
+use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::RaftLog;
 use seawall_replica::{Error, Host, HostOptions};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::cluster::{self, GROUP, Journal, Syncing};
+use crate::cluster::{
+    self, Cluster, GROUP, How, Journal, Note, Syncing, address, once, others, status_says, status_when,
+};
 use crate::mesh::Mesh;
 
 fn log(id: u64) -> (RaftLog, Syncing) {
@@ -23,17 +27,17 @@ async fn refusal((log, _syncing): (RaftLog, Syncing), addresses: &[(u64, &str)])
 }
 
 #[tokio::test(start_paused = true)]
-async fn ids_and_addresses_must_fit_together() {
+async fn inconsistent_ids_and_addresses_are_refused() {
     assert!(refusal(log(1), &[(1, "a"), (2, "b"), (2, "c")]).await.contains("two members have the id 2"));
     assert!(refusal(log(1), &[(1, "a"), (2, "a")]).await.contains("two members have the address a"));
     assert!(refusal(log(3), &[(1, "a"), (2, "b")]).await.contains("belongs to member 3, which is not among"));
     assert!(refusal(log(1), &[(1, "a"), (0, "b")]).await.contains("ids begin at 1"));
-    let nobodys = cluster::log(None, &SimDisk::new());
-    assert!(refusal(nobodys, &[(1, "a")]).await.contains("node_id"));
+    let without_id = cluster::log(None, &SimDisk::new());
+    assert!(refusal(without_id, &[(1, "a")]).await.contains("node_id"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_begins_as_it_was_said() {
+async fn create_and_open_check_their_arguments() {
     let options = HostOptions::new().transport(Mesh::default().listen("a"));
     let (log, _syncing) = log(1);
     let host = options.start(log, [(1, "a"), (2, "b")]).await.unwrap();
@@ -54,7 +58,7 @@ async fn host_at(mesh: &Mesh, id: u64, at: &str, addresses: [(u64, &str); 3]) ->
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_somebody_else_is_named() {
+async fn swapped_addresses_are_reported() {
     let mesh = Mesh::default();
     // Member 1 has the addresses of 2 and 3 the wrong way round.
     let (first, _syncing) = host_at(&mesh, 1, "a", [(1, "a"), (2, "c"), (3, "b")]).await;
@@ -85,10 +89,170 @@ async fn two_processes_with_one_id_are_noticed() {
     for _ in 0..100 {
         sleep(Duration::from_secs(1)).await;
         // Both must connect more than once.
-        mesh.hang_up();
+        mesh.disconnect_all();
         if replica.status().await.unwrap().to_string().contains("two processes are member 2") {
             return;
         }
     }
     panic!("{}", replica.status().await.unwrap());
+}
+
+/// A test cluster with a higher term and a longer log than the production cluster's.
+async fn busy_neighbour(production: &Cluster, protocol: u8) -> Cluster {
+    let test = production.neighbour(move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
+    for command in 1000..1020 {
+        test.replica(1).transfer_leader(1 + command % 3).await.unwrap();
+        once(test.replica(1).clone(), command).await.unwrap();
+    }
+    test
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_an_address_in_another_cluster_is_refused() {
+    for (protocol, complaint) in [(2, "belongs to another cluster"), (1, "speaks protocol 1")] {
+        let production = Cluster::of_three(1).await;
+        production.settle().await;
+        once(production.replica(1).clone(), 1).await.unwrap();
+        let test = busy_neighbour(&production, protocol).await;
+        let (leader, term) = (test.leader().await, production.replica(1).status().await.unwrap().node.term);
+        let (victim, _) = others(leader);
+        test.servers[&leader].host.set_address(victim, address(victim));
+        once(test.replica(leader).clone(), 2000).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+
+        assert_eq!(production.replica(victim).read(Clone::clone).await.unwrap().0, [1]);
+        assert_eq!(status_says(production.replica(victim), complaint).await.node.term, term);
+        if protocol == 2 {
+            status_says(test.replica(leader), complaint).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_of_another_cluster_cannot_take_over_an_id_by_calling_in() {
+    let production = Cluster::of_three(2).await;
+    production.settle().await;
+    let mut test = production.neighbour(|_| HostOptions::new());
+    test.addresses[1].1 = address(2);
+    test.start(1, SimDisk::new(), How::Create(3)).await;
+    status_says(test.replica(1), "with another directory").await;
+    production.mesh.disconnect_all();
+    sleep(Duration::from_secs(5)).await;
+    for id in 1..=3 {
+        let status = production.replica(id).status().await.unwrap();
+        assert!(!status.to_string().contains("lost its data"), "{status}");
+    }
+    once(production.replica(2).clone(), 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_protects_the_first_start() {
+    let mut production = Cluster::new(3, |_| HostOptions::new().cluster_name("production"));
+    let mut test = production.neighbour(|_| HostOptions::new().cluster_name("test"));
+    test.addresses[1].1 = address(2);
+    production.start(2, SimDisk::new(), How::Create(3)).await;
+    test.start(1, SimDisk::new(), How::Create(3)).await;
+    let status = status_says(test.replica(1), "another cluster, \"production\"").await;
+    assert_eq!(status.leader, None);
+    status_says(production.replica(2), "another cluster, \"test\"").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cluster_id_is_the_same_everywhere_and_survives_restarts() {
+    let mut cluster = Cluster::new(4, |_| HostOptions::new().snapshot_every(5)).with_three().await;
+    cluster.settle().await;
+    let id = cluster.replica(1).status().await.unwrap().cluster_id;
+    for command in 0..20 {
+        once(cluster.replica(1).clone(), command).await.unwrap();
+    }
+    for member in 1..=3 {
+        cluster.restart(member).await;
+        assert_eq!(cluster.replica(member).status().await.unwrap().cluster_id, id);
+    }
+}
+
+/// Only the leader and one follower have command 2. The leader stops, that follower loses its data,
+/// and the two followers start.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
+    for loss in ["wiped", "restored", "deleted"] {
+        let mut cluster = Cluster::of_three(5).await;
+        let leader = cluster.settle().await;
+        let (stale, victim) = others(leader);
+        once(cluster.replica(leader).clone(), 1).await.unwrap();
+        let (backup, disk) = (SimDisk::new(), cluster.kill(victim, CrashStyle::KeepAll));
+        cluster::log(Some(victim), &disk).0.backup_on(Arc::new(backup.clone())).unwrap();
+        cluster.start(victim, disk.crash(CrashStyle::KeepAll), How::Open).await;
+        let of_stale = cluster.kill(stale, CrashStyle::LoseAll);
+        once(cluster.replica(leader).clone(), 2).await.unwrap();
+        let of_leader = cluster.kill(leader, CrashStyle::LoseAll);
+        if loss == "deleted" {
+            cluster.servers[&victim].host.delete_group(GROUP).await.unwrap();
+        }
+        let of_victim = cluster.kill(victim, CrashStyle::LoseAll);
+        let disk = match loss {
+            "wiped" => SimDisk::new(),
+            "restored" => backup,
+            _ => of_victim,
+        };
+        cluster.start(victim, disk, How::Create(3)).await;
+        cluster.start(stale, of_stale, How::Create(3)).await;
+        status_says(cluster.replica(victim), "it has lost its data").await;
+        // The loss is remembered across a restart, although the peer now knows the new directory.
+        cluster.restart(victim).await;
+        sleep(Duration::from_secs(20)).await;
+        let status = cluster.replica(stale).status().await.unwrap();
+        assert_eq!(status.leader, None, "{loss}: {status}");
+
+        cluster.start(leader, of_leader, How::Open).await;
+        let leader = cluster.settle().await;
+        assert_eq!(cluster.journal().await, [1, 2], "{loss}");
+        // Once it has caught up, its vote counts again.
+        cluster.kill(if leader == victim { stale } else { leader }, CrashStyle::LoseAll);
+        once(cluster.replica(victim).clone(), 3).await.unwrap();
+    }
+}
+
+/// The member has every entry, so an idle leader has no reason to send it the append that it waits
+/// for.
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_identity_file_is_reported_and_can_be_deleted() {
+    let mut cluster = Cluster::of_three(6).await;
+    let (follower, _) = others(cluster.settle().await);
+    let disk = cluster.kill(follower, CrashStyle::KeepAll);
+    let dir = disk.open_dir("replica").unwrap();
+    dir.open("identity", seawall::io::Access::ReadWrite).unwrap().write_at(b"x", 20).unwrap();
+    let why = refusal(cluster::log(Some(follower), &disk), &[(follower, "a")]).await;
+    assert!(why.contains("identity") && why.contains("corrupt"), "{why}");
+
+    dir.remove("identity").unwrap();
+    cluster.start(follower, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    status_says(cluster.replica(follower), "it has lost its data").await;
+    status_when(cluster.replica(follower), |status| status.node.forgotten.is_none()).await;
+}
+
+/// Protocol 1 cannot prevent the loss, but the member that still has the write must say so.
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_committed_entry_is_contradicted_fails_loudly() {
+    let mut cluster = Cluster::new(7, |_| HostOptions::new().max_protocol(1)).with_three().await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    let leader = cluster.leader().await;
+    let (stale, wiped) = others(leader);
+    cluster.journal().await;
+    let of_stale = cluster.kill(stale, CrashStyle::KeepAll);
+    for command in 2..5 {
+        once(cluster.replica(leader).clone(), command).await.unwrap();
+    }
+    let of_leader = cluster.kill(leader, CrashStyle::KeepAll);
+    cluster.kill(wiped, CrashStyle::LoseAll);
+    cluster.start(wiped, SimDisk::new(), How::Create(3)).await;
+    cluster.start(stale, of_stale, How::Open).await;
+    cluster.replica(stale).within(Duration::from_secs(60)).propose(Note(9, 0)).await.unwrap();
+
+    cluster.start(leader, of_leader, How::Open).await;
+    let why = timeout(Duration::from_secs(60), cluster.replica(leader).ended()).await.unwrap();
+    assert!(
+        matches!(why, Error::Failed { .. }) && why.to_string().contains("contradicts the entry committed"),
+        "{why}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Whole hosts in paused time: their disks are simulated, and their network is in memory.
+//! Tests of whole hosts. Most run in paused time, on simulated disks and an in-memory network.
 
 mod cluster;
 mod commands;
@@ -7,4 +7,10 @@ mod identity;
 mod membership;
 mod mesh;
 mod over_tcp;
+mod overload;
 mod settings;
+mod simulation;
+mod telemetry;
+mod tls;
+mod upgrade;
+mod versions;

@@ -1,4 +1,5 @@
-//! A network in memory, whose lines lose, repeat and hold back what goes through them, and can be cut.
+//! An in-memory network that can drop, duplicate, reorder, delay and throttle frames, and be
+//! partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,31 +10,35 @@ use parking_lot::Mutex;
 use seawall_replica::Transport;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// Parts in a hundred of all frames.
+/// Percentages of all frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
     pub lost: u64,
     pub repeated: u64,
-    /// Sent behind the following one.
+    /// Delivered after the next frame.
     pub late: u64,
 }
 
 #[derive(Default)]
-struct Lines {
+struct Links {
     listeners: BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>,
-    /// Addresses that nothing reaches or leaves.
+    /// Partitioned addresses. Their connections stay open and deliver nothing.
     cut: BTreeSet<String>,
-    /// How long frames take to these addresses, and from them.
+    /// The one-way latency to and from these addresses.
     far: BTreeMap<String, Duration>,
     faults: Faults,
+    /// Bytes per second of each new connection. Such connections have no other faults.
+    bandwidth: Option<u32>,
+    /// The time that opening a connection takes.
+    connect_time: Duration,
     random: u64,
-    hang_up: Arc<Notify>,
+    disconnect_all: Arc<Notify>,
 }
 
 #[derive(Clone, Default)]
-pub struct Mesh(Arc<Mutex<Lines>>);
+pub struct Mesh(Arc<Mutex<Links>>);
 
 pub struct Endpoint {
     mesh: Mesh,
@@ -42,7 +47,7 @@ pub struct Endpoint {
 }
 
 enum Fate {
-    Goes,
+    Delivered,
     Lost,
     Repeated,
     Late,
@@ -55,7 +60,7 @@ impl Mesh {
         mesh
     }
 
-    /// Who listens at an address; an earlier listener hears nothing any more.
+    /// Listens on an address, replacing any earlier listener.
     pub fn listen(&self, address: &str) -> Endpoint {
         let (listener, incoming) = mpsc::unbounded_channel();
         self.0.lock().listeners.insert(address.to_owned(), listener);
@@ -66,68 +71,89 @@ impl Mesh {
         self.0.lock().faults = faults;
     }
 
+    pub fn throttle(&self, bytes_per_second: u32) {
+        self.0.lock().bandwidth = Some(bytes_per_second);
+    }
+
+    pub fn set_connect_time(&self, time: Duration) {
+        self.0.lock().connect_time = time;
+    }
+
     pub fn cut(&self, address: &str) {
         self.0.lock().cut.insert(address.to_owned());
     }
 
-    /// From now on each frame to this address, or from it, takes so long.
-    pub fn move_away(&self, address: &str, delay: Duration) {
+    /// Adds latency to every frame to or from this address.
+    pub fn set_latency(&self, address: &str, delay: Duration) {
         self.0.lock().far.insert(address.to_owned(), delay);
     }
 
     fn delay(&self, ends: &[String; 2]) -> Duration {
-        let lines = self.0.lock();
-        ends.iter().filter_map(|end| lines.far.get(end)).sum()
+        let links = self.0.lock();
+        ends.iter().filter_map(|end| links.far.get(end)).sum()
     }
 
     /// Closes all connections.
-    pub fn hang_up(&self) {
-        self.0.lock().hang_up.notify_waiters();
+    pub fn disconnect_all(&self) {
+        self.0.lock().disconnect_all.notify_waiters();
     }
 
-    pub fn mend(&self) {
-        let mut lines = self.0.lock();
-        lines.cut.clear();
-        lines.faults = Faults::default();
+    pub fn heal(&self) {
+        let mut links = self.0.lock();
+        links.cut.clear();
+        links.faults = Faults::default();
     }
 
     fn fate(&self, ends: &[String; 2]) -> Fate {
-        let mut lines = self.0.lock();
-        lines.random =
-            lines.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let (draw, Faults { lost, repeated, late }) = ((lines.random >> 33) % 100, lines.faults);
+        let mut links = self.0.lock();
+        links.random =
+            links.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        let (draw, Faults { lost, repeated, late }) = ((links.random >> 33) % 100, links.faults);
         match draw {
-            _ if ends.iter().any(|end| lines.cut.contains(end)) => Fate::Lost,
+            _ if ends.iter().any(|end| links.cut.contains(end)) => Fate::Lost,
             draw if draw < lost => Fate::Lost,
             draw if draw < lost + repeated => Fate::Repeated,
             draw if draw < lost + repeated + late => Fate::Late,
-            _ => Fate::Goes,
+            _ => Fate::Delivered,
         }
     }
 
-    /// Takes frames from one end to the other: the first one, which is a greeting, as it is.
+    /// Carries frames in one direction. The first frame, a hello or its reply, is exempt from
+    /// faults.
     async fn carry(
         self,
         ends: [String; 2],
         mut from: ReadHalf<DuplexStream>,
         mut to: WriteHalf<DuplexStream>,
     ) -> io::Result<()> {
+        let bandwidth = self.0.lock().bandwidth;
+        if let Some(bandwidth) = bandwidth {
+            let mut buffer = vec![0; 1 << 15];
+            while let length @ 1.. = from.read(&mut buffer).await? {
+                sleep(Duration::from_secs(length as u64) / bandwidth).await;
+                to.write_all(&buffer[..length]).await?;
+            }
+            return to.shutdown().await;
+        }
         let (line, mut arriving) = mpsc::unbounded_channel::<(Instant, Vec<u8>)>();
         let send = async {
             while let Some((at, frames)) = arriving.recv().await {
                 sleep_until(at).await;
                 to.write_all(&frames).await?;
             }
+            if !ends.iter().any(|end| self.0.lock().cut.contains(end)) {
+                to.shutdown().await?;
+            }
             Ok::<_, io::Error>(())
         };
         let (mut is_first, mut held) = (true, Vec::new());
         let take = async {
-            // Closed at the end: what is on its way arrives all the same.
+            // Dropped at the end of the stream; frames in flight are still delivered.
             let line = line;
             while let Ok(length) = from.read_u32_le().await {
                 let mut frame = length.to_le_bytes().to_vec();
                 (&mut from).take(length.into()).read_to_end(&mut frame).await?;
-                let fate = if std::mem::take(&mut is_first) { Fate::Goes } else { self.fate(&ends) };
+                let fate = if std::mem::take(&mut is_first) { Fate::Delivered } else { self.fate(&ends) };
                 match fate {
                     Fate::Lost => continue,
                     Fate::Late => {
@@ -135,7 +161,7 @@ impl Mesh {
                         continue;
                     }
                     Fate::Repeated => frame.extend(frame.clone()),
-                    Fate::Goes => {}
+                    Fate::Delivered => {}
                 }
                 frame.append(&mut held);
                 let at = Instant::now() + self.delay(&ends);
@@ -151,10 +177,14 @@ impl Transport for Endpoint {
     type Stream = DuplexStream;
 
     async fn connect(&self, address: &str) -> io::Result<DuplexStream> {
+        let connect_time = self.mesh.0.lock().connect_time;
+        if !connect_time.is_zero() {
+            sleep(connect_time).await;
+        }
         let ends = [self.address.clone(), address.to_owned()];
-        let lines = self.mesh.0.lock();
-        let is_cut = ends.iter().any(|end| lines.cut.contains(end));
-        let listener = lines.listeners.get(address).filter(|_| !is_cut);
+        let links = self.mesh.0.lock();
+        let is_cut = ends.iter().any(|end| links.cut.contains(end));
+        let listener = links.listeners.get(address).filter(|_| !is_cut);
         let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
         let ((near, a), (b, far)) = (duplex(1 << 16), duplex(1 << 16));
         listener.send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
@@ -163,11 +193,11 @@ impl Transport for Endpoint {
             self.mesh.clone().carry(ends.clone(), from_near, to_far),
             self.mesh.clone().carry(ends, from_far, to_near),
         );
-        let hang_up = Arc::clone(&lines.hang_up);
+        let disconnect_all = Arc::clone(&links.disconnect_all);
         tokio::spawn(async move {
             tokio::select! {
                 _ = async { tokio::join!(there, back) } => {}
-                () = hang_up.notified() => {}
+                () = disconnect_all.notified() => {}
             }
         });
         Ok(near)

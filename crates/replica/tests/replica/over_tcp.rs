@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{GROUP, Journal, once};
 
-fn somewhere_free() -> String {
+pub fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_over_tcp_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let addresses = [1, 2, 3].map(|id| (id, somewhere_free()));
+    let addresses = [1, 2, 3].map(|id| (id, free_address()));
     let start = async |id: u64| -> Host {
         let wal = Options::new().segment_size(1 << 20);
         let log = RaftOptions::new().node_id(id).wal(wal).open(dir.path().join(id.to_string())).unwrap();

@@ -1,4 +1,4 @@
-//! What a host is told when it starts.
+//! Options of a host.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn propose(replica: &Replica<Journal>, commands: std::ops::Range<u64>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_may_be_as_large_as_was_said() {
+async fn the_size_limit_of_a_command_is_exact() {
     let (host, _syncing) = host(&Mesh::default(), 1, HostOptions::new().largest_command(10_000)).await;
     let replica = host.create(GROUP, [1], Journal::default()).await.unwrap();
     assert_eq!(replica.propose(Note(1, 10_000 - 8)).await.unwrap(), 1);
@@ -34,7 +34,7 @@ async fn a_command_may_be_as_large_as_was_said() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_are_saved_as_often_as_was_said() {
+async fn snapshots_are_saved_at_the_configured_interval() {
     let mesh = Mesh::default();
     let often = || HostOptions::new().snapshot_every(20);
     let (first, second) = (host(&mesh, 1, often()).await, host(&mesh, 2, often()).await);
@@ -43,11 +43,11 @@ async fn snapshots_are_saved_as_often_as_was_said() {
         propose(&replica, round * 30..round * 30 + 30).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let status = replica.status().await.unwrap();
-        // Those behind the last snapshot are kept for members that lag a little.
+        // Some entries below the last snapshot are kept for followers that lag a little.
         let entries = status.node.last + 1 - status.node.first;
         assert!((20..60).contains(&entries), "{entries} entries in round {round}: {status}");
     }
-    // What the new member lacks is not there any more.
+    // The entries that the new member needs have been compacted.
     let joining = second.0.join(GROUP, Journal::default()).await.unwrap();
     replica.add_learner(2).await.unwrap();
     let learned = joining.read(|journal| journal.0.len());
@@ -57,11 +57,14 @@ async fn snapshots_are_saved_as_often_as_was_said() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_makes_no_sense_is_refused() {
+async fn invalid_options_are_refused() {
     for options in [
         HostOptions::new().snapshot_every(0),
         HostOptions::new().largest_command(1 << 30),
         HostOptions::new().drivers(0),
+        HostOptions::new().max_protocol(3),
+        HostOptions::new().max_pending_bytes(0),
+        HostOptions::new().cluster_name("x".repeat(256)),
         HostOptions::new().tick(Duration::ZERO),
     ] {
         let (log, _syncing) = log(Some(1), &SimDisk::new());

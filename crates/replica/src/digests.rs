@@ -1,0 +1,83 @@
+//! Compares the state digests that the members of a group computed at the same log index.
+
+use std::collections::BTreeMap;
+
+/// Comparisons that stay open for slow members.
+const MAX_ROUNDS: usize = 8;
+
+/// Ticks to wait for a majority before blaming every member that reported.
+const TIE_TICKS: u64 = 50;
+
+#[derive(Debug, Default)]
+pub(crate) struct Digests {
+    /// By log index.
+    rounds: BTreeMap<u64, Round>,
+    /// By member, the index of its latest comparison and whether it differed there.
+    results: BTreeMap<u64, (u64, bool)>,
+}
+
+#[derive(Debug)]
+struct Round {
+    started: u64,
+    digests: BTreeMap<u64, u64>,
+}
+
+impl Digests {
+    pub(crate) fn record(&mut self, member: u64, index: u64, digest: u64, now: u64) {
+        let round =
+            self.rounds.entry(index).or_insert_with(|| Round { started: now, digests: BTreeMap::new() });
+        round.digests.insert(member, digest);
+        if self.rounds.len() > MAX_ROUNDS {
+            self.rounds.pop_first();
+        }
+    }
+
+    /// Updates the results. A member differs if its digest is not that of the majority. If digests
+    /// differ and there is no majority, nothing says who is right, and all of them count.
+    pub(crate) fn evaluate(&mut self, members: &[u64], now: u64) {
+        self.results.retain(|member, _| members.contains(member));
+        for (index, round) in &self.rounds {
+            let reported = || round.digests.iter().filter(|(member, _)| members.contains(member));
+            let count = |digest: u64| reported().filter(|(_, other)| **other == digest).count();
+            let majority =
+                reported().map(|(_, digest)| *digest).find(|digest| 2 * count(*digest) > members.len());
+            let is_unanimous = reported().all(|(_, digest)| count(*digest) == reported().count());
+            if majority.is_none() && (is_unanimous || now < round.started + TIE_TICKS) {
+                continue;
+            }
+            for (member, digest) in reported() {
+                let result = self.results.entry(*member).or_default();
+                if result.0 <= *index {
+                    *result = (*index, Some(*digest) != majority);
+                }
+            }
+        }
+    }
+
+    /// The members that differed in their latest comparison, with its index.
+    pub(crate) fn diverged(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.results.iter().filter(|(_, result)| result.1).map(|(member, result)| (*member, result.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_minority_is_named_until_it_agrees_again() {
+        let mut digests = Digests::default();
+        let mut report = |member, index, digest, now| {
+            digests.record(member, index, digest, now);
+            digests.evaluate(&[1, 2, 3], now);
+            digests.diverged().collect::<Vec<_>>()
+        };
+        assert_eq!(report(1, 10, 7, 0), []);
+        assert_eq!(report(2, 10, 8, 0), [], "member 3 will decide");
+        assert_eq!(report(2, 10, 8, TIE_TICKS), [(1, 10), (2, 10)]);
+        assert_eq!(report(3, 10, 7, TIE_TICKS), [(2, 10)]);
+        report(1, 20, 9, 100);
+        assert_eq!(report(3, 20, 9, 100), [(2, 10)], "silence does not clear the alarm");
+        assert_eq!(report(2, 20, 9, 100), []);
+    }
+}

@@ -1,0 +1,77 @@
+//! The bodies of the fuzz targets, which the unit tests also run on mutations of the golden files.
+//! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
+
+use crate::envelope::{Payload, SystemState, check_snapshot};
+use crate::identity::IdentityFile;
+use crate::network::{Frame, Hello, Introduction, Verdict};
+
+/// The messages of the handshake.
+pub fn handshake(input: &[u8]) {
+    if let Some(hello) = Hello::decode(input) {
+        assert_eq!(hello.encode(), input);
+    }
+    if let Some(verdict) = Verdict::decode(input) {
+        assert_eq!(Verdict::decode(&verdict.encode()), Some(verdict));
+    }
+    if let Some(introduction) = Introduction::decode(input) {
+        assert_eq!(Introduction::decode(&introduction.encode()), Some(introduction));
+    }
+}
+
+/// A frame without its length prefix, in each protocol version.
+pub fn frame(input: &[u8]) {
+    for protocol in [1, 2] {
+        let mut bytes = Vec::new();
+        if let Ok(frame) = Frame::decode(protocol, input)
+            && frame.encode(protocol, &mut bytes).is_ok()
+        {
+            assert_eq!(Frame::decode(protocol, bytes.split_at(4).1).ok(), Some(frame));
+        }
+    }
+}
+
+/// The envelopes of entries, snapshots and positions, and the identity file.
+pub fn envelope(input: &[u8]) {
+    if let Ok(payload) = Payload::decode(input) {
+        assert_eq!(Payload::decode(&payload.encode()), Ok(payload));
+    }
+    if let Ok((at, state)) = SystemState::from_position(input) {
+        assert_eq!(SystemState::from_position(&state.position(at)), Ok((at, state)));
+    }
+    if let Ok((state, version)) = SystemState::read_snapshot_header(&mut &*input) {
+        assert_eq!(check_snapshot(input, 2, version), Ok(()));
+        let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
+        assert_eq!(again.ok().map(|(state, _)| state), Some(state));
+    }
+    // With a valid checksum, so that the parser behind it is reached.
+    if let Ok(file) = IdentityFile::decode(&[input, &crc32fast::hash(input).to_le_bytes()].concat()) {
+        assert_eq!(IdentityFile::decode(&file.encode()), Ok(file));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn mutated_golden_files_do_not_break_the_parsers() {
+        let mut inputs = 0;
+        for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden")).unwrap() {
+            let golden = std::fs::read(file.unwrap().path()).unwrap();
+            for (at, byte) in (0..golden.len()).flat_map(|at| [0, 1, 2, 0x7f, 0xff].map(|byte| (at, byte))) {
+                let mut mutated = golden.clone();
+                mutated[at] = byte;
+                for input in [
+                    &mutated[..],
+                    &mutated[..at],
+                    &mutated[at..],
+                    &mutated[..mutated.len().saturating_sub(4)],
+                ] {
+                    super::handshake(input);
+                    super::frame(input);
+                    super::envelope(input);
+                    inputs += 1;
+                }
+            }
+        }
+        assert!(inputs > 5000, "{inputs}");
+    }
+}

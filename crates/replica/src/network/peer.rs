@@ -1,0 +1,281 @@
+//! The state of another member as this host sees it: address, versions, reachability, send queues.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use seawall::raft::raft::eraftpb::MessageType;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::frame::{Body, Frame};
+use crate::dedup::CommandHeader;
+use crate::telemetry::{Gauge, event};
+
+/// The limits of one send queue. Further frames are dropped, and Raft or the session resends them.
+const MAX_FRAMES: usize = 8192;
+const MAX_BYTES: usize = 32 << 20;
+
+/// A frame of this weight is not queued while an identical one is.
+const LARGE: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Versions {
+    /// The highest protocol version that both hosts speak.
+    pub(crate) protocol: u8,
+    pub(crate) application: u32,
+}
+
+impl Versions {
+    /// Protocol 1 does not carry an application version.
+    pub(super) const LEGACY: Versions = Versions { protocol: 1, application: 0 };
+}
+
+/// Where an address comes from, which decides its precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// Used only if no other address is known. Hosts may reach a member under different addresses,
+    /// so a replicated address does not override a configured one.
+    Fallback,
+    /// Given to `Host::start`.
+    Configured,
+    /// Given to `Host::set_address`. Replaces all others.
+    Set,
+    /// Set on some running host and replicated. The configuration may be older or newer than this,
+    /// so both are tried in turn.
+    Replicated,
+}
+
+#[derive(Debug)]
+struct Addresses {
+    current: (String, Source),
+    alternative: Option<(String, Source)>,
+}
+
+/// Each peer has two connections, so that a large entry on a slow link does not delay heartbeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    Control,
+    Bulk,
+}
+
+pub(super) struct Peer {
+    id: u64,
+    /// Subscribers are notified when the connections must be reopened.
+    addresses: watch::Sender<Addresses>,
+    versions: Mutex<Option<Versions>>,
+    /// The network's counter of changes to addresses and versions.
+    generation: Arc<AtomicU64>,
+    error: Mutex<Option<String>>,
+    unreachable: Gauge,
+    /// The number of [`Interest`]s.
+    interest: AtomicUsize,
+    control: Queue,
+    bulk: Queue,
+}
+
+struct Queue {
+    frames: mpsc::Sender<Queued>,
+    usage: Arc<Usage>,
+    retry: Notify,
+}
+
+#[derive(Default)]
+struct Usage {
+    bytes: AtomicUsize,
+    large: Mutex<HashSet<Key>>,
+}
+
+/// Identifies the content of a large frame.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Key {
+    Append { group: u64, term: u64, index: u64, entries: usize },
+    Command { session: u128, number: u64 },
+}
+
+pub(super) struct Queued {
+    pub(super) frame: Frame,
+    /// Kept until the frame has been written.
+    pub(super) charge: Charge,
+}
+
+/// A frame's share of its queue's limits.
+pub(super) struct Charge {
+    usage: Arc<Usage>,
+    bytes: usize,
+    key: Option<Key>,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.usage.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        if let Some(key) = &self.key {
+            self.usage.large.lock().remove(key);
+        }
+    }
+}
+
+/// Keeps a connection to a peer open even without traffic. Followers never send each other Raft
+/// messages, but they must learn each other's directory and versions before the next election.
+pub(crate) struct Interest(Arc<Peer>);
+
+impl Drop for Interest {
+    fn drop(&mut self) {
+        if self.0.interest.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.unreachable.set(0.0);
+        }
+    }
+}
+
+impl Peer {
+    /// Also returns the receiving ends of the queues.
+    pub(super) fn new(
+        id: u64,
+        address: (String, Source),
+        generation: Arc<AtomicU64>,
+        unreachable: Gauge,
+    ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<Queued>); 2]) {
+        let ((control, of_control), (bulk, of_bulk)) = (mpsc::channel(MAX_FRAMES), mpsc::channel(MAX_FRAMES));
+        let queue = |frames| Queue { frames, usage: Arc::default(), retry: Notify::new() };
+        let peer = Peer {
+            id,
+            addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
+            versions: Mutex::default(),
+            generation,
+            error: Mutex::default(),
+            unreachable,
+            interest: AtomicUsize::new(0),
+            control: queue(control),
+            bulk: queue(bulk),
+        };
+        (Arc::new(peer), [(Lane::Control, of_control), (Lane::Bulk, of_bulk)])
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.id
+    }
+
+    pub(super) fn address(&self) -> String {
+        self.sourced_address().0
+    }
+
+    pub(super) fn sourced_address(&self) -> (String, Source) {
+        self.addresses.borrow().current.clone()
+    }
+
+    pub(super) fn set_address(&self, address: String, source: Source) {
+        self.addresses.send_if_modified(|known| {
+            let is_new = known.current.0 != address;
+            let is_local = |source| matches!(source, Source::Configured | Source::Set);
+            match source {
+                Source::Fallback if known.current.1 != Source::Fallback => return false,
+                Source::Replicated if !is_new => return false,
+                Source::Replicated if is_local(known.current.1) => {
+                    known.alternative = Some((known.current.0.clone(), Source::Configured));
+                }
+                Source::Replicated => {
+                    known.alternative = known.alternative.take().filter(|other| is_local(other.1))
+                }
+                _ => known.alternative = None,
+            }
+            known.current = (address, source);
+            self.generation.fetch_add(1, Ordering::Release);
+            is_new
+        });
+    }
+
+    /// Switches to the other address, if there is one and no other task has switched already.
+    pub(super) fn address_failed(&self, address: &str) {
+        self.addresses.send_if_modified(|Addresses { current, alternative }| {
+            if let Some(alternative) = alternative.as_mut().filter(|_| current.0 == address) {
+                std::mem::swap(current, alternative);
+            }
+            false
+        });
+    }
+
+    /// Completes when the address is changed after this call.
+    pub(super) fn address_changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.addresses.subscribe();
+        async move { changes.changed().await.unwrap_or_default() }
+    }
+
+    /// From the latest handshake in either direction.
+    pub(super) fn versions(&self) -> Option<Versions> {
+        *self.versions.lock()
+    }
+
+    pub(super) fn set_versions(&self, versions: Versions) {
+        if self.versions.lock().replace(versions) != Some(versions) {
+            self.generation.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Why the peer is unreachable, if it is.
+    pub(super) fn error(&self) -> Option<String> {
+        self.error.lock().clone()
+    }
+
+    pub(super) fn set_error(&self, error: Option<String>) {
+        self.unreachable.set(f64::from(u8::from(error.is_some() && self.has_interest())));
+        let was_unreachable = std::mem::replace(&mut *self.error.lock(), error.clone()).is_some();
+        match error {
+            Some(error) if !was_unreachable => {
+                event!(warn, "peer unreachable", peer = self.id, error = error)
+            }
+            None => event!(info, "peer connected", peer = self.id),
+            Some(_) => {}
+        }
+    }
+
+    pub(super) fn register_interest(self: Arc<Self>) -> Interest {
+        if self.interest.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.control.retry.notify_one();
+        }
+        Interest(self)
+    }
+
+    pub(super) fn has_interest(&self) -> bool {
+        self.interest.load(Ordering::Relaxed) > 0
+    }
+
+    /// Ends the backoff of both lanes, and makes an idle control lane connect.
+    pub(super) fn retry_now(&self) {
+        self.control.retry.notify_one();
+        self.bulk.retry.notify_waiters();
+    }
+
+    pub(super) async fn retry_requested(&self, lane: Lane) {
+        self.queue(lane).retry.notified().await;
+    }
+
+    fn queue(&self, lane: Lane) -> &Queue {
+        if lane == Lane::Bulk { &self.bulk } else { &self.control }
+    }
+
+    /// Queues a frame without waiting. Returns false if the queue is full.
+    pub(super) fn send(&self, frame: Frame) -> bool {
+        let (group, bytes) = (frame.group, frame.weight());
+        let (lane, key) = match &frame.body {
+            Body::Raft(m) if m.get_msg_type() == MessageType::MsgAppend => (
+                Lane::Bulk,
+                Some(Key::Append { group, term: m.term, index: m.index, entries: m.entries.len() }),
+            ),
+            Body::Command(entry) => {
+                let key =
+                    |header: CommandHeader| Key::Command { session: header.session, number: header.number };
+                (Lane::Bulk, CommandHeader::of(entry).map(key))
+            }
+            _ => (Lane::Control, None),
+        };
+        let (queue, key) = (self.queue(lane), key.filter(|_| bytes >= LARGE));
+        // On a slow link, retransmissions would queue up behind the copy that is still being
+        // written.
+        if key.is_some_and(|key| !queue.usage.large.lock().insert(key)) {
+            return true;
+        }
+        let queued = queue.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let charge = Charge { usage: Arc::clone(&queue.usage), bytes, key };
+        queued + bytes <= MAX_BYTES && queue.frames.try_send(Queued { frame, charge }).is_ok()
+    }
+}

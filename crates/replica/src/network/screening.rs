@@ -1,0 +1,51 @@
+//! Checks the cluster id of each received frame against that of the local group.
+//!
+//! The handshake separates hosts of different clusters. This check covers the cases that it cannot
+//! see: a caller of protocol 1, a caller without a known address, and a group that was deleted and
+//! created again on only some of its hosts.
+
+use std::sync::Arc;
+
+use super::frame::Frame;
+use super::handshake::Caller;
+use super::peer::Source;
+use super::router::Network;
+use crate::event::Route;
+use crate::settings::Guard;
+
+/// Returns the route of the frame's group, `None` if the group does not run here, or why the frame
+/// must be dropped.
+pub(super) fn screen(
+    network: &Arc<Network>,
+    caller: &mut Caller,
+    frame: &Frame,
+) -> Result<Option<Route>, String> {
+    let (context, group, from) = (network.context(), frame.group, caller.id);
+    let Some(route) = network.route(group) else { return Ok(None) };
+    let (ours, theirs) = (route.cluster_id(), frame.cluster_id);
+    if !context.settings.enforces(Guard::ClusterIdentity) {
+        return Ok(Some(route));
+    }
+    if ours != 0 && caller.versions.protocol < 2 {
+        return Err(format!(
+            "group {group} requires protocol 2, and member {from} speaks protocol 1: upgrade that member, or check \
+             whether it belongs to another cluster"
+        ));
+    }
+    if ours != 0 && theirs != 0 && ours != theirs {
+        return Err(format!(
+            "group {group} of member {from} belongs to another cluster: its cluster id is {theirs:016x}, not {ours:016x}"
+        ));
+    }
+    if ours == 0 && theirs != 0 {
+        context.identity.check_deleted(group, theirs);
+    }
+    if let Some(address) = caller.unconfirmed_address.take() {
+        if ours == 0 || theirs == 0 || address.is_empty() {
+            caller.unconfirmed_address = Some(address);
+            return Err(format!("member {} has no address of member {from}: give it one", context.id));
+        }
+        network.set_address(from, address, Source::Fallback);
+    }
+    Ok(Some(route))
+}

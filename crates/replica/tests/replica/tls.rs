@@ -1,0 +1,147 @@
+//! Mutual TLS over loopback TCP.
+
+use std::time::Duration;
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use seawall::io::sim::SimDisk;
+use seawall_replica::{Error, Host, HostOptions, Replica, Tcp, Tls};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::cluster::{GROUP, Journal, Note, Syncing, log, status_says};
+
+struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    fn new() -> Authority {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    fn issue(&self, id: u64) -> (rcgen::Certificate, KeyPair) {
+        let key = KeyPair::generate().unwrap();
+        (CertificateParams::new([format!("member-{id}")]).unwrap().signed_by(&key, &self.0).unwrap(), key)
+    }
+
+    /// A member that has a certificate of this authority, and trusts `trusted`.
+    fn tls(&self, id: u64, trusted: &Authority) -> Tls {
+        let (certificate, key) = self.issue(id);
+        Tls::from_pem(
+            trusted.0.pem().as_bytes(),
+            certificate.pem().as_bytes(),
+            key.serialize_pem().as_bytes(),
+        )
+        .unwrap()
+    }
+}
+
+struct Member {
+    replica: Replica<Journal>,
+    address: String,
+    _host: (Host, Syncing),
+}
+
+async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
+    let (mut listeners, mut members) = (Vec::new(), Vec::new());
+    for _ in 0..N {
+        listeners.push(Tcp::listen("127.0.0.1:0").await.unwrap());
+    }
+    let addresses: Vec<_> =
+        (1..).zip(listeners.iter().map(|tcp| tcp.local_addr().unwrap().to_string())).collect();
+    for ((id, address), (tcp, tls)) in addresses.iter().cloned().zip(listeners.into_iter().zip(tls)) {
+        let options = HostOptions::new().transport(tcp).snapshot_every(5).timeout(Duration::from_secs(120));
+        let (log, syncing) = log(Some(id), &SimDisk::new());
+        let host =
+            tls.into_iter().fold(options, HostOptions::tls).start(log, addresses.clone()).await.unwrap();
+        let replica = match id {
+            ..=3 => host.create(GROUP, 1..=N.min(3) as u64, Journal::default()).await,
+            _ => host.join(GROUP, Journal::default()).await,
+        };
+        members.push(Member { replica: replica.unwrap(), address, _host: (host, syncing) });
+    }
+    members
+}
+
+#[tokio::test]
+async fn commands_and_snapshots_cross_tls_despite_silent_connections() {
+    let authority = Authority::new();
+    let members = start([1, 2, 3, 4].map(|id| Some(authority.tls(id, &authority)))).await;
+    // More than there are acceptors.
+    let mut silent = Vec::new();
+    for _ in 0..100 {
+        silent.push(TcpStream::connect(&members[3].address).await.unwrap());
+    }
+    for command in 0..12 {
+        members[command as usize % 3].replica.propose(Note(command, 20_000)).await.unwrap();
+    }
+    members[0].replica.add_learner(4).await.unwrap();
+    assert_eq!(members[3].replica.read(|journal| journal.0.len()).await.unwrap(), 12);
+    assert!(members[3].replica.status().await.unwrap().snapshots_received > 0);
+}
+
+#[tokio::test]
+async fn a_peer_without_a_trusted_certificate_is_refused() {
+    let (authority, stranger) = (Authority::new(), Authority::new());
+    for second in [None, Some(stranger.tls(2, &authority))] {
+        let members = start([Some(authority.tls(1, &authority)), second]).await;
+        let status = status_says(&members[0].replica, "refused a connection: TLS handshake failed").await;
+        assert!(status.leader.is_none() && status.to_string().contains(", from 127.0.0.1:"), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_is_valid_for_one_member_id() {
+    let authority = Authority::new();
+    let members = start([1, 2, 3].map(|id| Some(authority.tls(id, &authority)))).await;
+
+    // The holder of member 3's certificate claims to be member 2.
+    let (mut roots, (certificate, key)) = (RootCertStore::empty(), authority.issue(3));
+    roots.add(authority.0.der().clone()).unwrap();
+    let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+    #[allow(deprecated)] // There is only one provider.
+    let config = ClientConfig::builder()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(vec![certificate.der().clone()], key);
+    let tcp = TcpStream::connect(&members[0].address).await.unwrap();
+    let connecting =
+        TlsConnector::from(std::sync::Arc::new(config.unwrap())).connect("member-1".try_into().unwrap(), tcp);
+    let (mut stream, mut answer) = (connecting.await.unwrap(), Vec::new());
+    let hello =
+        [&33_u32.to_le_bytes()[..], b"seawall\x01\x01", &[2_u64, 1, 99].map(u64::to_le_bytes).concat()]
+            .concat();
+    stream.write_all(&hello).await.unwrap();
+    drop(stream.read_to_end(&mut answer).await);
+    assert!(
+        String::from_utf8_lossy(&answer).contains("the certificate is not that of member 2"),
+        "{answer:?}"
+    );
+
+    let (log, _syncing) = log(Some(2), &SimDisk::new());
+    let started = HostOptions::new().tls(authority.tls(3, &authority)).start(log, [(2, "127.0.0.1:0")]).await;
+    assert!(
+        matches!(&started, Err(Error::Invalid { what }) if what.contains("not that of member 2")),
+        "{started:?}"
+    );
+}
+
+#[test]
+fn unusable_pem_data_is_refused() {
+    let authority = Authority::new();
+    let (ca, (certificate, key), (_, other_key)) =
+        (authority.0.pem(), authority.issue(1), authority.issue(2));
+    let (certificate, key, other_key) = (certificate.pem(), key.serialize_pem(), other_key.serialize_pem());
+    for (files, what) in [
+        (["", &certificate, &key], "authority"),
+        ([&ca, "", &key], "certificate"),
+        ([&ca, &certificate, ""], "key"),
+        ([&ca, &certificate, &other_key], "key"),
+    ] {
+        let [ca, certificate, key] = files.map(str::as_bytes);
+        let e = Tls::from_pem(ca, certificate, key).unwrap_err().to_string();
+        assert!(e.contains(&format!("TLS {what}")), "{e}");
+    }
+}

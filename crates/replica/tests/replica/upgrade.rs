@@ -1,0 +1,105 @@
+//! A rolling upgrade of real processes from an earlier release. `tests/upgrade/run.sh` builds the
+//! two binaries and runs this test.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::over_tcp::free_address;
+
+struct Process(Child, BufReader<ChildStdout>);
+
+impl Process {
+    fn ask(&mut self, request: &str) -> String {
+        writeln!(self.0.stdin.as_ref().unwrap(), "{request}").unwrap();
+        let mut line = String::new();
+        self.1.read_line(&mut line).unwrap();
+        assert!(!line.is_empty() && !line.starts_with("error"), "{request}: {line:?}");
+        line.trim_end().to_owned()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+struct Cluster {
+    dir: tempfile::TempDir,
+    addresses: [String; 3],
+    members: [Option<Process>; 3],
+    sum: u64,
+}
+
+impl Cluster {
+    /// Restarts a member with the binary that this environment variable names.
+    fn start(&mut self, id: usize, binary: &str) {
+        self.members[id - 1] = None;
+        let mut command = Command::new(std::env::var_os(binary).expect("run tests/upgrade/run.sh"));
+        command.arg(id.to_string()).arg(self.dir.path().join(id.to_string())).args(&self.addresses);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap());
+        self.members[id - 1] = Some(Process(child, output));
+    }
+
+    fn ask(&mut self, id: usize, request: &str) -> String {
+        self.members[id - 1].as_mut().unwrap().ask(request)
+    }
+
+    fn add(&mut self, id: usize) {
+        self.sum += 1;
+        assert_eq!(self.ask(id, "add 1"), self.sum.to_string());
+    }
+
+    /// Lets every member lead, with transfers, commands and reads from every member.
+    fn exercise(&mut self) {
+        for leader in 1..=3 {
+            self.ask(1 + leader % 3, &format!("lead {leader}"));
+            for id in 1..=3 {
+                self.add(id);
+                assert_eq!(self.ask(1 + id % 3, "read sum"), self.sum.to_string());
+            }
+        }
+    }
+
+    /// Keeps a member down until it needs a snapshot from `leader`, then starts it with `binary`.
+    fn replace(&mut self, id: usize, binary: &str, leader: usize) {
+        self.ask(leader, &format!("lead {leader}"));
+        self.members[id - 1] = None;
+        (0..60).for_each(|_| self.add(leader));
+        self.start(id, binary);
+        assert_eq!(self.ask(id, "read sum"), self.sum.to_string());
+        assert!(!self.ask(id, "status").contains("snapshots_received: 0"));
+        self.exercise();
+    }
+}
+
+#[test]
+#[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh"]
+fn a_running_cluster_is_upgraded_one_member_at_a_time() {
+    let (old, new) = ("OLD_MEMBER", "NEW_MEMBER");
+    let (dir, addresses) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_address()));
+    let mut cluster = Cluster { dir, addresses, members: [None, None, None], sum: 0 };
+    (1..=3).for_each(|id| cluster.start(id, old));
+    cluster.exercise();
+    assert!(!cluster.ask(1, "status").contains("cluster_id"), "the old binary is not old");
+
+    // Snapshots go from old to new and from new to old. Then an upgraded member is rolled back.
+    cluster.replace(1, new, 2);
+    cluster.replace(2, old, 1);
+    cluster.replace(2, new, 1);
+    cluster.replace(1, old, 2);
+    cluster.replace(1, new, 3);
+    assert!(cluster.ask(1, "status").contains("cluster_id: None"));
+
+    cluster.replace(3, new, 1);
+    let started = Instant::now();
+    while !(1..=3).all(|id| cluster.ask(id, "status").contains("cluster_id: Some")) {
+        assert!(started.elapsed() < Duration::from_secs(60), "protocol 2 is not in use");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    (1..=3).for_each(|id| cluster.start(id, new));
+    cluster.exercise();
+}

@@ -1,0 +1,230 @@
+//! Mixed protocol and application versions, state digests, and commands that fail everywhere.
+
+use std::io::{self, Read, Write};
+use std::time::Duration;
+
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::{Durable, Error, HostOptions, StateMachine};
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{
+    Cluster, GROUP, How, Journal, Note, POISON, VERSIONED, host_with, once, others, status_says, status_when,
+};
+use crate::mesh::Mesh;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn version(version: u32) -> HostOptions {
+    HostOptions::new().application_version(version)
+}
+
+#[tokio::test(start_paused = true)]
+async fn protocol_2_is_used_only_once_every_member_speaks_it() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(1)).with_three().await;
+    cluster.options = Box::new(|_| HostOptions::new());
+    for id in 1..=3 {
+        cluster.replica(id).transfer_leader(1).await.unwrap();
+        once(cluster.replica(id).clone(), id).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(cluster.replica(1).status().await.unwrap().cluster_id, None);
+        cluster.restart(id).await;
+    }
+    cluster.settle().await;
+    assert_eq!(cluster.journal().await, [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_command_waits_for_the_application_version_that_it_requires() {
+    let mut cluster = Cluster::new(2, |id| version(if id == 1 { 2 } else { 1 })).with_three().await;
+    cluster.settle().await;
+    let command = Note(VERSIONED.start, 0);
+    assert!(matches!(cluster.replica(2).propose(command).await, Err(Error::Refused { .. })));
+    cluster.options = Box::new(|_| version(2));
+    for id in 2..=3 {
+        let e = cluster.replica(1).propose(command).await.unwrap_err();
+        assert!(e.had_no_effect() && e.to_string().contains("the lowest among the members is 1"), "{e}");
+        cluster.restart(id).await;
+    }
+    cluster.replica(1).within(MINUTE).propose(command).await.unwrap();
+    assert_eq!(cluster.replica(1).watch().borrow().lowest_version, 2);
+
+    // A member that is rolled back stops instead of misinterpreting the command.
+    cluster.journal().await;
+    cluster.options = Box::new(|_| version(1));
+    cluster.restart(3).await;
+    let why = timeout(MINUTE, cluster.replica(3).ended()).await.unwrap();
+    assert!(why.to_string().contains("requires application version 2"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_refuses_a_snapshot_that_it_cannot_load_and_still_starts() {
+    let mut cluster = Cluster::new(3, |id| version(if id == 4 { 1 } else { 2 })).with_three().await;
+    let leader = cluster.settle().await;
+    once(cluster.replica(leader).clone(), VERSIONED.start).await.unwrap();
+    cluster.start(4, SimDisk::new(), How::Join).await;
+    cluster.replica(leader).add_learner(4).await.unwrap();
+    status_says(cluster.replica(leader), "the snapshot requires application version 2").await;
+    cluster.restart(4).await;
+    assert_eq!(cluster.replica(4).status().await.unwrap().node.last, 0);
+
+    cluster.options = Box::new(|_| version(2));
+    cluster.restart(4).await;
+    assert_eq!(cluster.journal().await, [VERSIONED.start]);
+}
+
+/// Adds up commands, with an error on one member. Answers with the command's index.
+struct Sum {
+    sum: u64,
+    error: u64,
+}
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = u64;
+
+    fn apply(&mut self, _: u64) -> u64 {
+        unreachable!("`apply_at` is overridden")
+    }
+
+    fn apply_at(&mut self, index: u64, add: u64) -> u64 {
+        self.sum += add + if add == 13 { self.error } else { 0 };
+        index
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.sum)
+    }
+
+    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        to.write_all(&self.sum.to_le_bytes())
+    }
+
+    fn load(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Err(io::Error::other("this test sends no snapshots"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_member_names_the_one_whose_state_has_diverged() {
+    let (mesh, mut hosts, mut replicas) = (Mesh::default(), Vec::new(), Vec::new());
+    for id in 1..=3 {
+        let host =
+            host_with(&mesh, id, &SimDisk::new(), HostOptions::new().digest_interval(Duration::from_secs(1)))
+                .await;
+        replicas
+            .push(host.0.create(GROUP, [1, 2, 3], Sum { sum: 0, error: u64::from(id == 2) }).await.unwrap());
+        hosts.push(host);
+    }
+    let first = replicas[0].propose(1).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    let quiet = replicas[0].status().await.unwrap();
+    assert!(quiet.members.iter().all(|member| member.diverged_at.is_none()), "{quiet}");
+    sleep(Duration::from_secs(10)).await;
+
+    let second = replicas[2].propose(13).await.unwrap();
+    assert!(
+        first < second && second == quiet.node.last + 1,
+        "an idle group appends nothing: {second}, {quiet}"
+    );
+    for replica in &replicas {
+        let status = status_says(replica, "the state of member 2 has diverged").await;
+        let diverged: Vec<_> = status.members.iter().map(|member| member.diverged_at).collect();
+        assert_eq!(diverged, [None, Some(second + 1), None]);
+    }
+}
+
+/// The first number after `marker` in the error.
+fn index_in(error: &Error, marker: &str) -> u64 {
+    let text = error.to_string();
+    let (_, rest) = text.split_once(marker).unwrap_or_else(|| panic!("{text}"));
+    rest.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_command_that_panics_everywhere_can_be_skipped() {
+    let mut cluster = Cluster::of_three(4).await;
+    let follower = others(cluster.settle().await).0;
+    once(cluster.replica(follower).clone(), 1).await.unwrap();
+    let index = index_in(&cluster.replica(follower).propose(Note(POISON, 0)).await.unwrap_err(), "at index ");
+
+    cluster.options = Box::new(move |_| HostOptions::new().skip_command(GROUP, index));
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    once(cluster.replica(follower).clone(), 2).await.unwrap();
+    assert_eq!(cluster.journal().await, [1, 2]);
+    status_says(cluster.replica(1), &format!("skipped the command at index {index}")).await;
+
+    // Each member has saved a snapshot above the command, so the option can go.
+    sleep(Duration::from_secs(1)).await;
+    cluster.options = Box::new(|_| HostOptions::new());
+    for id in 1..=3 {
+        cluster.restart(id).await;
+        once(cluster.replica(id).clone(), 2 + id).await.unwrap();
+    }
+    status_when(cluster.replica(1), |status| status.unapplied == 0).await;
+}
+
+/// A database that starts empty, and whose commit fails if the transaction has command 13.
+#[derive(Default)]
+struct Constrained(Journal);
+
+impl StateMachine for Constrained {
+    type Command = Note;
+    type Answer = u64;
+
+    fn apply(&mut self, command: Note) -> u64 {
+        self.0.apply(command)
+    }
+
+    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        self.0.save(to)
+    }
+
+    fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        self.0.load(from)
+    }
+
+    fn durable(&mut self) -> Option<&mut dyn Durable> {
+        Some(self)
+    }
+}
+
+impl Durable for Constrained {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, _: &[u8]) -> io::Result<()> {
+        if self.0.0.contains(&13) { Err(io::Error::other("a constraint is violated")) } else { Ok(()) }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_commit_is_narrowed_down_to_one_command() {
+    let mut disk = SimDisk::new();
+    let mut start = async |options| {
+        disk = disk.crash(CrashStyle::KeepAll);
+        let host = host_with(&Mesh::default(), 1, &disk, options).await;
+        (host.0.create(GROUP, [1], Constrained::default()).await.unwrap(), host)
+    };
+    let (replica, host) = start(HostOptions::new()).await;
+    let proposals: Vec<_> = (10..20).map(|command| replica.submit(Note(command, 0)).unwrap()).collect();
+    let why = replica.ended().await.to_string();
+    assert!(why.contains("has failed at index") && why.contains("a constraint is violated"), "{why}");
+    drop((proposals, replica, host));
+
+    let (replica, host) = start(HostOptions::new()).await;
+    let index = index_in(&replica.ended().await, "has failed at index ");
+    drop((replica, host));
+
+    let (replica, _host) = start(HostOptions::new().skip_command(GROUP, index)).await;
+    assert_eq!(
+        replica.read(|database| database.0.0.clone()).await.unwrap(),
+        [10, 11, 12, 14, 15, 16, 17, 18, 19]
+    );
+}

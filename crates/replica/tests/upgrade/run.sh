@@ -1,0 +1,16 @@
+#!/bin/sh
+# Tests a rolling upgrade from an earlier commit: run.sh [COMMIT]. Needs the git history.
+set -eu
+commit=${1:-895034d}
+cd "$(dirname "$0")/../../../.."
+target=${CARGO_TARGET_DIR:-$PWD/target}
+old=$target/upgrade-from-$commit
+if [ ! -d "$old/source" ]; then
+    mkdir -p "$old/source"
+    git archive "$commit" | tar -x -C "$old/source"
+fi
+cp -p crates/replica/tests/upgrade/member.rs "$old/source/crates/replica/examples/member.rs"
+(cd "$old/source" && CARGO_TARGET_DIR=$old/target cargo build --profile test --package seawall-replica --example member)
+cargo build --profile test --package seawall-replica --example member
+OLD_MEMBER=$old/target/debug/examples/member NEW_MEMBER=$target/debug/examples/member \
+    cargo test --package seawall-replica --test replica -- --ignored upgrade::
