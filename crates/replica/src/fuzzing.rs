@@ -18,8 +18,16 @@ pub fn handshake(input: &[u8]) {
     }
 }
 
-/// A frame without its length prefix, in each protocol version.
-pub fn frame(input: &[u8]) {
+/// A sequence of frames, in each protocol version. A length prefix may reach past the input's end.
+pub fn frame(mut input: &[u8]) {
+    while let Some((length, rest)) = input.split_first_chunk() {
+        let body;
+        (body, input) = rest.split_at(rest.len().min(u32::from_le_bytes(*length) as usize));
+        frame_body(body);
+    }
+}
+
+fn frame_body(input: &[u8]) {
     for protocol in [1, 2] {
         let mut bytes = Vec::new();
         if let Ok(frame) = Frame::decode(protocol, input)
