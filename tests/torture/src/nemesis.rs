@@ -15,6 +15,7 @@ use crate::cluster::Cluster;
 use crate::disk::{DiskFault, Injected};
 use crate::sequences;
 use crate::watch::Watch;
+use crate::wire::Form;
 
 /// The leader that is asked to transfer its leadership may be gone.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
@@ -39,9 +40,11 @@ enum Step {
     Emptied,
     Candidates,
     Behind,
+    Wiped,
+    UnsafeRemoval,
 }
 
-const STEPS: [Step; 10] = [
+const STEPS: [Step; 12] = [
     Step::RandomFaults,
     Step::RandomFaults,
     Step::RandomFaults,
@@ -52,6 +55,8 @@ const STEPS: [Step; 10] = [
     Step::Emptied,
     Step::Candidates,
     Step::Behind,
+    Step::Wiped,
+    Step::UnsafeRemoval,
 ];
 
 /// An active fault that must be healed later.
@@ -140,6 +145,15 @@ impl<'a> Nemesis<'a> {
                 sequences::asked_by_two_candidates(self.cluster, &mut self.operator, victim, &mut self.random)
             }
             Some(Step::Behind) => sequences::killed_behind(self.cluster, victim, &mut self.random),
+            Some(Step::Wiped) if kind.form() == Form::Replica && self.cluster.has_first_members() => {
+                sequences::wiped_behind_the_leaders_back(self.cluster, &mut self.operator, victim)
+            }
+            Some(Step::UnsafeRemoval) if kind.form() == Form::Replica => {
+                if !sequences::unsafe_removal(self.cluster, &mut self.operator, victim)? {
+                    self.wrong.push(format!("a member was removed while {victim} was down"));
+                }
+                Ok(format!("{victim} killed, and another member's removal requested"))
+            }
             _ => self.random_faults(),
         }
     }
