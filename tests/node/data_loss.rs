@@ -385,7 +385,7 @@ fn restored_backup_does_not_vote() {
     let mut alone = Member::new(1, &[1], &[2]);
     let refused = alone.start(NodeConfig::new(1).restored_from_backup()).unwrap_err();
     assert!(
-        matches!(&refused, NodeError::InvalidConfig { what, .. } if what.contains("only one")),
+        matches!(&refused, NodeError::InvalidConfig { what, .. } if what.contains("only voter")),
         "{refused}"
     );
     alone.start(NodeConfig::new(1)).unwrap();
