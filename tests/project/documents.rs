@@ -120,20 +120,32 @@ fn chapters() -> Vec<(PathBuf, String, String)> {
         let module = rest.split_once("pub mod ").unwrap().1.split_once(' ').unwrap().0;
         (root().join(file), module.to_owned(), links.to_owned())
     });
-    let of_packages = ["replica", "openraft", "openraft-09"].map(|package| {
+    // The package, the chapter's file in it, and the chapter's name in the guide.
+    let of_packages = [
+        ("replica", "guide.md", "replica"),
+        ("replica", "cluster.md", "cluster"),
+        ("openraft", "guide.md", "openraft"),
+        ("openraft-09", "guide.md", "openraft-09"),
+    ];
+    let of_packages = of_packages.map(|(package, file, name)| {
         let lib = read(&format!("crates/{package}/src/lib.rs"));
         let links =
             lib.lines().filter_map(|line| line.strip_prefix("/// [")).filter(|line| line.contains("]: "));
-        let links = links.map(|line| format!("[{}\n", line.replace("seawall::guide::", ""))).collect();
-        (root().join("crates").join(package).join("guide.md"), package.to_owned(), links)
+        let links: String =
+            links.map(|line| format!("[{}\n", line.replace("seawall::guide::", ""))).collect();
+        let links = links.replace("crate::guide", package).replace("crate::", "");
+        (root().join("crates").join(package).join(file), name.to_owned(), links)
     });
     of_library.chain(of_packages).collect()
 }
 
 /// The chapter links whose target in rustdoc differs from their target in the Markdown files.
 fn lost(chapters: &[(PathBuf, String, String)]) -> Vec<String> {
-    let module =
-        |file: &str| chapters.iter().find(|(path, ..)| path.ends_with(file)).map(|(_, module, _)| module);
+    let module = |file: &str| {
+        let is_chapter =
+            |path: &PathBuf, name: &str| path.ends_with(file) || file.strip_suffix(".md") == Some(name);
+        chapters.iter().find(|(path, name, _)| is_chapter(path, name)).map(|(_, module, _)| module)
+    };
     let mut lost = Vec::new();
     for (path, _, definitions) in chapters {
         let text = std::fs::read_to_string(path).unwrap();

@@ -128,8 +128,8 @@ impl Node {
     }
 
     /// Raft answers an append below its commit index without comparing anything
-    /// (`Raft::handle_append_entries`). If the leader's log differs there, the node would acknowledge
-    /// entries that it does not have, or wait forever without a word.
+    /// (`Raft::handle_append_entries`). If the leader's log differs there, the node would
+    /// acknowledge entries that it does not have, or wait forever without a word.
     fn check_committed_prefix(&self, m: &Message) -> NodeResult<()> {
         let log = &self.raft.raft_log;
         // 0 for a compacted entry. Its term cannot exceed that of the last committed one.

@@ -144,12 +144,13 @@ pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
 
 impl Node {
     /// Declares that this running node has lost acknowledged data, as
-    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) does at its start. Call
-    /// it on outside evidence, such as a peer that knows this member with another directory. The node
-    /// steps down, and neither votes nor campaigns until a leader has brought it up to date.
+    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) does at its
+    /// start. Call it on outside evidence, such as a peer that knows this member with another
+    /// directory. The node steps down, and neither votes nor campaigns until a leader has brought
+    /// it up to date.
     ///
-    /// Does nothing if the loss is already known, or if this node is the only voter and so has nobody
-    /// to catch up from.
+    /// Does nothing if the loss is already known, or if this node is the only voter and so has
+    /// nobody to catch up from.
     ///
     /// # Errors
     /// [`NodeError::Failed`].

@@ -267,9 +267,10 @@ pub enum NodeError {
         what: String,
     },
 
-    /// A leader's log contradicts an entry that is committed here, so a majority of the group has lost
-    /// acknowledged data, or the leader belongs to another cluster. The message was dropped, and
-    /// [`NodeStatus::diverged`](super::NodeStatus::diverged) is set. Stop serving from this node.
+    /// A leader's log contradicts an entry that is committed here, so a majority of the group has
+    /// lost acknowledged data, or the leader belongs to another cluster. The message was dropped,
+    /// and [`NodeStatus::diverged`](super::NodeStatus::diverged) is set. Stop serving from this
+    /// node.
     #[error(
         "group {group}: the log of leader {from} contradicts the entry committed here at index {index}: other members \
          have lost acknowledged data, or belong to another cluster. Keep this directory, which may hold the only copy, \

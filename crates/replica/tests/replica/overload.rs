@@ -232,8 +232,9 @@ async fn large_commands_stay_within_the_memory_bound() {
     }
     status_when(&replicas[0], |status| status.cluster_id.is_some()).await;
     let (mut clock, mut peak_kib) = (interval(2 * COST), 0);
-    for replica in replicas.iter().cycle().take(5000).cloned() {
+    for replica in replicas.iter().cycle().take(5000) {
         clock.tick().await;
+        let replica = replica.clone();
         clients.spawn(async move { replica.propose(Note(0, 256 << 10)).await.is_ok() });
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let kib = status
