@@ -191,8 +191,9 @@ pub(crate) fn killed_behind(cluster: &mut Cluster, voter: u64, random: &mut Rng)
     Ok(format!("{voter} away for long, and killed {times} times while it caught up"))
 }
 
-/// The voter is wiped, and restarts connected only to the third node, which lacks the latest writes.
-/// No leader can tell it what it has lost, so the third node must recognize the new directory.
+/// The voter is wiped, and restarts connected only to the third node, which lacks the latest
+/// writes. No leader can tell it what it has lost, so the third node must recognize the new
+/// directory.
 pub(crate) fn wiped_behind_the_leaders_back(
     cluster: &mut Cluster,
     operator: &mut Operator,
@@ -214,7 +215,8 @@ pub(crate) fn wiped_behind_the_leaders_back(
     Ok(format!("{voter} wiped, and connected only to {}, which lacked writes", others.third))
 }
 
-/// While one member is down, the operator tries to remove another. Returns whether that was refused.
+/// While one member is down, the operator tries to remove another. Returns whether that was
+/// refused.
 pub(crate) fn unsafe_removal(cluster: &mut Cluster, operator: &mut Operator, down: u64) -> Fallible<bool> {
     cluster.kill(down)?;
     let is_refused = operator.order(&format!("remove {}", cluster.members.next(down)), LONG).is_err();
