@@ -208,8 +208,10 @@ impl<'a> Catalog<'a> {
     }
 
     pub(crate) fn manifest(&self, point: &Point) -> Result<Manifest> {
-        if let Some(head) =
-            self.heads.get(&point.id.timeline).filter(|head| head.point.name() == point.name())
+        if let Some(head) = self
+            .heads
+            .get(&point.id.timeline)
+            .filter(|head| Point { link: point.link, ..head.point } == *point)
         {
             return Ok(head.clone());
         }
@@ -249,7 +251,10 @@ impl<'a> Catalog<'a> {
         every: bool,
         mut visit: impl FnMut(&[Point], Result<Manifest>),
     ) -> Result<()> {
-        let is_same = |a: &Point, b: &Point| !every && a.legacy.is_none() && a.file_set == b.file_set;
+        let is_same = |a: &Point, b: &Point| {
+            let only_grows = a.id.timeline == b.id.timeline && a.end <= b.end;
+            !every && a.legacy.is_none() && a.file_set == b.file_set && only_grows
+        };
         let mut pending: Vec<&[Point]> = points.chunk_by(is_same).collect();
         // Manifests can be large, so only a bounded number is in memory at a time.
         while !pending.is_empty() {

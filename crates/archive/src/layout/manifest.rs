@@ -148,8 +148,9 @@ impl Contents {
     }
 
     fn encode(&self) -> String {
-        let hex: String =
-            trim_zeros(&self.superblock.encode()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let page = self.superblock.encode();
+        let digits = trim_zeros(&page).iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let hex: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
         format!("superblock {hex}\n{}", self.encode_files())
     }
 

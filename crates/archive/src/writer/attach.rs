@@ -70,9 +70,9 @@ pub(super) fn attach(
     let is_alive =
         head.is_some_and(|head| head.point.lease > 0 && now <= head.point.until() + head.point.lease);
     session.observe(newest, is_alive);
-    // Without a parent, a new timeline's early records would claim seconds of the timelines before
-    // it.
-    if catalog.timelines().iter().any(|other| *other != timeline) {
+    // A restored or copied log has records from before its own timeline began. The log that was in
+    // production at those times may have held more.
+    if state.origin()?.is_some() || catalog.timelines().iter().any(|other| *other != timeline) {
         session.distrust_unlinked_times();
     }
     Ok(session)

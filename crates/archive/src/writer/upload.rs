@@ -154,7 +154,7 @@ impl Uploader {
         self.cursors.1 = start + due.len();
         let results = client.map(&due, |(key, part)| tolerate_damage(part.read(client, key).map(drop)))?;
         for ((key, part), result) in due.iter().zip(results) {
-            if let Err(e) = result {
+            if let Some(e) = result.err().filter(|e| !e.is_missing() || !Mutant::SkipPresenceCheck.is_on()) {
                 // A reader might prefer the corrupt part to its replacement.
                 if !e.is_missing() {
                     client.remove(&part.name(key))?;

@@ -1,4 +1,4 @@
-//! Restores Raft groups by the steps in the guide: one member, a whole cluster, and a sole survivor.
+//! Restores Raft groups by the steps in the guide: one member, a cluster, and a sole survivor.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
