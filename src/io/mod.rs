@@ -240,6 +240,11 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
         Ok(true)
     }
 
+    /// Announces that every byte of the file has been written and synced, so that later writes
+    /// within its length only overwrite.
+    #[doc(hidden)]
+    fn mark_filled(&self) {}
+
     /// Whether calls on this file have a timeout, so that the log can abandon a stalled call.
     #[doc(hidden)]
     fn has_timeout(&self) -> bool {

@@ -5,6 +5,7 @@
 //! `SEAWALL_INJECT=all` tries every call with every error in its manual page, at more injection
 //! points.
 
+mod aborted;
 mod child;
 mod frozen;
 mod injected;
@@ -28,6 +29,7 @@ fn main() {
     #[allow(unused_mut)] // without the Raft layer, on Windows
     let mut trials: Vec<Trial> = injected::trials();
     trials.extend(frozen::trials());
+    trials.extend(aborted::trials());
     #[cfg(unix)]
     trials.extend(owners::trials());
     #[cfg(feature = "raft")]

@@ -501,6 +501,10 @@ impl File for TimedFile {
         self.call(len, move |file| file.write_at(&bytes, offset))
     }
 
+    fn mark_filled(&self) {
+        self.file.mark_filled();
+    }
+
     fn has_timeout(&self) -> bool {
         self.calls.are_enabled()
     }

@@ -146,7 +146,8 @@ impl SegmentManager {
         }
         let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
         while let Some(recycled) = self.recycler.take() {
-            match self.create_in(&self.dirs.active_disk(), &plan, Some(&recycled)) {
+            plan.recycles_filled = recycled.is_filled();
+            match self.create_in(&self.dirs.active_disk(), &plan, Some(recycled.name())) {
                 // The file was too short and could not be extended. It has been deleted, which
                 // frees space for the next attempt. That attempt needs a new id, and so a new file
                 // name, in case the deletion failed and is still pending.
@@ -217,6 +218,7 @@ impl SegmentManager {
             mmap: self.options.mmap,
             pool,
             fill: true,
+            recycles_filled: false,
         }
     }
 

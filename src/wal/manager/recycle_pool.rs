@@ -29,6 +29,8 @@ pub(crate) struct ReleasedSegment {
 pub(super) struct RetiredFile {
     name: String,
     bytes: u64,
+    /// See [`Segment::is_filled`].
+    is_filled: bool,
     /// The segment that the file held and its readers, if it was released since the log was opened.
     released: Option<(ReleasedSegment, Watch)>,
 }
@@ -44,12 +46,17 @@ impl RetiredFile {
             footer_bytes: segment.footer().map_or(0, |f| f.footer.total_len()),
         };
         let name = segment.name.clone();
-        RetiredFile { name, bytes: released.file_bytes, released: Some((released, segment.watch())) }
+        RetiredFile {
+            name,
+            bytes: released.file_bytes,
+            is_filled: segment.is_filled(),
+            released: Some((released, segment.watch())),
+        }
     }
 
     /// A file that has no readers.
     pub(super) fn unread(name: String, bytes: u64) -> Self {
-        RetiredFile { name, bytes, released: None }
+        RetiredFile { name, bytes, is_filled: false, released: None }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -58,6 +65,10 @@ impl RetiredFile {
 
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub(super) fn is_filled(&self) -> bool {
+        self.is_filled
     }
 
     pub(super) fn into_released(self) -> Option<(ReleasedSegment, Watch)> {
@@ -129,11 +140,11 @@ impl RecyclePool {
     }
 
     /// Takes the largest file that has no readers. It needs the least zero-fill.
-    pub(super) fn take(&mut self) -> Option<String> {
+    pub(super) fn take(&mut self) -> Option<RetiredFile> {
         let unread = self.files.iter().enumerate().filter(|(_, file)| !file.has_readers());
         let (at, _) = unread.max_by_key(|(_, file)| file.bytes)?;
         self.changed = Instant::now();
-        Some(self.files.swap_remove(at).name)
+        Some(self.files.swap_remove(at))
     }
 
     /// When the pool should shrink if it stays idle. `None` if it is already at its minimum.
@@ -251,7 +262,7 @@ mod tests {
         let evicted: Vec<_> = [3, 1, 5, 4].map(|bytes| pool.add(file(bytes))).into_iter().flatten().collect();
         assert_eq!(evicted.iter().map(|file| file.bytes).collect::<Vec<_>>(), [1, 3]);
         assert_eq!(
-            [pool.take(), pool.take(), pool.take()],
+            [pool.take(), pool.take(), pool.take()].map(|file| file.map(|file| file.name)),
             [Some("5".to_owned()), Some("4".to_owned()), None]
         );
     }

@@ -86,8 +86,8 @@ impl Recycler {
         })
     }
 
-    /// Removes a file from the pool for reuse, and returns its name.
-    pub(super) fn take(&self) -> Option<String> {
+    /// Removes a file from the pool for reuse.
+    pub(super) fn take(&self) -> Option<RetiredFile> {
         self.pool.lock().take()
     }
 
@@ -147,7 +147,7 @@ impl Recycler {
 
     /// Deletes one pooled file, along with the obsolete ones. Returns `false` if the pool has none.
     pub(super) fn delete_one_pooled(&self, tracker: &CallTracker) -> Result<bool> {
-        let Some(name) = self.take() else { return Ok(false) };
+        let Some(name) = self.take().map(|file| file.name().to_owned()) else { return Ok(false) };
         let bytes = size_of(self.dirs.disk(), &name);
         self.discard_files([(name, bytes)]);
         self.delete_obsolete(tracker).map(|()| true)

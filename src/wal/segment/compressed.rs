@@ -62,6 +62,21 @@ impl Last {
 }
 
 impl Segment {
+    /// Whether the blocks up to `end` certainly cover their part of the file. A compressed block
+    /// leaves part of its range unwritten.
+    pub(super) fn has_no_gaps(&self, end: Lsn) -> bool {
+        let mut at = self.first_lsn();
+        while at < end {
+            match self.read_block_header(at, end) {
+                Ok(block) if block.kind == BlockKind::Marker || self.has_plain_records(&block) => {
+                    at = block.end(self.generation.block_align)
+                }
+                _ => return false,
+            }
+        }
+        true
+    }
+
     /// The record at `lsn`, if it is in a compressed block.
     #[inline(never)]
     pub(super) fn read_compressed(&self, lsn: Lsn, limit: Lsn) -> Result<Option<StoredRecord>> {

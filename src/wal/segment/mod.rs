@@ -138,6 +138,8 @@ pub(crate) struct Segment {
     pub(crate) path: PathBuf,
     /// The pool that the file's space came from.
     pub(crate) pool: SpacePool,
+    /// See [`Segment::is_filled`].
+    is_filled: AtomicBool,
     map: Option<Mapping>,
     /// Held by this value and by everything mapped from the file, footer included.
     uses: UseCount,
@@ -193,6 +195,7 @@ impl Segment {
             name,
             path,
             pool: SpacePool::Ordinary,
+            is_filled: AtomicBool::new(false),
             map,
             uses,
             end: AtomicU64::new(u64::MAX),
@@ -203,6 +206,11 @@ impl Segment {
             stretches: SpanCache::default(),
             has_compressed: AtomicBool::new(false),
         })
+    }
+
+    /// Whether every byte of the file is known to have been written, with zeros or with blocks.
+    pub(crate) fn is_filled(&self) -> bool {
+        self.is_filled.load(Ordering::Relaxed)
     }
 
     pub(crate) fn id(&self) -> SegmentId {

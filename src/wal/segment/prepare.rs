@@ -36,6 +36,8 @@ pub(crate) struct Plan {
     pub(crate) pool: SpacePool,
     /// Whether to zero-fill the file. Skipping that makes the segment ready sooner.
     pub(crate) fill: bool,
+    /// Whether every byte of the recycled file is known to have been written.
+    pub(crate) recycles_filled: bool,
 }
 
 /// Segment ids reserved for recovery, which may need one per open to rewrite the tail.
@@ -118,12 +120,17 @@ fn make_segment(
         recycled,
         before: plan.before,
     };
-    make_ready(&*file, &path, &generation, plan.fill, progress, caller)?;
+    let is_rest_filled = make_ready(&*file, &path, &generation, plan.fill, progress, caller)?;
+    let is_filled = is_rest_filled && (!recycled || plan.recycles_filled);
+    if is_filled {
+        file.mark_filled();
+    }
     caller.call(SYNC_NAMES, disk.path(), || disk.sync())?;
     let segment = Segment::new(generation, file, name.to_owned(), path, plan.mmap)?;
-    Ok(Segment { pool: plan.pool, ..segment })
+    Ok(Segment { pool: plan.pool, is_filled: is_filled.into(), ..segment })
 }
 
+/// Returns whether the space that was added to the file is zero-filled.
 fn make_ready(
     file: &dyn File,
     path: &Path,
@@ -131,7 +138,7 @@ fn make_ready(
     filled: bool,
     progress: &Progress,
     caller: &CallTracker,
-) -> Result<()> {
+) -> Result<bool> {
     let full = generation.file_len();
     let had = caller.call("stat", path, || file.len())?;
     if had > full {
@@ -142,12 +149,14 @@ fn make_ready(
     // checksums in this generation.
     let from = if generation.recycled { had.clamp(DATA_START, full) } else { DATA_START };
     // If the file system cannot reserve space, zero-filling is the only way to claim it.
+    let mut is_filled = from == full;
     if filled || !is_reserved {
         let blank = Blank { from, is_reserved };
-        fill(file, path, blank, generation, progress, caller, std::thread::sleep)?;
+        is_filled = fill(file, path, blank, generation, progress, caller, std::thread::sleep)?;
     }
     let mut pages = generation.encode().to_vec();
     pages.resize(2 * PAGE, 0);
     caller.call("write", path, || write_all_at(file, &pages, 0))?;
-    caller.call("fsync", path, || file.sync_all())
+    caller.call("fsync", path, || file.sync_all())?;
+    Ok(is_filled)
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
 use super::{LoadedFooter, Segment, Summary, warn_unmapped};
@@ -83,6 +85,9 @@ fn write_footer(
         Some(loaded) => segment.set_footer(loaded),
         // The footer was just written and synced, so failing to read it back is corruption.
         None => return Err(segment.damage(input.end, input.end, CorruptionReason::Footer).into()),
+    }
+    if !segment.is_filled() && segment.has_no_gaps(input.end) {
+        segment.is_filled.store(true, Ordering::Relaxed);
     }
     Ok(())
 }

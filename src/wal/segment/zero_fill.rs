@@ -61,6 +61,7 @@ pub(super) struct Blank {
 
 /// Zero-fills the unwritten part of the file, and calls `rest` to pause in favour of commits. If
 /// the space is reserved, it stops early when a commit needs the file or filling does not pay off.
+/// Returns whether it reached the end of the file.
 ///
 /// The zeros go through the page cache. With `O_DIRECT`, commits would be the first to touch each
 /// page, which costs more than filling saves.
@@ -72,7 +73,7 @@ pub(super) fn fill(
     progress: &Progress,
     caller: &CallTracker,
     mut rest: impl FnMut(Duration),
-) -> Result<()> {
+) -> Result<bool> {
     let full = generation.file_len();
     let zeros = vec![0u8; at_most(LARGE_PIECE, full - blank.from)];
     let mut at = blank.from;
@@ -95,13 +96,13 @@ pub(super) fn fill(
             caller.call("fdatasync", path, || file.sync_data())?;
         }
         if blank.is_reserved && !is_worth_it(begun.elapsed(), piece.len() as u64, progress.block_len()) {
-            return touch(file, path, at..full, progress, caller);
+            return touch(file, path, at..full, progress, caller).map(|()| false);
         }
         if ahead {
             rest((begun.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
         }
     }
-    Ok(())
+    Ok(at >= full)
 }
 
 /// Reads the unfilled part into the page cache, which needs no device I/O. Otherwise commits would

@@ -12,6 +12,7 @@
 //! modifications in a forked child.
 
 mod descriptor;
+mod ext4;
 mod lock;
 mod owner;
 mod space;
@@ -24,6 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use descriptor::{entries_of, open_again, open_at};
+use ext4::Ext4File;
 use lock::DirectoryLock;
 use owner::FilesOwner;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
@@ -40,6 +42,7 @@ pub struct RealDisk {
     handle: Arc<OwnedFd>,
     process: Process,
     owner: Arc<FilesOwner>,
+    is_ext4: bool,
 }
 
 /// Mode of new files and directories, before the process's umask.
@@ -58,7 +61,17 @@ impl RealDisk {
         let handle = open_at(CWD, path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
         let handle = Arc::new(handle);
         let owner = FilesOwner::of(Arc::clone(&handle));
-        Ok(RealDisk { path: std::path::absolute(path)?, handle, process: Process::current(), owner })
+        let is_ext4 = ext4::holds(&handle);
+        Ok(RealDisk { path: std::path::absolute(path)?, handle, process: Process::current(), owner, is_ext4 })
+    }
+
+    fn wrap(&self, file: fs::File, access: Access) -> Arc<dyn File> {
+        let file = RealFile { file, process: self.process };
+        if self.is_ext4 && access == Access::ReadWrite {
+            Arc::new(Ext4File::new(file))
+        } else {
+            Arc::new(file)
+        }
     }
 
     /// Opens a file that must be a regular file.
@@ -99,7 +112,8 @@ impl RealDisk {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
         let handle = Arc::new(open_at(&self.handle, name, flags, Mode::empty())?);
         let owner = Arc::clone(&self.owner);
-        Ok(RealDisk { path: self.path.join(name), handle, process: self.process, owner })
+        let is_ext4 = ext4::holds(&handle);
+        Ok(RealDisk { path: self.path.join(name), handle, process: self.process, owner, is_ext4 })
     }
 
     fn is_directory(&self, name: &std::ffi::CStr, kind: FileType) -> io::Result<bool> {
@@ -173,13 +187,12 @@ impl Disk for RealDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         only_in(self.process)?;
-        Ok(Arc::new(RealFile { file: self.create_file(name)?, process: self.process }))
+        Ok(self.wrap(self.create_file(name)?, Access::ReadWrite))
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
         let flags = if access == Access::ReadWrite { OFlags::RDWR } else { OFlags::RDONLY };
-        let file = self.open_file(name, flags)?;
-        Ok(Arc::new(RealFile { file, process: self.process }))
+        Ok(self.wrap(self.open_file(name, flags)?, access))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
