@@ -121,7 +121,7 @@ pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Sour
 #[doc(hidden)]
 pub use wal::commit::{Placement, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
-pub use wal::recovery::{forget_standby, open_log, standby_of};
+pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby_of};
 #[doc(hidden)]
 pub use wal::restored::SplitBlock;
 #[doc(hidden)]

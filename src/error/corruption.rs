@@ -32,6 +32,10 @@ pub struct Corruption {
     /// Whether the file is a side file of a higher layer, rather than a segment or the superblock.
     #[cfg_attr(feature = "serde", serde(skip))]
     beside: bool,
+    /// Whether the superblock and all segments are missing, and only the reserve shows that the
+    /// directory held a log.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    only_reserve_left: bool,
 }
 
 impl Corruption {
@@ -50,6 +54,7 @@ impl Corruption {
             hit: Vec::new(),
             missing: None,
             beside: false,
+            only_reserve_left: false,
         }
     }
 
@@ -62,6 +67,10 @@ impl Corruption {
     pub(crate) fn witnessed(mut self, witness: Option<Witness>) -> Self {
         self.witness = witness;
         self
+    }
+
+    pub(crate) fn with_only_the_reserve_left(self) -> Self {
+        Corruption { only_reserve_left: true, ..self }
     }
 
     pub(crate) fn hitting(mut self, hit: Vec<StreamRange>) -> Self {
@@ -84,6 +93,15 @@ impl Corruption {
 
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(dir) = self.file.parent().filter(|_| self.only_reserve_left) {
+            return write!(
+                f,
+                "{} held a log, but its superblock and segments are gone and only the file `reserve` is left. Nothing was \
+                 changed. If the log was deleted on purpose, delete `reserve` too, and the next open creates an empty log. \
+                 Otherwise keep its standby, if it had one, and restore this node from a replica or a backup",
+                dir.display()
+            );
+        }
         write!(f, "{} at offset {}: ", self.file.display(), self.offset)?;
         match self.missing {
             Some(id) => write!(f, "segment {id}, which it refers to, is missing")?,

@@ -18,6 +18,9 @@ pub enum StandbyProblem {
     OpenedAlone,
     /// The log is writing to the standby, or still has segments there.
     InUse,
+    /// The log was opened without its standby, which held none of its records and was not found.
+    /// Only [`Health::standby_failed`](crate::Health::standby_failed) reports this.
+    Unavailable,
 }
 
 impl StandbyProblem {
@@ -37,8 +40,13 @@ impl StandbyProblem {
                 format!("{standby} is not the standby of the log in {dir}: check both paths")
             }
             StandbyProblem::Outdated => format!(
-                "{dir} and its standby {standby} do not match: one of them is a stale copy. Restore both from one backup, or \
-                 find the newer copy"
+                "{dir} and its standby {standby} do not match: one of them is a stale copy. Check that the right volumes are \
+                 mounted, then find the newer copy or restore both from one backup. `Options::give_up_standby` opens {dir} as it \
+                 is, which may lack acknowledged records"
+            ),
+            StandbyProblem::Unavailable => format!(
+                "the log in {dir} runs without its standby and cannot fail over: {standby} is missing, empty or another log's. No \
+                 record is lost. Mount its volume and reopen the log, or call `Wal::add_standby` to create a new standby"
             ),
             StandbyProblem::OpenedAlone => {
                 format!("{standby} is the standby of the log in {dir}: open that one")

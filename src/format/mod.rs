@@ -25,6 +25,7 @@
 //! * An all-zero header is never valid. "Unwritten" means exactly that the whole header is zero.
 
 pub mod block;
+pub(crate) mod block_copy;
 pub mod compressed;
 pub mod footer;
 pub mod legacy;

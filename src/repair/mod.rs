@@ -242,6 +242,10 @@ impl Plan {
             return Err(Error::Repair { path, problem: RepairProblem::Changed });
         }
         SuperblockFile::write_to_primary(&self.dirs)?;
+        if self.dirs.pair().is_some() {
+            // The plan was made with these blocks in place.
+            crate::wal::recovery::restore_blocks(self.dirs.disk(), &self.superblock)?;
+        }
         let (removed, footers) = (again.files_to_remove(), again.footers_to_rebuild());
         let mut done = Repaired { removed, footers, ..Repaired::nothing() };
         if !again.is_empty() {

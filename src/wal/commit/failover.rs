@@ -20,7 +20,10 @@
 //!    segment's header does, so a killed process loses none of it.
 //! 3. Segment ids increase along the log. A block that was staged for a segment prepared before the
 //!    failover is therefore moved as well, when its flush begins.
+//! 4. After an I/O error, the last durable block is saved on the standby before the new segment's
+//!    header seals it in, because the failed file system may have lost it.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use super::flush::InFlightBlock;
@@ -59,6 +62,9 @@ impl Pipeline {
                     return Err(cause.unwrap_or_else(outdated));
                 }
             };
+            if cause.as_ref().is_some_and(|e| !e.is_full() && e.io_kind() != Some(ErrorKind::TimedOut)) {
+                self.segments.save_last_block(block.before());
+            }
             // From here on nobody may write to the old segment.
             let scratch = write_guard.get_or_insert_with(|| self.write_lock.lock());
             block.move_to(&segment)?;

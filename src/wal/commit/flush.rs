@@ -80,6 +80,11 @@ impl InFlightBlock {
         self.lsn
     }
 
+    /// The end of the log before this block.
+    pub(super) fn before(&self) -> Tip {
+        self.before
+    }
+
     /// Whether this is the first block of its segment.
     fn starts_segment(&self) -> bool {
         self.before.segment != self.after.segment

@@ -52,6 +52,7 @@ impl Log {
             log.segments.request_footer(id, end, digest);
         }
         options.observed.notify(|o| o.opened(&log.recovery));
+        log.segments.report_unavailable_standby();
         if log.recovery.created && options.threads {
             // With a segment ready, the first append costs one sync like any other, and a
             // non-blocking submit is not refused.

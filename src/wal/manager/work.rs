@@ -25,10 +25,11 @@ impl SegmentSource for SegmentManager {
         self.recycler.note_segment_started();
         let unlinked = self.preallocator.mark_started(segment.id());
         unlinked.iter().for_each(|segment| self.recycler.discard_unused(segment));
+        let has_obsolete = self.discard_block_copies(segment) || !unlinked.is_empty();
         let jobs = [
             Some(Job::RecordStart { newest: segment.id(), durable: end }),
             predecessor.segment.map(|id| Job::WriteFooter { id, end, digest }),
-            (!unlinked.is_empty()).then_some(Job::DeleteObsolete),
+            has_obsolete.then_some(Job::DeleteObsolete),
         ];
         self.jobs.push(jobs.into_iter().flatten());
     }
@@ -47,8 +48,12 @@ impl SegmentSource for SegmentManager {
         self.replace_segment(failed, first_lsn)
     }
 
+    fn save_last_block(&self, tip: Tip) {
+        self.errors.record(&self.copy_last_block(tip));
+    }
+
     fn is_degraded(&self) -> bool {
-        self.dirs.active() == Side::Standby || self.standby_failed().is_some()
+        self.dirs.pair().is_some_and(|pair| pair.active() == Side::Standby || self.standby_failed().is_some())
     }
 
     fn take_failback(&self) -> bool {
@@ -137,9 +142,8 @@ impl SegmentManager {
                 other.is_unused = other.is_unused || self.is_standby_unused();
             }
         });
-        let uses_both_dirs = superblock.content().other.is_some_and(|other| !other.is_unused);
+        // Update an unused standby too: its record is what exposes an older copy of the primary.
         if finished.is_ok()
-            && uses_both_dirs
             && self.dirs.pair().is_some_and(|pair| !pair.is_stalled(superblock.side().other()))
         {
             // Allow that disk the longer background timeout. The close succeeds even if it fails.

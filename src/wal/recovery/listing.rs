@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::block_copy::overlay;
 use super::ownership::{First, is_foreign, is_log_name, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::Superblock;
-use crate::format::{Invalid, VERSION, legacy};
+use crate::format::{Invalid, VERSION, block_copy, legacy};
 use crate::io::{Access, Disk, File, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::segments_from;
@@ -52,11 +53,13 @@ impl Listing {
     /// Reads the header pages of each file. Changes nothing.
     pub(super) fn read(disk: &Arc<dyn Disk>, sb: &Superblock, access: Access) -> Result<Self> {
         let mut listing = Listing::default();
+        let mut block_copies = Vec::new();
         // Sorted names list the segments in id order.
         for name in names(&**disk)? {
             let Some((id, first_lsn)) = parse_file_name(&name) else {
                 match is_temporary(&name) {
                     true => listing.temporaries.push(name),
+                    false if block_copy::segment_of(&name).is_some() => block_copies.push(name),
                     false if is_log_name(&name) => {}
                     false => listing.foreign.push(name),
                 }
@@ -72,6 +75,9 @@ impl Listing {
                 Named::Contradiction(damage) => listing.contradictions.push((name, damage)),
                 Named::Foreign => listing.foreign.push(name),
             }
+        }
+        if access == Access::Read {
+            block_copies.iter().try_for_each(|name| overlay(disk, name, &mut listing.candidates))?;
         }
         Ok(listing)
     }

@@ -25,12 +25,14 @@
 //! * It created a superblock in a directory that had no log (`find_superblock`).
 //! * With `Options::give_up_standby`, it copied the standby's segments to the primary directory
 //!   (see `standby`).
+//! * It wrote a block that a failover had saved on the standby back to its segment (`block_copy`).
 //! * If the disk was too full for the copy of the tail, it removed files that hold no records, and
 //!   their entries in the superblock (`Tail::copy`).
 //!
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
 //! last valid block, and new blocks go to another file.
 
+mod block_copy;
 mod catalog;
 mod corruption;
 mod intact_prefix;
@@ -60,6 +62,7 @@ use crate::wal::options::Checked;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
+pub(crate) use block_copy::restore_blocks;
 pub(crate) use catalog::{Catalog, ChainSegment};
 pub(crate) use corruption::{proven_by, walk};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
@@ -70,7 +73,7 @@ use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
 use standby::Evacuated;
 pub(crate) use standby::{clear_standby, take_lock, with_standby};
-pub use standby::{forget_standby, open_log, standby_of};
+pub use standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 use tail::Tail;
 pub(crate) use tail::{ScanOptions, scan_sealed, scan_tail};
 pub(crate) use unchained::{Unchained, UnchainedSegment, witness};
@@ -199,6 +202,9 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;
     check_codec(disk, options, &sb)?;
+    if dirs.pair().is_some() {
+        restore_blocks(disk, &sb)?;
+    }
     let cores = Cores::available(options.threads);
     let scan_options =
         ScanOptions { policy: options.tail_policy, mmap: options.mmap, cores, newest_only: false };

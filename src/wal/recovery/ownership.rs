@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name};
 use crate::format::superblock::FILE_NAME;
-use crate::format::{PAGE, TEMPORARY, UNDO};
+use crate::format::{PAGE, TEMPORARY, UNDO, block_copy};
 use crate::io::{Access, Disk, File, read_full_at};
 use crate::wal::segment::RESERVE_FILE;
 
@@ -45,7 +45,10 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Whether the log uses such names. Foreign files may have segment names too: see
 /// [`First::is_ours`].
 pub(crate) fn is_log_name(name: &str) -> bool {
-    [LOCK, FILE_NAME, RESERVE_FILE].contains(&name) || parse_file_name(name).is_some() || is_temporary(name)
+    [LOCK, FILE_NAME, RESERVE_FILE].contains(&name)
+        || parse_file_name(name).is_some()
+        || is_temporary(name)
+        || block_copy::segment_of(name).is_some()
 }
 
 /// The first two pages of a segment file.

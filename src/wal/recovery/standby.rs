@@ -15,6 +15,7 @@ use crate::io::{
 use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
+use super::block_copy::restore_blocks;
 use super::ownership::{LOCK, is_log_name, not_locked};
 
 /// Opens the directory of a log for reading, together with its standby if it has one.
@@ -27,6 +28,19 @@ pub fn open_log(dir: &Path) -> Result<Arc<dyn Disk>> {
     with_recorded_standby(open_directory(dir)?, Failover::NEVER)
 }
 
+/// Like [`open_log`], for a log whose standby is in `standby`, whatever path the log records.
+///
+/// # Errors
+/// [`Error::Io`] if a directory cannot be opened; [`Error::Standby`] if `standby` is empty.
+#[doc(hidden)]
+pub fn open_log_with_standby(dir: &Path, standby: &Path) -> Result<Arc<dyn Disk>> {
+    let pair = Pair::new(open_directory(dir)?, open_directory(standby)?, Failover::NEVER);
+    if lacks_superblock(&pair.at(Side::Standby)) {
+        return Err(pair.refuse(StandbyProblem::AnotherLog));
+    }
+    Ok(Arc::new(pair))
+}
+
 /// Combines the primary directory with the standby that the options ask for.
 pub(crate) fn with_standby(
     primary: Arc<dyn Disk>,
@@ -36,6 +50,9 @@ pub(crate) fn with_standby(
     match wanted {
         WantedStandby::None => Ok(Arc::new(Pair::without_standby(primary, failover))),
         WantedStandby::AsNamed => with_recorded_standby(primary, failover),
+        WantedStandby::At(standby) if is_recorded_but_absent(&primary, standby) => {
+            with_recorded_standby(primary, failover)
+        }
         WantedStandby::At(standby) => {
             let standby_dir = make_directory(standby)?;
             if standby_dir.path() == primary.path() {
@@ -56,6 +73,26 @@ pub(crate) fn with_standby(
     }
 }
 
+/// Whether the log records a standby at `path`, but none is there. Its volume may not be mounted,
+/// so a new standby must not be created in its place.
+fn is_recorded_but_absent(primary: &Arc<dyn Disk>, path: &Path) -> bool {
+    let recorded = superblock_of(primary).and_then(|superblock| superblock.other);
+    let is_at_path = |other: OtherDirectory| {
+        other.is_standby && std::path::absolute(path).is_ok_and(|path| path == other.path.path())
+    };
+    recorded.is_some_and(is_at_path)
+        && match open_directory(path) {
+            Ok(standby) => lacks_superblock(&standby),
+            Err(e) => e.io_kind() == Some(ErrorKind::NotFound),
+        }
+}
+
+/// A standby gets its superblock before the primary records it, so a directory without one is not
+/// the recorded standby.
+fn lacks_superblock(directory: &Arc<dyn Disk>) -> bool {
+    directory.open(FILE_NAME, Access::Read).is_err_and(|e| e.kind() == ErrorKind::NotFound)
+}
+
 fn with_recorded_standby(primary: Arc<dyn Disk>, failover: Failover) -> Result<Arc<dyn Disk>> {
     let standby = match superblock_of(&primary) {
         Some(superblock) => recorded_standby(&primary, &superblock)?,
@@ -69,7 +106,9 @@ fn with_recorded_standby(primary: Arc<dyn Disk>, failover: Failover) -> Result<A
 fn recorded_standby(primary: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Option<Arc<dyn Disk>>> {
     let Some(recorded) = superblock.other.filter(|other| other.is_standby) else { return Ok(None) };
     let standby = open_standby(&recorded)?;
-    Ok(standby.filter(|standby| !belongs_to_original(standby, primary, superblock.uuid)))
+    Ok(standby.filter(|standby| {
+        !lacks_superblock(standby) && !belongs_to_original(standby, primary, superblock.uuid)
+    }))
 }
 
 /// Opens the recorded standby, or returns `None` if it no longer exists. If it exists but cannot be
@@ -189,6 +228,9 @@ pub(super) fn evacuate(primary: &Arc<dyn Disk>) -> Result<Evacuated> {
         Err(e) => return Err(e),
     };
     let lock = take_lock(&Dirs::single(&standby))?;
+    if is_ours {
+        restore_blocks(pair.disk(), &superblock)?;
+    }
     let on_primary = segments_from(superblock.oldest, primary)?;
     for name in segments_from(superblock.oldest, &standby)?.iter().filter(|name| !on_primary.contains(name)) {
         copy_durably(&standby, primary, name)?;

@@ -5,7 +5,7 @@
 //! | rotation | `request`, `started`, `discard`, `discard_later` |
 //! | running the manager | `has_work`, `work`, `wait_for_work`, `stop` |
 //! | health checks | `watch_for_stalls`, `request_file_check`, `is_degraded` |
-//! | a failed or stalled disk | `fail_over`, `take_failback` |
+//! | a failed or stalled disk | `fail_over`, `save_last_block`, `take_failback` |
 //! | a full disk | `pause_preallocation`, `reclaim_space` |
 //!
 //! The commit path also publishes its [`Progress`](super::Progress), which paces the zero-fill.
@@ -44,6 +44,12 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
     fn fail_over(&self, failed: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {
         let _ = (failed, first_lsn);
         None
+    }
+
+    /// Copies the durable block that ends at `tip` to the standby, after a failover that an I/O
+    /// error caused. A failure is recorded, and does not stop the failover.
+    fn save_last_block(&self, tip: Tip) {
+        let _ = tip;
     }
 
     /// Whether the primary or the standby is unhealthy. If so, even an idle log keeps calling

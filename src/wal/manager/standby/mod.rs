@@ -16,6 +16,7 @@
 
 mod attach;
 mod failover;
+mod last_block;
 mod probe;
 mod state;
 mod timed_read;

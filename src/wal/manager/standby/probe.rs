@@ -2,7 +2,7 @@
 //!
 //! | active | interval | if the probe succeeds | if it fails |
 //! |---|---|---|---|
-//! | primary | `return_after` | nothing | sets `Health::standby_failed` |
+//! | primary | `return_after` | updates the standby's superblock | sets `Health::standby_failed` |
 //! | standby | one second | fails back after `return_after` | stays on the standby |
 //!
 //! Without probes, a broken standby would go unnoticed until it is needed, and a log with few
@@ -11,7 +11,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, StandbyProblem};
 use crate::format::segment::file_name;
 use crate::format::{PAGE, TEMPORARY};
 use crate::io::{Disk, Pair, Side, Urgent, write_all_at};
@@ -28,10 +28,34 @@ impl SegmentManager {
         self.options.threads && self.dirs.pair().is_some_and(Pair::has_timeouts)
     }
 
-    /// The error of the last probe of the standby, while the log runs on the primary.
+    /// The error of the last probe of the standby, while the log runs on the primary, or the reason
+    /// why the log runs without the standby that it records.
     pub(crate) fn standby_failed(&self) -> Option<Error> {
-        let is_idle = self.dirs.pair().is_some_and(|pair| pair.active() == Side::Primary);
-        if is_idle { self.standby.probe_error() } else { None }
+        match self.dirs.pair().map(Pair::active) {
+            Some(Side::Primary) => self.standby.probe_error(),
+            Some(Side::Standby) => None,
+            None => self.standby.unavailable(),
+        }
+    }
+
+    /// Reports it if the log was opened without the standby that its superblock records.
+    pub(crate) fn report_unavailable_standby(&self) {
+        let Some(recorded) = self.superblock().other.filter(|_| self.dirs.pair().is_none()) else { return };
+        let (dir, standby) = (self.dirs.disk().path().to_owned(), recorded.path.path().to_owned());
+        let error = Error::Standby { dir, standby, problem: StandbyProblem::Unavailable };
+        self.standby.set_unavailable(error.clone());
+        let outcome = Err::<(), _>(error);
+        self.errors.record(&outcome);
+        self.errors.report(&outcome);
+    }
+
+    /// Records the primary's progress on the standby, so that an older copy of the primary is
+    /// refused even after a crash.
+    fn update_standby_superblock(&self) -> Result<()> {
+        // A failover needs this lock, so a stalled standby must not hold it for long.
+        let _urgent = Urgent::begin();
+        let mut superblock = self.superblock.lock();
+        if superblock.is_standby_behind() { superblock.update_inactive_copy() } else { Ok(()) }
     }
 
     /// Probes the inactive directory if that is due, and fails back if possible.
@@ -45,6 +69,7 @@ impl SegmentManager {
         let outcome = self.probe(&*pair.at(active.other()));
         match active {
             Side::Primary => {
+                let outcome = outcome.and_then(|()| self.update_standby_superblock());
                 // Report only the first of a series of failures.
                 if self.standby.set_probe_error(outcome.as_ref().err().cloned()) {
                     self.errors.record(&outcome);

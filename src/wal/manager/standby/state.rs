@@ -12,6 +12,8 @@ use crate::util::sync::atomic::{AtomicBool, Ordering};
 #[derive(Default)]
 pub(in crate::wal::manager) struct Standby {
     probes: Mutex<Probes>,
+    /// The names and sizes of the block copies on the standby: see `last_block`.
+    block_copies: Mutex<Vec<(String, u64)>>,
     /// The log has failed back, and the commit path does not know yet.
     has_failed_back: AtomicBool,
     /// Whether a prefetch thread is reading from the primary and from the standby.
@@ -24,6 +26,8 @@ struct Probes {
     last: Option<Instant>,
     /// The error of the last probe of the standby.
     standby_error: Option<Error>,
+    /// The log was opened without the standby that its superblock records.
+    unavailable: Option<Error>,
 }
 
 /// The right to run a prefetch thread on one disk, until dropped.
@@ -53,6 +57,28 @@ impl Standby {
 
     pub(super) fn probe_error(&self) -> Option<Error> {
         self.probes.lock().standby_error.clone()
+    }
+
+    pub(super) fn set_unavailable(&self, error: Error) {
+        self.probes.lock().unavailable = Some(error);
+    }
+
+    pub(super) fn unavailable(&self) -> Option<Error> {
+        self.probes.lock().unavailable.clone()
+    }
+
+    /// Notes a block copy that is about to be written. Returns `false` if it exists already.
+    pub(super) fn add_block_copy(&self, name: &str, bytes: u64) -> bool {
+        let mut copies = self.block_copies.lock();
+        let is_new = copies.iter().all(|(known, _)| known != name);
+        if is_new {
+            copies.push((name.to_owned(), bytes));
+        }
+        is_new
+    }
+
+    pub(super) fn take_block_copies(&self) -> Vec<(String, u64)> {
+        std::mem::take(&mut self.block_copies.lock())
     }
 
     /// Forgets earlier probes, because they were about a different directory.

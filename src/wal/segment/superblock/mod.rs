@@ -12,7 +12,8 @@
 //! second is durable.
 //!
 //! A log with a standby has a superblock in each directory. An update goes to one of them, and the
-//! higher sequence number wins. That is sufficient because opening the log requires both.
+//! higher sequence number wins. That is sufficient because opening the log requires both. A log
+//! that was closed with an unused standby does not, and then the primary's superblock wins.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -141,8 +142,13 @@ impl FoundSuperblock {
             FoundSuperblock::Damaged(c) => c,
             FoundSuperblock::None => damaged(disk.path().join(FILE_NAME)),
         };
-        let is_of_log = |name: &String| name == RESERVE_FILE || parse_file_name(name).is_some();
-        if names(&**disk)?.iter().any(is_of_log) { Err(damage.into()) } else { Ok(None) }
+        let names = names(&**disk)?;
+        let has = |wanted: &str| names.iter().any(|name| name == wanted);
+        match (names.iter().any(|name| parse_file_name(name).is_some()), has(RESERVE_FILE)) {
+            (false, false) => Ok(None),
+            (false, true) if !has(FILE_NAME) => Err(damage.with_only_the_reserve_left().into()),
+            _ => Err(damage.into()),
+        }
     }
 }
 
@@ -290,13 +296,25 @@ impl SuperblockFile {
                 false => Err(pair.refuse(StandbyProblem::AnotherLog)),
             };
         }
-        if !knows(&first, &second) || !knows(&second, &first) {
+        if !knows(&second, &first) {
             return Err(pair.refuse(StandbyProblem::Outdated));
+        }
+        let is_unused = first.content.other.is_some_and(|other| other.is_unused);
+        if !knows(&first, &second) {
+            // A log that needs nothing from its standby can adopt an older one that has no data.
+            return match is_unused && segments_from(first.content.oldest, &pair.at(Side::Standby))?.is_empty()
+            {
+                true => Ok(FoundSuperblock::Some(first)),
+                false => Err(pair.refuse(StandbyProblem::Outdated)),
+            };
         }
         first.active.rely_on(second.content.other);
         second.active.rely_on(first.content.other);
-        let (mut newest, other) =
-            if first.content.sequence >= second.content.sequence { (first, second) } else { (second, first) };
+        // While the standby is marked as unused, the primary may have been updated without it, so
+        // their sequence numbers cannot be compared.
+        let is_first_newer = is_unused || first.content.sequence >= second.content.sequence;
+        let (mut newest, other) = if is_first_newer { (first, second) } else { (second, first) };
+        newest.attempted = newest.attempted.max(other.attempted);
         newest.peer = Some(other.active);
         Ok(FoundSuperblock::Some(newest))
     }
@@ -479,6 +497,12 @@ impl SuperblockFile {
         let told = if self.side() == active { Ok(()) } else { self.write_newer(self.content) };
         self.switch_to(active);
         told
+    }
+
+    /// Whether updates go to the primary, and the standby has not recorded the latest one.
+    pub(crate) fn is_standby_behind(&self) -> bool {
+        let known = self.peer.as_ref().and_then(|peer| peer.content.other);
+        self.side() == Side::Primary && known.is_some_and(|known| known.sequence < self.active.durable)
     }
 
     /// Whether any crash leaves exactly the current content. After a failed update, a slot may hold

@@ -1,0 +1,144 @@
+//! Restores a block that the primary lost from the copy that a failover saved on the standby.
+//!
+//! A writer puts the block back into its segment and deletes the copy. A reader must change nothing,
+//! so it sees the segment with the copy laid over it.
+//!
+//! A copy applies only while another segment's header records its end as the end of its segment.
+//! That keeps it from bringing back a block that a repair has discarded.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use super::listing::{Candidate, Listing};
+use super::remove_files;
+use crate::error::{Error, Result};
+use crate::format::block::BlockHeader;
+use crate::format::segment::parse_file_name;
+use crate::format::superblock::Superblock;
+use crate::format::{DATA_START, block_copy};
+use crate::io::{Access, Allocated, Disk, File, names, read_full_at, write_all_at};
+use crate::lsn::SegmentId;
+use crate::util::size::in_memory;
+
+/// A copy that applies to a segment.
+#[derive(Debug)]
+struct Patch {
+    offset: u64,
+    bytes: Vec<u8>,
+}
+
+/// Writes the copies back to their segments and deletes them. The log's lock must be held.
+pub(crate) fn restore_blocks(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<()> {
+    let mut copies = names(&**disk)?;
+    copies.retain(|name| block_copy::segment_of(name).is_some());
+    if copies.is_empty() {
+        return Ok(());
+    }
+    let candidates = Listing::read(disk, sb, Access::ReadWrite)?.candidates;
+    for name in &copies {
+        let Some((id, patch)) = load(disk, name, &candidates)? else { continue };
+        let Some(segment) = candidates.get(&id) else { continue };
+        // Write even if the segment reads the same: that may be only the page cache.
+        let path = disk.path_of(&segment.name);
+        write_all_at(&*segment.file, &patch.bytes, patch.offset).map_err(Error::at("write", &path))?;
+        segment.file.sync_data().map_err(Error::at("fdatasync", &path))?;
+    }
+    remove_files(disk, &copies)
+}
+
+/// Makes the segment that the copy `name` applies to read as if it had been restored.
+pub(super) fn overlay(
+    disk: &Arc<dyn Disk>,
+    name: &str,
+    candidates: &mut BTreeMap<SegmentId, Candidate>,
+) -> Result<()> {
+    if let Some((id, patch)) = load(disk, name, candidates)?
+        && let Some(segment) = candidates.get_mut(&id)
+    {
+        segment.file = Arc::new(Patched { file: Arc::clone(&segment.file), patch });
+    }
+    Ok(())
+}
+
+/// Reads a copy. Returns `None` if it is torn, gone, or no longer applies.
+fn load(
+    disk: &Arc<dyn Disk>,
+    name: &str,
+    candidates: &BTreeMap<SegmentId, Candidate>,
+) -> Result<Option<(SegmentId, Patch)>> {
+    let Some((id, _)) = block_copy::segment_of(name).and_then(parse_file_name) else { return Ok(None) };
+    let Some(Ok(generation)) = candidates.get(&id).map(|segment| segment.generation) else { return Ok(None) };
+    let read = || {
+        let file = disk.open(name, Access::Read)?;
+        let mut content = vec![0; in_memory(file.len()?.min(generation.file_len()))];
+        read_full_at(&*file, &mut content, 0).map(|_| content)
+    };
+    let content = match read() {
+        // A concurrent writer has deleted it.
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        content => content.map_err(Error::at("read", disk.path_of(name)))?,
+    };
+    let patch = block_copy::decode(&content).and_then(|(lsn, block)| {
+        let header = BlockHeader::decode(block.first_chunk()?, &generation.identity(), lsn).ok()?;
+        let offset = DATA_START.checked_add(lsn.distance_from(generation.first_lsn)?)?;
+        let end = header.lsn.plus(block.len() as u64);
+        let mut sealed = candidates.values().filter_map(|other| other.header.as_ref().ok()?.predecessor);
+        sealed.any(|p| (p.id, p.end) == (id, end)).then(|| Patch { offset, bytes: block.to_vec() })
+    });
+    Ok(patch.map(|patch| (id, patch)))
+}
+
+/// A read-only segment file with a copy laid over it.
+#[derive(Debug)]
+struct Patched {
+    file: Arc<dyn File>,
+    patch: Patch,
+}
+
+fn read_only<T>() -> io::Result<T> {
+    Err(ErrorKind::PermissionDenied.into())
+}
+
+impl File for Patched {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let got = self.file.read_at(buf, offset)?;
+        let to = buf.iter_mut().take(got).skip(in_memory(self.patch.offset.saturating_sub(offset)));
+        let from = self.patch.bytes.iter().skip(in_memory(offset.saturating_sub(self.patch.offset)));
+        to.zip(from).for_each(|(to, from)| *to = *from);
+        Ok(got)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
+        read_only()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<Allocated> {
+        read_only()
+    }
+
+    /// A mapping would bypass the copy.
+    fn as_std(&self) -> Option<&std::fs::File> {
+        None
+    }
+
+    fn identity(&self) -> io::Result<Option<u64>> {
+        self.file.identity()
+    }
+}
