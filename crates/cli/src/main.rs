@@ -80,6 +80,9 @@ enum Command {
     Verify {
         /// The log's directory
         dir: PathBuf,
+        /// The log's standby directory, if it is no longer at the path that the log records
+        #[arg(long, value_name = "DIR")]
+        standby: Option<PathBuf>,
     },
     /// Show identity, segments and sizes, and what the next open would truncate
     Inspect(inspect::Args),
@@ -181,7 +184,7 @@ fn status(result: Result<Health, Failure>) -> u8 {
 
 fn run(args: &Args) -> Result<Health, Failure> {
     match &args.command {
-        Command::Verify { dir } => verify::run(dir, args.json),
+        Command::Verify { dir, standby } => verify::run(dir, standby.as_deref(), args.json),
         Command::Inspect(inspect) => inspect::run(inspect, args.json),
         Command::Groups { dir } => groups::run(dir, args.json),
         Command::Dump(dump) => dump::run(dump, args.json),

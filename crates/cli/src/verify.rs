@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use anstyle::AnsiColor;
-use seawall::error::Corruption;
-use seawall::open_log;
-use seawall::{Verdict, VerifyProgress, VerifyReport};
+use seawall::error::{Corruption, StandbyProblem};
+use seawall::io::Disk;
+use seawall::{LogView, Verdict, VerifyProgress, VerifyReport, open_log, open_log_with_standby};
 use serde::Serialize;
 use serde_json::json;
 
@@ -93,8 +94,9 @@ impl Verified {
     }
 }
 
-pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
-    let found = verify_with_progress(dir, as_json)?;
+pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<Health, Failure> {
+    let disk = standby.map_or_else(|| open_log(dir), |standby| open_log_with_standby(dir, standby))?;
+    let found = verify_disk(&disk, as_json)?;
     if as_json {
         say!("{:#}", json!(document(&found)));
     } else {
@@ -118,11 +120,15 @@ pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
 
 /// Verifies the log. Shows a progress bar if it takes a while, except with JSON output.
 pub(crate) fn verify_with_progress(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
+    verify_disk(&open_log(dir)?, as_json)
+}
+
+fn verify_disk(disk: &Arc<dyn Disk>, as_json: bool) -> Result<Verified, Failure> {
     if as_json {
-        return verify(dir, |_| {});
+        return verify(disk, |_| {});
     }
     let bar = style::late_bytes("verifying");
-    let found = verify(dir, |at| {
+    let found = verify(disk, |at| {
         bar.set_length(at.total);
         bar.set_position(at.done);
     });
@@ -130,20 +136,29 @@ pub(crate) fn verify_with_progress(dir: &Path, as_json: bool) -> Result<Verified
     found
 }
 
-fn verify(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+    let log = LogView::open_damaged_on(disk).map(view::decoding);
+    if let Err(seawall::Error::Standby { dir, standby, problem: StandbyProblem::Missing }) = &log {
+        return Err(Failure::Undone(format!(
+            "the log in {} has a standby in {}, which is missing or empty and may have held acknowledged records. Check \
+             that its volume is mounted; if it has moved, give its new path to the command verify with --standby",
+            dir.display(),
+            standby.display()
+        )));
+    }
     // If the log cannot be read, its groups are skipped, and the verification reports the problem.
-    match view::open_damaged(dir).map_or(Kind::Records, |log| usage::kind(dir, &log)) {
-        Kind::Raft => verify_raft(dir, progress),
-        Kind::Groups => verify_groups(dir, progress),
+    match log.map_or(Kind::Records, |log| usage::kind(disk.path(), &log)) {
+        Kind::Raft => verify_raft(disk, progress),
+        Kind::Groups => verify_groups(disk, progress),
         Kind::Records => {
-            let log = seawall::verify_with(dir, progress)?;
+            let log = seawall::verify_on_with(disk, progress)?;
             Ok(Verified { verdict: log.verdict(), log, groups: None })
         }
     }
 }
 
-fn verify_groups(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
-    let found = seawall::groups::verify_on(&open_log(dir)?, &view::options(), progress)?;
+fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+    let found = seawall::groups::verify_on(disk, &view::options(), progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
@@ -151,10 +166,10 @@ fn verify_groups(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Ver
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn verify_raft(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
     use seawall::raft::RaftOptions;
     let options = RaftOptions::new().wal(view::options());
-    let found = seawall::raft::verify_on(&open_log(dir)?, &options, progress)?;
+    let found = seawall::raft::verify_on(disk, &options, progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: Some(found.snapshots), problems };
@@ -162,7 +177,7 @@ fn verify_raft(dir: &Path, progress: impl FnMut(VerifyProgress)) -> Result<Verif
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn verify_raft(_: &Path, _: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+fn verify_raft(_: &Arc<dyn Disk>, _: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
     Err(Failure::Undone("this build has no Raft layer".to_owned()))
 }
 

@@ -2,10 +2,11 @@
 //! plausible.
 //!
 //! The workloads are interleaved in short rounds, so that other activity on the machine affects
-//! them equally. All files are in a temporary subdirectory that is removed at the end; a log in DIR
-//! is not touched.
+//! them equally. All files are in a temporary subdirectory that is removed at the end, even after
+//! Ctrl-C; a log in DIR is not touched.
 
 mod file_system;
+mod interrupt;
 mod latency;
 mod workload;
 
@@ -77,6 +78,10 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             format!("{} is not a directory; create it first, on the device to measure", args.dir.display());
         return Err(Failure::Undone(why));
     }
+    interrupt::deferred(|| measure(args, as_json))
+}
+
+fn measure(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let scratch = Scratch::new(&args.dir)?;
     let medium = FileSystemKind::of(&scratch.0);
     let device = Device::new(&scratch.0)?;
@@ -93,6 +98,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         for row in &mut rows {
             row.time += row.load.run(turn, &mut row.latencies)?;
         }
+        interrupt::check().inspect_err(|_| bar.finish_and_clear())?;
         bar.inc(1);
     }
     bar.finish_and_clear();

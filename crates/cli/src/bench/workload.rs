@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use seawall::io::{Disk as _, File, RealDisk, write_all_at};
 use seawall::{Batch, Options, Ticket, Wal};
 
+use super::interrupt::has_time;
 use super::latency::Latencies;
 use crate::failure::Failure;
 
@@ -58,7 +59,7 @@ impl Device {
     ) -> Result<Duration, Failure> {
         let page = [0x5a; PAGE];
         let start = Instant::now();
-        while start.elapsed() < turn {
+        while has_time(start, turn) {
             let before = Instant::now();
             write_all_at(&*self.file, &page, self.at)?;
             let written = Instant::now();
@@ -112,7 +113,7 @@ impl Log {
     fn write_blocking(&self, turn: Duration, releases: bool) -> Result<Latencies, Failure> {
         let (record, mut latencies, mut done) = (vec![0x5a; RECORD], Latencies::default(), 0);
         let start = Instant::now();
-        while start.elapsed() < turn {
+        while has_time(start, turn) {
             let before = Instant::now();
             self.wal.append(&record)?;
             latencies.add(before.elapsed());
@@ -128,8 +129,8 @@ impl Log {
         let (record, mut latencies, mut done) = (vec![0x5a; RECORD], Latencies::default(), 0);
         let mut waiting: VecDeque<(Instant, Ticket)> = VecDeque::new();
         let start = Instant::now();
-        while start.elapsed() < turn || !waiting.is_empty() {
-            if start.elapsed() < turn && waiting.len() < IN_FLIGHT {
+        while has_time(start, turn) || !waiting.is_empty() {
+            if has_time(start, turn) && waiting.len() < IN_FLIGHT {
                 let mut batch = Batch::new();
                 batch.push(&record);
                 let before = Instant::now();

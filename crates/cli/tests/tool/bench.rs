@@ -115,3 +115,23 @@ fn an_existing_scratch_directory_is_left_alone() {
         assert!(before.iter().all(|(path, content)| after.get(path) == Some(content)));
     }
 }
+
+#[test]
+#[cfg(unix)]
+fn nothing_is_left_after_a_signal() {
+    use std::os::unix::process::ExitStatusExt as _;
+    for signal in [2, 15] {
+        let (dir, before) = populated_dir();
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_seawall"));
+        let mut bench = tool.arg("bench").arg(dir.path()).args(["--seconds", "600"]).spawn().unwrap();
+        let last_log = dir.path().join(format!("seawall-bench-{}/tickets", bench.id()));
+        while !last_log.exists() {
+            assert_eq!(bench.try_wait().unwrap(), None);
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        let kill = format!("kill -{signal} {}", bench.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+        assert_eq!(bench.wait().unwrap().signal(), Some(signal));
+        assert_eq!(tree(dir.path()), before);
+    }
+}

@@ -71,3 +71,26 @@ fn an_unreadable_standby_is_not_detached() {
     std::fs::write(&superblock, whole).unwrap();
     assert_eq!(Options::new().open(&first).unwrap().iter().count(), 40);
 }
+
+#[test]
+fn verify_examines_a_moved_pair() {
+    let (dir, moved) = (quick_dir(), quick_dir());
+    drop(log_in_two_directories(dir.path()));
+    let [first, second] = ["first", "second"].map(|name| {
+        std::fs::rename(dir.path().join(name), moved.path().join(name)).unwrap();
+        moved.path().join(name).to_str().unwrap().to_owned()
+    });
+    let refused = seawall(&["verify", &first]);
+    assert!(refused.status.code() == Some(2) && text(&refused).contains("--standby"), "{}", text(&refused));
+    let verified = seawall(&["verify", &first, "--standby", &second]);
+    assert!(
+        verified.status.success() && text(&verified).contains("40 records verified"),
+        "{}",
+        text(&verified)
+    );
+    let absent = dir.path().join("absent");
+    for wrong in [dir.path().to_str().unwrap(), absent.to_str().unwrap(), &first] {
+        assert_eq!(seawall(&["verify", &first, "--standby", wrong]).status.code(), Some(2), "{wrong}");
+    }
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+}
