@@ -1,7 +1,7 @@
 //! Restores a block that the primary lost from the copy that a failover saved on the standby.
 //!
-//! A writer puts the block back into its segment and deletes the copy. A reader must change nothing,
-//! so it sees the segment with the copy laid over it.
+//! A writer puts the block back into its segment and deletes the copy. A reader must change
+//! nothing, so it sees the segment with the copy laid over it.
 //!
 //! A copy applies only while another segment's header records its end as the end of its segment.
 //! That keeps it from bringing back a block that a repair has discarded.

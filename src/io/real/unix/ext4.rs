@@ -1,7 +1,7 @@
 //! A workaround for ext4, whose `fdatasync` can return success although its journal has aborted.
 //!
-//! Data written to an extent that is preallocated but unwritten becomes readable only when a journal
-//! transaction marks the extent as written. If the journal aborts while a sync is in progress, that
+//! Data written to an extent that is preallocated but unwritten becomes readable only when a
+//! journal transaction marks the extent as written. If the journal aborts during a sync, that
 //! transaction is lost, but the sync may still succeed. After a remount the data reads as zeros.
 //!
 //! Each sync is therefore followed by a call that must join a journal transaction, which fails once
