@@ -79,7 +79,7 @@ impl SegmentManager {
             event!(
                 warn,
                 left = pair.at(side).path().display().to_string(),
-                "the log goes on in its other directory"
+                "the log switched to the other of its directories"
             );
             self.on_directory_change();
         }
