@@ -88,7 +88,7 @@ impl SegmentManager {
     /// Fails back to the primary if it has been healthy for long enough. Returns whether it did.
     pub(in crate::wal::manager) fn try_fail_back(&self) -> bool {
         let Some(pair) = self.dirs.pair().filter(|pair| pair.try_fail_back()) else { return false };
-        event!(info, dir = pair.path().display().to_string(), "the log returns to its first directory");
+        event!(info, dir = pair.path().display().to_string(), "the log failed back to its primary directory");
         self.on_directory_change();
         true
     }
