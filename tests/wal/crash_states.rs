@@ -2,10 +2,12 @@
 //! nothing that was not submitted. Recovered data is durable, and nothing is acknowledged after a
 //! failure.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use seawall::Compression;
 use seawall::io::sim::{Call, CrashStyle, Fate, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
+use seawall::io::{Failover, Pair};
 use seawall_test_support::common::skip_sync::SkippedSync;
 use seawall_test_support::common::{Oracle, open, options};
 use seawall_test_support::crash::controls::{Breach, Broken, SkipSync};
@@ -64,11 +66,45 @@ fn w1_to_w6_compression() {
 fn w19_crash_during_disk_stall_or_failure() {
     sweep(&OnTwoDisks(Core::new()), &Form::QUICK, 1, 10_000);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
-    // With these seeds, a stalled disk completes blocks after the failover.
-    sweep(&early, &Form::QUICK, 15, 5000);
     // With these seeds, a crash leaves a segment that has a header but no block. The segments that
     // it replaces must be deleted before it.
     sweep(&early, &Form::QUICK, 74, 9000);
+}
+
+/// A block reaches the primary although its sync timed out, and the power fails while its copy is
+/// written to the standby. The block may survive or not, but every later open must agree.
+#[test]
+fn w19_late_block_does_not_reappear() {
+    let open = |primary: &SimDisk, standby: &SimDisk| {
+        let pair = Pair::new(Arc::new(primary.clone()), Arc::new(standby.clone()), Failover::NEVER);
+        options().open_on(Arc::new(pair)).unwrap()
+    };
+    let (primary, standby) = (SimDisk::new(), SimDisk::new());
+    let wal = open(&primary, &standby);
+    wal.append(b"acknowledged").unwrap();
+    primary.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Error(ErrorKind::TimedOut)));
+    standby.plan(FaultPlan::none());
+    primary.keep_history();
+    standby.keep_history();
+    let earlier = primary.trace().len();
+    wal.append(b"late").unwrap();
+    let timed_out = primary.trace()[earlier..].iter().position(|call| call.contains("sync")).unwrap();
+    let primary = primary.before(timed_out as u64).unwrap();
+
+    let mut states = 0;
+    for standby in standby.history().into_iter().map(|call| standby.before(call).unwrap()) {
+        // One of these prefixes of the unsynced sectors is a header page without its block.
+        for kept in 0..=standby.unsynced().len().min(20) {
+            let primary = primary.crash(CrashStyle::KeepAll);
+            let standby = standby.crash(CrashStyle::Subset((1 << kept) - 1));
+            let first = open(&primary, &standby);
+            let exposed = first.iter().count();
+            let second = open(&primary.kill(), &standby.kill());
+            assert_eq!(second.iter().count(), exposed);
+            states += 1;
+        }
+    }
+    assert!(states > 20, "{states}");
 }
 
 /// The seed determines the whole run.

@@ -83,7 +83,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("ReserveHole", "a sparse reserve file is assumed to be fully allocated", at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])),
     ("StandbyMissing", "a log is opened although its standby is missing and may hold records", at("hanging_disk", &["standby::standby_"])),
     ("LastBlockCopy", "a failover after an I/O error does not save the last durable block", at("hanging_disk", &["lost_block::"])),
-    ("LateBlock", "a block that completes after a failover is overlooked and reappears later", TWO_DISKS),
+    ("LateBlock", "a block that completes after a failover is overlooked and reappears later", at("wal", &["crash_states::w19_late_block"])),
     ("CountedTwice", "data that completes after a failover is recovered along with its copy", TWO_DISKS),
     ("ExcludedLast", "an open removes an empty segment before the segments that it replaced", TWO_DISKS),
     ("DirectoryPath", "a new log's directory is not synced in its parent", at("real_system", &["w1_"])),
