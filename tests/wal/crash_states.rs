@@ -72,9 +72,10 @@ fn w19_crash_during_disk_stall_or_failure() {
 }
 
 /// A block reaches the primary although its sync timed out, and the power fails while its copy is
-/// written to the standby. The block may survive or not, but every later open must agree.
+/// written to the standby. Recovery must adopt the block: if it ignored the block, an open that
+/// no longer sees the standby's segment would bring it back.
 #[test]
-fn w19_late_block_does_not_reappear() {
+fn w19_late_block_is_recovered() {
     let open = |primary: &SimDisk, standby: &SimDisk| {
         let pair = Pair::new(Arc::new(primary.clone()), Arc::new(standby.clone()), Failover::NEVER);
         options().open_on(Arc::new(pair)).unwrap()
@@ -97,10 +98,7 @@ fn w19_late_block_does_not_reappear() {
         for kept in 0..=standby.unsynced().len().min(20) {
             let primary = primary.crash(CrashStyle::KeepAll);
             let standby = standby.crash(CrashStyle::Subset((1 << kept) - 1));
-            let first = open(&primary, &standby);
-            let exposed = first.iter().count();
-            let second = open(&primary.kill(), &standby.kill());
-            assert_eq!(second.iter().count(), exposed);
+            assert_eq!(open(&primary, &standby).iter().count(), 2, "{kept} unsynced changes kept");
             states += 1;
         }
     }
