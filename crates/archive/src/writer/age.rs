@@ -19,7 +19,7 @@ pub(super) const EXPLICIT: u64 = LONGEST_INTERVAL;
 pub(super) struct Stopwatch {
     usual: u64,
     longest: u64,
-    /// Seconds that the clock has stepped back. A later jump forward only makes up for them.
+    /// Seconds that the clock has stepped back. The jump forward that undoes this counts as zero.
     setback: u64,
 }
 
@@ -35,10 +35,13 @@ impl Stopwatch {
         if step <= self.usual || Mutant::AgeByClock.is_on() {
             return step;
         }
-        // Ordinary downtime after a large setback is not the clock returning.
-        let made_up = if step >= self.setback / 2 { step.min(self.setback) } else { 0 };
-        self.setback -= made_up;
-        Some(step - made_up).filter(|step| *step <= self.longest).unwrap_or(0)
+        // A step of about the setback's size is the clock returning. Nobody knows how much of the
+        // time around the two jumps passed before the restore points between them.
+        let is_return = self.setback > 0 && step >= self.setback / 2;
+        if is_return {
+            self.setback = self.setback.saturating_sub(step);
+        }
+        if is_return || step > self.longest { 0 } else { step }
     }
 
     /// Returns the position of the newest restore point that is older than `age`, and brings

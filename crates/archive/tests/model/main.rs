@@ -11,6 +11,10 @@ mod store;
 mod truth;
 mod world;
 
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+
 use seawall_archive::Mutant;
 use world::{Tally, Trouble, World};
 
@@ -21,10 +25,23 @@ fn setting(name: &str, default: u64) -> u64 {
 #[test]
 fn the_archive_never_reports_more_than_it_can_restore() {
     let (first, histories) = (setting("SEAWALL_SEED", 0), setting("SEAWALL_HISTORIES", 300));
-    let mut tally = Tally::new();
-    let failures = (first..first + histories).filter_map(|seed| World::run(seed, None, &mut tally).err());
-    let failures: Vec<String> = failures.take(12).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    let (next, totals) = (AtomicU64::new(0), Mutex::new((Tally::new(), Vec::new())));
+    let work = || {
+        while let Some(n) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|n| *n < histories) {
+            let mut own = Tally::new();
+            let outcome = World::run(first + n, None, &mut own);
+            let (tally, failures) = &mut *totals.lock().unwrap();
+            own.into_iter().for_each(|(event, count)| *tally.entry(event).or_default() += count);
+            failures.extend(outcome.inspect_err(|why| println!("{why}")).err());
+            if (n + 1).is_multiple_of(5000) {
+                println!("{} histories, {} failures", n + 1, failures.len());
+            }
+        }
+    };
+    let threads = thread::available_parallelism().unwrap().get();
+    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    let (tally, failures) = totals.into_inner().unwrap();
+    assert!(failures.is_empty(), "{} histories fail", failures.len());
     println!("{histories} histories: {tally:#?}");
     assert!(histories < 300 || tally.len() == 21, "some kinds of trouble never happened: {tally:#?}");
 }
