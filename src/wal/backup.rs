@@ -42,8 +42,7 @@ use crate::util::size::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, SubmitOptions};
-use crate::wal::recovery::LOCK;
-use crate::wal::restored::RESTORED;
+use crate::wal::recovery::{LOCK, RESTORED};
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
 /// A summary of a completed backup.

@@ -17,10 +17,8 @@ use crate::lsn::Lsn;
 use crate::util::size::{in_header, in_memory};
 use crate::wal::Wal;
 use crate::wal::manager::random_salt;
+use crate::wal::recovery::RESTORED;
 use crate::wal::segment::{check_block, decompress_block, move_block};
-
-/// The name of the mark.
-pub(super) const RESTORED: &str = "restored";
 
 impl Wal {
     /// Calls `declare` if the log was restored and nobody has acted on that yet. `declare` must

@@ -67,7 +67,7 @@ pub(crate) use catalog::{Catalog, ChainSegment};
 pub(crate) use corruption::{proven_by, walk};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
-pub(crate) use ownership::{LOCK, is_foreign, is_log_name, is_temporary};
+pub(crate) use ownership::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;

@@ -20,6 +20,9 @@ use crate::wal::segment::RESERVE_FILE;
 /// The name of the log's lock file.
 pub(crate) const LOCK: &str = "lock";
 
+/// The name of the mark that a restore from an archive leaves.
+pub(crate) const RESTORED: &str = "restored";
+
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
         // A timeout counts too: the previous holder may have left a stalled call behind.
@@ -45,7 +48,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Whether the log uses such names. Foreign files may have segment names too: see
 /// [`First::is_ours`].
 pub(crate) fn is_log_name(name: &str) -> bool {
-    [LOCK, FILE_NAME, RESERVE_FILE].contains(&name)
+    [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
         || block_copy::segment_of(name).is_some()

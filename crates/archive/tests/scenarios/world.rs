@@ -134,7 +134,9 @@ impl World {
     pub fn restored(&self, moment: Moment) -> Result<Vec<i64>, Error> {
         let dir = tempfile::tempdir().unwrap();
         restore(&*self.store, dir.path(), moment)?;
-        assert!(seawall::verify(dir.path()).unwrap().is_ok());
+        let report = seawall::verify(dir.path()).unwrap();
+        // An operator must not take the restored mark for a stray file.
+        assert!(report.is_ok() && !report.to_string().contains("not part of the log"), "{report}");
         Ok(seconds_in(&self.options().open(dir.path()).unwrap()))
     }
 

@@ -19,6 +19,7 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
         return Err("--endpoint must begin with http:// or https://".to_owned());
     }
     // This fails only if a provider is installed already.
+    #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
     drop(rustls::crypto::ring::default_provider().install_default());
     // A request may take as long as a slow link needs, provided that data keeps arriving.
     let mut options = vec![(ClientConfigKey::Timeout, "1h"), (ClientConfigKey::ReadTimeout, "60s")];
