@@ -13,8 +13,8 @@ use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, SyncFai
 use seawall::raft::NodeError;
 
 use super::Sabotage;
-use super::cluster::Cluster;
 use super::events::{Checked, Event, Kind, Violation};
+use super::nodes::Cluster;
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug)]

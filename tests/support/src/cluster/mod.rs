@@ -12,11 +12,11 @@
 //! An *episode* is the life of one cluster: a few thousand steps with faults, then a fault-free
 //! phase in which all groups must make progress. It runs on one thread and its logs have no
 //! background threads, so the seed determines the run.
-mod cluster;
 mod events;
 mod faults;
 pub mod machine;
 mod network;
+mod nodes;
 pub mod oracle;
 mod process;
 mod promises;
@@ -26,8 +26,8 @@ mod schedule;
 mod settle;
 mod stalls_and_wipes;
 
-pub use cluster::Cluster;
 pub use events::{Finding, Kind, Tally};
+pub use nodes::Cluster;
 
 /// Selects the durability checks. The Raft safety checks always run.
 #[derive(Clone, Copy, Debug)]

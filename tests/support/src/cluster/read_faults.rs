@@ -16,8 +16,8 @@ use seawall::io::{Access, Allocated, Disk, File, Lock};
 use seawall::raft::{Error, GroupStorage, Node, NodeError};
 
 use super::Sabotage;
-use super::cluster::Cluster;
 use super::events::{Checked, Event, Kind, Violation};
+use super::nodes::Cluster;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {

@@ -7,10 +7,10 @@ use seawall::io::sim::Rng;
 use seawall::raft::{Apply, Node, NodeError, NodeResult};
 
 use super::Sabotage;
-use super::cluster::{Cluster, Drive};
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::{End, style};
 use super::machine::{Machine, digest};
+use super::nodes::{Cluster, Drive};
 use super::process::{Database, Persistence};
 
 /// Proposals never time out, because a wall-clock timeout would make runs nondeterministic.

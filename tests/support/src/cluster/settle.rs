@@ -1,9 +1,9 @@
 //! The end of an episode: without further faults, every group must elect a leader, commit and
 //! agree.
 
-use super::cluster::{Cluster, Drive};
 use super::events::{Checked, Kind, Violation};
 use super::faults::End;
+use super::nodes::{Cluster, Drive};
 
 /// Enough ticks for several elections, each of which takes at most 20.
 const TICKS: u64 = 400;

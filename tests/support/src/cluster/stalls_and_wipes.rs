@@ -18,9 +18,9 @@ use seawall::io::sim::SimDisk;
 use seawall::raft::{Node, Output};
 
 use super::Sabotage;
-use super::cluster::Cluster;
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::End;
+use super::nodes::Cluster;
 
 /// Whether the node's log holds a configuration change that is not applied yet.
 fn has_pending_conf_change(node: &Node) -> bool {

@@ -86,7 +86,7 @@ impl Worker {
             0..=2 => self.recreate(log, at),
             3..=9 => self.install(log, at),
             10..=59 => self.overwrite(log, at),
-            60..=259 => verify(log, &self.members[at], Depth::Some(self.random.next())),
+            60..=259 => verify(log, &self.members[at], Depth::Some(self.random.draw())),
             260..=264 => {
                 compare_snapshot(&log.group(self.members[at].id).ok_or("a group is gone")?, &self.members[at])
             }
@@ -209,7 +209,7 @@ impl Worker {
     /// Compares all of the worker's groups with their expected state.
     pub fn verify(&mut self, log: &RaftLog, everything: bool) -> Fallible<()> {
         for member in &self.members {
-            let depth = if everything { Depth::Everything } else { Depth::Some(self.random.next()) };
+            let depth = if everything { Depth::Everything } else { Depth::Some(self.random.draw()) };
             verify(log, member, depth)?;
         }
         Ok(())

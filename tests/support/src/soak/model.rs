@@ -88,7 +88,7 @@ impl Member {
         let term = self.term_of(index);
         let mut stream = Stream::new([self.id, self.incarnation, index, term]);
         // Mostly small, sometimes large.
-        let length = match stream.next() {
+        let length = match stream.draw() {
             n if n.is_multiple_of(64) => 4096,
             n => n % 400,
         };
@@ -121,7 +121,7 @@ impl Stream {
         Stream(mixed | 1)
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub fn draw(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -130,12 +130,12 @@ impl Stream {
 
     /// A number below `n`.
     pub fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
+        self.draw() % n
     }
 
     pub fn fill(&mut self, bytes: &mut [u8]) {
         for piece in bytes.chunks_mut(8) {
-            let word = self.next().to_le_bytes();
+            let word = self.draw().to_le_bytes();
             piece.copy_from_slice(&word[..piece.len()]);
         }
     }
