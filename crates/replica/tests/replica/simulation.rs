@@ -3,7 +3,7 @@
 //! The oracle knows only what the clients saw. The state is an append-only journal of unique
 //! numbers, so a history is linearizable exactly if the final journal explains it (see
 //! [`History::check`]). The seed fixes the operators' actions and the network's faults; Raft draws
-//! its own timeouts. `SEAWALL_SEEDS=100` runs more seeds.
+//! its own timeouts. `SEAWALL_SEEDS=100` runs the seeds below 100, from `SEAWALL_FIRST_SEED` on.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -352,7 +352,9 @@ async fn simulate(seed: u64, mut episodes: Vec<Episode>, disabled: Option<Guard>
 #[tokio::test(start_paused = true)]
 async fn misbehaving_operators_break_no_guarantee() {
     use Episode::*;
-    for seed in 0..std::env::var("SEAWALL_SEEDS").map_or(3, |seeds| seeds.parse().unwrap()) {
+    let variable = |name, default: u64| std::env::var(name).map_or(default, |value| value.parse().unwrap());
+    for seed in variable("SEAWALL_FIRST_SEED", 0)..variable("SEAWALL_SEEDS", 3) {
+        println!("seed {seed}");
         let mut episodes = vec![
             CrossedAddress,
             WipedDirectory,
