@@ -22,6 +22,8 @@ use crate::mesh::Mesh;
 struct Slow {
     count: u64,
     cost: Duration,
+    /// The time spent in `apply`. On a busy machine a sleep takes longer than `cost`.
+    busy: Duration,
     is_blocked: Arc<AtomicBool>,
 }
 
@@ -30,7 +32,9 @@ impl StateMachine for Slow {
     type Answer = u64;
 
     fn apply(&mut self, _: Note) -> u64 {
+        let started = std::time::Instant::now();
         std::thread::sleep(self.cost);
+        self.busy += started.elapsed();
         while self.is_blocked.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -122,9 +126,6 @@ async fn excess_commands_are_refused_without_effect_and_every_member_is_served()
 #[ignore = "takes three minutes, and needs an idle machine"]
 async fn five_times_the_capacity_for_a_minute() {
     let (_hosts, replicas) = start(slow(), Duration::from_secs(5)).await;
-    let (started, mut alone) = (Instant::now(), slow()[0].clone());
-    (0..500).for_each(|_| _ = alone.apply(Note(0, 0)));
-    let capacity = 500.0 / started.elapsed().as_secs_f64();
     let before = replicas[0].status().await.unwrap();
     let (leader, follower) = (before.leader.unwrap() as usize - 1, before.leader.unwrap() as usize % 3);
     for (place, loaded) in [
@@ -132,13 +133,17 @@ async fn five_times_the_capacity_for_a_minute() {
         ("follower", &replicas[follower..=follower]),
         ("all", &replicas),
     ] {
-        let started = Instant::now();
+        let work =
+            async || loaded[0].read_within(Duration::MAX, |slow| (slow.count, slow.busy)).await.unwrap();
+        let (earlier, started) = (work().await, Instant::now());
         let counts = flood(loaded, 60).await;
         for replica in &replicas {
             while replica.propose(Note(0, 0)).await.is_err() {
                 sleep(Duration::from_millis(10)).await;
             }
         }
+        let (count, busy) = work().await;
+        let capacity = (count - earlier.0) as f64 / (busy - earlier.1).as_secs_f64();
         let drained = started.elapsed() - Duration::from_secs(60);
         let share = counts.iter().map(|at| at.answered).sum::<u64>() as f64
             / (capacity * started.elapsed().as_secs_f64());
