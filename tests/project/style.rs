@@ -69,6 +69,8 @@ fn retired_words_stay_retired() {
     let mut found = Vec::new();
     for (path, text) in editable_sources() {
         let advice = |(old, new): &(&str, &str)| format!("{}: for \"{old}\" write \"{new}\"", path.display());
+        // That is a method of the Prometheus exporter.
+        let text = text.replace("run_upkeep", "");
         found.extend(retired_words(&text).into_iter().map(advice));
     }
     assert!(found.is_empty(), "{found:#?}");
