@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::LABEL_KINDS;
 use super::batch::ops::Staged;
@@ -17,7 +17,7 @@ use super::replay::replay;
 use crate::util::counter::Counter;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Error as LogError, Lsn, Options, SegmentReader, Summarizer, Wal};
+use crate::{Error as LogError, Lsn, Options, SegmentId, SegmentReader, Summarizer, Wal};
 
 /// The log and its groups.
 #[derive(Debug)]
@@ -27,8 +27,11 @@ pub(super) struct Store {
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
-    /// Held during a purge, because two concurrent purges would relocate the same records.
-    purging: Mutex<()>,
+    /// See [`GroupLog::turnstile`](super::GroupLog::turnstile).
+    pub(super) turnstile: RwLock<()>,
+    /// Held during a purge, because two concurrent purges would relocate the same records. Has the
+    /// segment in which a purge last met an unreadable entry.
+    purging: Mutex<Option<SegmentId>>,
 }
 
 /// Bytes written since the log was opened.
@@ -94,7 +97,15 @@ impl Store {
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();
-        Ok(Arc::new(Store { wal, groups, limits, written, memory, purging: Mutex::new(()) }))
+        Ok(Arc::new(Store {
+            wal,
+            groups,
+            limits,
+            written,
+            memory,
+            turnstile: RwLock::default(),
+            purging: Mutex::default(),
+        }))
     }
 
     /// Whether the current process opened the log. A forked child must not take any lock.
@@ -107,7 +118,7 @@ impl Store {
     }
 
     /// Blocks purges while the guard is held.
-    pub(super) fn hold_purges(&self) -> MutexGuard<'_, ()> {
+    pub(super) fn hold_purges(&self) -> MutexGuard<'_, Option<SegmentId>> {
         self.purging.lock()
     }
 
