@@ -166,8 +166,6 @@ pub enum CorruptionReason {
     Content,
     /// A file that a record refers to is missing.
     MissingFile,
-    /// The record is a tombstone: the original was unreadable when its segment was freed.
-    Tombstone,
 }
 
 impl fmt::Display for CorruptionReason {
@@ -188,7 +186,6 @@ impl fmt::Display for CorruptionReason {
             CorruptionReason::ShortFile => "the file is too short",
             CorruptionReason::Content => "the content contradicts itself",
             CorruptionReason::MissingFile => "the file is missing",
-            CorruptionReason::Tombstone => "the record was corrupt when its segment was freed",
         })
     }
 }

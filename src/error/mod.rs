@@ -359,11 +359,6 @@ impl Error {
         matches!(self, Error::Io { source, .. } if full(source))
     }
 
-    /// Whether the device reported that it could not read or write the data.
-    pub(crate) fn is_media_error(&self) -> bool {
-        matches!(self, Error::Io { source, .. } if source.raw_os_error().and_then(Cause::of) == Some(Cause::DeviceFailed))
-    }
-
     /// Whether the per-process or system-wide limit on open files is reached.
     #[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost-only")), allow(dead_code))] // for a layer above
     pub(crate) fn lacks_files(&self) -> bool {

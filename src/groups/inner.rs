@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::LABEL_KINDS;
 use super::batch::ops::Staged;
@@ -17,7 +17,7 @@ use super::replay::replay;
 use crate::util::counter::Counter;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Error as LogError, Lsn, Options, SegmentId, SegmentReader, Summarizer, Wal};
+use crate::{Error as LogError, Lsn, Options, SegmentReader, Summarizer, Wal};
 
 /// The log and its groups.
 #[derive(Debug)]
@@ -27,11 +27,8 @@ pub(super) struct Store {
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
-    /// See [`GroupLog::turnstile`](super::GroupLog::turnstile).
-    pub(super) turnstile: RwLock<()>,
-    /// Held during a purge, because two concurrent purges would relocate the same records. Has the
-    /// segment in which a purge last met an unreadable entry.
-    purging: Mutex<Option<SegmentId>>,
+    /// Held during a purge, because two concurrent purges would relocate the same records.
+    purging: Mutex<()>,
 }
 
 /// Bytes written since the log was opened.
@@ -97,15 +94,7 @@ impl Store {
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();
-        Ok(Arc::new(Store {
-            wal,
-            groups,
-            limits,
-            written,
-            memory,
-            turnstile: RwLock::default(),
-            purging: Mutex::default(),
-        }))
+        Ok(Arc::new(Store { wal, groups, limits, written, memory, purging: Mutex::new(()) }))
     }
 
     /// Whether the current process opened the log. A forked child must not take any lock.
@@ -118,7 +107,7 @@ impl Store {
     }
 
     /// Blocks purges while the guard is held.
-    pub(super) fn hold_purges(&self) -> MutexGuard<'_, Option<SegmentId>> {
+    pub(super) fn hold_purges(&self) -> MutexGuard<'_, ()> {
         self.purging.lock()
     }
 

@@ -102,7 +102,7 @@ impl<'a> Entries<'a> {
     /// that supplied the LSN, because a corrupt summary can point anywhere, or the log's directory
     /// if that file is unknown.
     fn corruption(&self, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
-        misplaced(self.store, self.group.id, index, lsn, summary).into()
+        misplaced(self.store, self.group.id, index, lsn, summary)
     }
 
     /// Whether `lsn` is in the segment that begins at `first`, as every LSN in that segment's
@@ -185,13 +185,7 @@ pub(super) fn entry_kind(label: Option<Label>, group: u64, index: u64, term: u64
 
 /// The error for a record at `lsn` that is not the expected entry. `summary` is the first LSN of
 /// the segment whose mapped summary supplied `lsn`, if any.
-pub(super) fn misplaced(
-    store: &Store,
-    group: u64,
-    index: u64,
-    lsn: Lsn,
-    summary: Option<Lsn>,
-) -> crate::Error {
+pub(super) fn misplaced(store: &Store, group: u64, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
     let wal = &store.wal;
     let place = summary.unwrap_or(lsn);
     let segment = wal.segments().into_iter().find(|s| (s.first_lsn..s.end_lsn).contains(&place));
@@ -199,11 +193,5 @@ pub(super) fn misplaced(
     let offset =
         segment.filter(|s| lsn < s.end_lsn).and_then(|s| lsn.distance_from(s.first_lsn)).unwrap_or(0);
     let hit = StreamRange { stream: group, first: index, last: index };
-    Corruption::new(file, offset, lsn..lsn, CorruptionReason::Content).hitting(vec![hit]).into()
-}
-
-/// Whether a failed read concerns only the record or its LSN, and not the log as a whole.
-pub(super) fn is_unreadable(error: &crate::Error) -> bool {
-    use crate::Error::{Corruption, Io, NotFound, Released};
-    matches!(error, Corruption(_) | Io { .. } | NotFound { .. } | Released { .. })
+    Error::Log(Corruption::new(file, offset, lsn..lsn, CorruptionReason::Content).hitting(vec![hit]).into())
 }

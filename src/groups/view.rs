@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
-use super::error::{ContentProblem, Error, Result};
+use super::error::{Error, Result};
 use super::index::contents::Contents;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
-use crate::{Label, LogView, RecordHead, SegmentReader};
+use crate::{Label, LogView, RecordHead};
 
 /// A snapshot of the groups of a log.
 #[derive(Debug)]
@@ -60,18 +60,8 @@ impl GroupView {
         let (merged, mut wrong) = salvage(log.segments())?;
         for (id, contents) in &merged {
             wrong.extend(contents.verify_complete(*id).err());
-            wrong.extend(contents.first_falling_offset().map(|index| {
-                let lsn = contents.lsn(index).unwrap_or_default();
-                Error::Content { group: *id, index, lsn, problem: ContentProblem::FallingOffset }
-            }));
         }
-        let view = GroupView { groups: merged.into_iter().collect() };
-        let live = log.segments().iter().flat_map(tombstones).filter(|head| view.is_live(head));
-        wrong.extend(live.filter_map(|head| {
-            let Label { stream: group, sequence: index, .. } = head.label?;
-            Some(Error::Content { group, index, lsn: head.lsn, problem: ContentProblem::Tombstone })
-        }));
-        Ok((view, wrong))
+        Ok((GroupView { groups: merged.into_iter().collect() }, wrong))
     }
 
     /// The ids of all groups, ascending.
@@ -142,9 +132,4 @@ impl GroupView {
     pub(crate) fn remove(&mut self, group: u64) {
         self.groups.remove(&group);
     }
-}
-
-/// The records of a segment that stand for unreadable entries, whether live or not.
-pub(super) fn tombstones(segment: &SegmentReader) -> impl Iterator<Item = RecordHead> + '_ {
-    segment.salvage().flatten().filter(RecordHead::is_tombstone)
 }

@@ -240,11 +240,6 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
     }
 
-    /// The space that batches may still take from the reserve.
-    pub(crate) fn reserve_space(&self) -> manager::ReserveSpace {
-        self.log.segments.reserve_space(self.next_lsn())
-    }
-
     /// Like [`Wal::submit`], for a layer that keeps its own index in log order.
     ///
     /// `admit` is called just before the batch is assigned its LSN, and `place` just after, with

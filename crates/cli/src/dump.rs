@@ -10,7 +10,6 @@ use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::records::{DisplayRecord, Filter};
-use crate::streams::Streams;
 use crate::usage::{self, Kind};
 use crate::{style, view};
 
@@ -31,7 +30,6 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let log = view::open_damaged(&args.dir)?;
     let kind = usage::likely_kind(&args.dir, &log);
-    let streams = (kind == Kind::Groups).then(|| Streams::of(&log)).flatten();
     let mut health = Health::Good;
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
     for segment in log.segments() {
@@ -42,7 +40,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         if segment.end_lsn().get() <= args.from || segment.first_lsn().get() >= args.to {
             continue;
         }
-        for line in lines(args, kind, streams.as_ref(), segment, as_json) {
+        for line in lines(args, kind, segment, as_json) {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
@@ -82,17 +80,14 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 fn lines<'a>(
     args: &'a Args,
     kind: Kind,
-    streams: Option<&'a Streams>,
     segment: &'a SegmentReader,
     as_json: bool,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     segment.salvage().filter_map(move |head| match head {
         Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !args.filter.matches(&head) => None,
-        Ok(head) => {
-            let entry = streams.and_then(|streams| streams.entry(&head));
-            let line = |record| args.filter.line(&record, kind, entry.as_ref(), as_json);
-            Some(DisplayRecord::read(segment, head.lsn).map(line))
-        }
+        Ok(head) => Some(
+            DisplayRecord::read(segment, head.lsn).map(|record| args.filter.line(&record, kind, as_json)),
+        ),
         Err(Error::Corruption(c)) if c.lsns.end.get() <= args.from || c.lsns.start.get() >= args.to => None,
         Err(e) => Some(Err(e)),
     })

@@ -32,7 +32,6 @@ mod records;
 mod recover;
 mod repair;
 mod report;
-mod streams;
 mod style;
 mod tail;
 mod time;

@@ -62,7 +62,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         is_doubtful = false;
         at = seen;
         for record in &records {
-            say!("{}", args.filter.line(record, at.kind, None, as_json));
+            say!("{}", args.filter.line(record, at.kind, as_json));
             left -= 1;
         }
         if !output::flush() {

@@ -6,7 +6,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
@@ -19,7 +18,6 @@ use crate::groups::state::{Field, Position, Root, Start, State};
 use crate::groups::subscribers::EntryWaiters;
 use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
-use crate::groups::tag::end_offset;
 use crate::{Lsn, RecordHead};
 
 /// One group, shared by the log, its batches and its handles.
@@ -28,23 +26,11 @@ pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<Contents>,
     pub(in crate::groups) waiters: EntryWaiters,
-    /// Whether appends must follow the rules of a stream.
-    is_stream: AtomicBool,
 }
 
 impl SharedGroup {
     pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
-        let (contents, is_stream) = (RwLock::new(contents), AtomicBool::new(false));
-        Arc::new(SharedGroup { id, contents, waiters: EntryWaiters::default(), is_stream })
-    }
-
-    #[inline]
-    pub(in crate::groups) fn is_stream(&self) -> bool {
-        self.is_stream.load(Ordering::Relaxed)
-    }
-
-    pub(in crate::groups) fn set_stream(&self, is_stream: bool) {
-        self.is_stream.store(is_stream, Ordering::Relaxed);
+        Arc::new(SharedGroup { id, contents: RwLock::new(contents), waiters: EntryWaiters::default() })
     }
 }
 
@@ -179,7 +165,7 @@ impl Contents {
             }
             Change::Truncate(from) => self.cut_for(from),
             Change::Purge(to) => self.purge(to),
-            Change::Set(field, at, bytes) => self.root.state.set_stored(field, at, bytes),
+            Change::Set(field, at, bytes) => self.root.state.set(field, at, bytes),
             Change::State(kind, record, root) => {
                 let root = Root::clone(&root);
                 match kind {
@@ -397,25 +383,6 @@ impl Contents {
             Some(Kind::State(_)) => self.record.is_some_and(|record| record.lsn == head.lsn),
             _ => false,
         }
-    }
-
-    /// The first offset of a stream's entry, or the next offset if `index` is the end.
-    pub(crate) fn offset_of(&self, index: u64) -> u64 {
-        let before = index.checked_sub(1).and_then(|index| Some(Position { index, term: self.term(index)? }));
-        before.map_or(0, end_offset)
-    }
-
-    /// The offsets of a stream's entries.
-    pub(crate) fn offsets(&self) -> Range<u64> {
-        let end = self.last().map_or(0, end_offset);
-        self.offset_of(self.first_index()).min(end)..end
-    }
-
-    /// The first entry of a stream whose offsets do not increase.
-    pub(in crate::groups) fn first_falling_offset(&self) -> Option<u64> {
-        self.state().tag()?.name()?;
-        let before = std::iter::once(self.root.start.term_before).chain(self.terms.runs().map(|run| run.1));
-        self.terms.runs().zip(before).find(|((_, term), before)| term < before).map(|((index, _), _)| index)
     }
 
     /// Checks that replay produced a complete group.

@@ -149,12 +149,9 @@ impl Positions {
     pub(super) fn within(&self, lsns: &Range<Lsn>) -> Vec<(u64, Lsn)> {
         let runs = self.runs().filter(|run| run.touches(lsns));
         let all = runs.flat_map(|run| {
-            // A mapped run belongs to its segment even if a corrupt position points elsewhere.
-            let is_within = |lsn: &Lsn| lsns.contains(&run.summarized_in().unwrap_or(*lsn));
-            (run.first..run.end())
-                .filter_map(move |index| run.lsn(index).filter(is_within).map(|lsn| (index, lsn)))
+            (run.first..run.end()).filter_map(|index| run.lsn(index).map(|lsn| (index, lsn)))
         });
-        all.collect()
+        all.filter(|(_, lsn)| lsns.contains(lsn)).collect()
     }
 
     /// The record sizes per segment, as pairs of an LSN in the segment and a byte count. `bounds`
@@ -384,7 +381,6 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
 
 pub(super) mod contents;
 pub(super) mod location;
-pub(super) mod names;
 pub(super) mod run;
 pub(super) mod table;
 pub(super) mod terms;

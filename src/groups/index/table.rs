@@ -11,15 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
-use super::names::Names;
 use crate::error::{Corruption, CorruptionReason};
 use crate::groups::error::Error;
 use crate::groups::ids::ById;
 use crate::groups::summary::recent::Recent;
 use crate::groups::summary::{SegmentSummary, builder};
-use crate::groups::tag::Role;
 use crate::util::yielding::yielding;
-use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// The groups of one log.
 #[derive(Debug, Default)]
@@ -28,11 +26,6 @@ pub(crate) struct Groups {
     pub(in crate::groups) recent: Recent,
     /// The number of batches that have been applied to groups.
     applied: AtomicU64,
-    pub(in crate::groups) names: Names,
-    /// The highest id that was used or handed out since the log was opened.
-    highest_id: AtomicU64,
-    /// The total size of the groups' State records, as of the last purge plus later creations.
-    state_bytes: AtomicU64,
 }
 
 impl Groups {
@@ -62,65 +55,11 @@ impl Groups {
     }
 
     pub(in crate::groups) fn put(&self, group: Arc<SharedGroup>) {
-        self.register(&group);
         self.by_id.write().insert(group.id, group);
     }
 
     pub(in crate::groups) fn put_all(&self, groups: impl Iterator<Item = Arc<SharedGroup>>) {
-        let groups = groups.inspect(|group| self.register(group));
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
-    }
-
-    fn register(&self, group: &Arc<SharedGroup>) {
-        let contents = group.contents.read();
-        let tag = contents.state().tag();
-        if let Some(tag) = tag.filter(|tag| tag.role != Role::UntaggedStream) {
-            self.names.add(tag, group);
-        }
-        // Auxiliary groups have random ids, out of the application's way.
-        if tag.is_none_or(|tag| tag.role != Role::Auxiliary) {
-            self.highest_id.fetch_max(group.id, Ordering::Relaxed);
-        }
-        self.state_bytes
-            .fetch_add(contents.record.map_or(0, |record| record.bytes.into()), Ordering::Relaxed);
-    }
-
-    /// Registers the streams that were written before there were tags.
-    pub(crate) fn adopt_untagged_streams(&self) {
-        for group in self.all() {
-            let contents = group.contents.read();
-            if let Some(tag) =
-                contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream && !contents.gone)
-            {
-                self.names.add(tag, &group);
-            }
-        }
-    }
-
-    /// An id that no group has. Concurrent callers get different ones.
-    pub(crate) fn unused_id(&self) -> u64 {
-        loop {
-            // Wraps around if the application uses the highest id.
-            let id = self.highest_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-            if !self.has(id) {
-                return id;
-            }
-        }
-    }
-
-    pub(in crate::groups) fn set_state_bytes(&self, bytes: u64) {
-        self.state_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// The space that the reserve needs, beyond its basic size, to purge every group once and
-    /// relocate every State. The basic size is enough for a small number of groups.
-    pub(in crate::groups) fn reserve_headroom(&self) -> u64 {
-        const FEW_GROUPS: u64 = 128;
-        let (groups, state_bytes) =
-            (self.by_id.read().len() as u64, self.state_bytes.load(Ordering::Relaxed));
-        let needed = groups * Batch::record_size(0, true) + state_bytes;
-        // The margin covers block padding and growing States. Rounding makes resizing rare.
-        if groups <= FEW_GROUPS { 0 } else { (needed + needed / 4).next_multiple_of(64 << 10) }
     }
 
     pub(in crate::groups) fn remove(&self, id: u64) {
@@ -190,10 +129,6 @@ impl Summarizer for GroupSummarizer {
 
     fn segment_moved(&self, segment: SegmentId) {
         self.groups.recent.forget(segment);
-    }
-
-    fn reserve_headroom(&self) -> u64 {
-        self.groups.reserve_headroom()
     }
 
     fn sealed(&self, segment: SegmentId, summary: &Summary) {

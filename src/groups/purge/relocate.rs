@@ -54,10 +54,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::disk_full::{fits_in_reserve, is_full};
-use super::salvage::{EntryReader, Read, is_permanent};
 use super::space::StateSize;
 use crate::Error as LogError;
+use crate::error::DecodeError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::DATE;
@@ -68,14 +67,15 @@ use crate::groups::index::Written;
 use crate::groups::index::contents::SharedGroup;
 use crate::groups::index::location::Stored;
 use crate::groups::inner::Store;
+use crate::groups::read::{entry_kind, misplaced};
 use crate::groups::state::{EntryKind, Position, Root};
 use crate::groups::summary::changes::{Change, Changes};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::LastBlock;
 use crate::{
-    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
-    SubmitOptions, Ticket, Wal,
+    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, SubmitOptions,
+    Ticket, Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for
@@ -83,37 +83,11 @@ use crate::{
 const MAX_BATCH: u64 = 256 << 10;
 
 /// The result of a relocation.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Moved {
     pub(in crate::groups) entries: usize,
     pub(in crate::groups) states: usize,
     pub(in crate::groups) bytes: u64,
-    /// The segment and the error of the first unreadable entry.
-    pub(in crate::groups) unreadable: Option<(SegmentId, LogError)>,
-    /// The unreadable entry that was left in place.
-    pub(in crate::groups) stopped_at: Option<StreamRange>,
-    /// The entries that were replaced by tombstones.
-    pub(in crate::groups) discarded: Vec<StreamRange>,
-}
-
-impl Moved {
-    fn note_discarded(&mut self, stream: u64, index: u64) {
-        match self.discarded.last_mut() {
-            Some(range) if (range.stream, range.last + 1) == (stream, index) => range.last = index,
-            _ => self.discarded.push(StreamRange { stream, first: index, last: index }),
-        }
-    }
-}
-
-/// How to relocate one segment.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::groups) struct Policy {
-    /// Stop when the whole relocation has moved this many bytes.
-    pub(in crate::groups) limit: u64,
-    /// An estimate of the segment's live bytes.
-    pub(in crate::groups) live: u64,
-    /// The segment must be freed even if it has unreadable entries.
-    pub(in crate::groups) is_urgent: bool,
 }
 
 /// An entry being relocated.
@@ -134,10 +108,8 @@ struct Piece {
 enum Content {
     /// Re-encoded with the current codec.
     Decoded(Record),
-    /// As stored, because it does not fit otherwise or cannot be decoded.
+    /// As stored, because it does not fit otherwise or is too long to be decoded.
     Stored(StoredRecord),
-    /// The record is unreadable: see [`salvage`](super::salvage).
-    Tombstone,
 }
 
 /// For each segment, the latest timestamp of the segments before it. That is a lower bound on its
@@ -162,11 +134,7 @@ pub(in crate::groups) struct Relocation<'a> {
     earlier: &'a BTreeMap<SegmentId, u32>,
     /// The batch size. Several batches fit into a segment, so little space is wasted at its end.
     batch_bytes: u64,
-    moved: Moved,
-    /// The segment in which the previous purge met an unreadable entry.
-    suspect: Option<SegmentId>,
-    /// The value of `moved.bytes` at which the current segment is expected to be free.
-    goal: u64,
+    pub(in crate::groups) moved: Moved,
     pieces: Vec<Piece>,
     /// The groups whose State must be rewritten, with the State's current LSN.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
@@ -184,7 +152,6 @@ impl<'a> Relocation<'a> {
         store: &'a Store,
         earlier: &'a BTreeMap<SegmentId, u32>,
         segment_bytes: u64,
-        suspect: Option<SegmentId>,
     ) -> Self {
         // Blocks are padded to a page by default, so size the batch to fill whole pages with the
         // block header.
@@ -196,8 +163,6 @@ impl<'a> Relocation<'a> {
             earlier,
             batch_bytes,
             moved: Moved::default(),
-            suspect,
-            goal: 0,
             pieces: Vec::new(),
             states: Vec::new(),
             staged: 0,
@@ -211,30 +176,18 @@ impl<'a> Relocation<'a> {
         self.moved.bytes + self.staged
     }
 
-    /// Bytes that are waiting for the next [`Relocation::flush`].
-    pub(in crate::groups) fn staged(&self) -> u64 {
-        self.staged
-    }
-
-    pub(in crate::groups) fn finish(self) -> Moved {
-        self.moved
-    }
-
-    /// Relocates the live records of `groups` in a sealed segment. Returns whether all of them were
-    /// moved.
+    /// Relocates the live records of `groups` in a sealed segment, until this relocation has moved
+    /// `limit` bytes in total. Returns whether all of them were moved.
     pub(in crate::groups) fn segment(
         &mut self,
         segment: &SegmentInfo,
         groups: &[&Arc<SharedGroup>],
-        Policy { limit, live, is_urgent }: Policy,
+        limit: u64,
     ) -> Result<bool> {
-        self.goal = self.bytes() + live;
         let lsns = segment.first_lsn..segment.end_lsn;
         let reader = self.store.wal.segment_reader(segment.id)?;
         let earlier = self.earlier.get(&segment.id).copied().unwrap_or(0);
         let (present, mut last) = (self.store.wal.present(), LastBlock::after(earlier));
-        // An upper bound on the time of an unreadable entry.
-        let last_time = Some(reader.last_time()).filter(|time| *time > 0).map_or(0, |time| time.max(earlier));
         for group in yielding(groups) {
             let contents = group.contents.read();
             let state = contents.record.map(|record| record.lsn);
@@ -247,30 +200,19 @@ impl<'a> Relocation<'a> {
                 }
                 self.states.push((Arc::clone(group), lsn));
             }
-            let mut entries = EntryReader::new(self.store, &reader, group.id);
             for (index, term, from) in yielding(live_entries(group, &lsns)) {
-                let (kind, date, content) = match entries.read(Position { index, term }, from)? {
-                    Read::Intact(kind, record) => {
-                        (kind, reader.date_of(&record, &mut last), Content::of(&reader, record))
-                    }
-                    Read::Unreadable(error) => {
-                        let is_lost =
-                            is_permanent(self.store, &reader, &error, self.suspect == Some(segment.id));
-                        self.moved.unreadable.get_or_insert((segment.id, error));
-                        if !mutant!(is_urgent && is_lost, CorruptionPins => false) {
-                            self.moved.stopped_at =
-                                Some(StreamRange { stream: group.id, first: index, last: index });
-                            return Ok(false);
-                        }
-                        (EntryKind::ZERO, last_time, Content::Tombstone)
-                    }
-                };
-                let date = present.map(|present| match date {
+                let record = reader.read_stored(from)?;
+                let date = present.map(|present| match reader.date_of(&record, &mut last) {
                     // The time is unknown. Err on the young side, because retention drops entries
                     // by age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
+                let Some(kind) = entry_kind(record.label(), group.id, index, term) else {
+                    // The position may come from a mapped summary, which is not verified.
+                    return Err(misplaced(self.store, group.id, index, from, Some(segment.first_lsn)));
+                };
+                let content = Content::of(&reader, record)?;
                 if !self.reserve(content.likely_bytes(), limit)? {
                     return Ok(false);
                 }
@@ -321,9 +263,8 @@ impl<'a> Relocation<'a> {
             return self.write(rest, other_states);
         }
         let smaller = match pieces.pop() {
-            Some(Piece { content: Content::Decoded(record), group, index, term, kind, from, date }) => {
-                let content = Content::Stored(self.stored(record.lsn())?);
-                Piece { group, index, term, kind, from, date, content }
+            Some(piece) if matches!(piece.content, Content::Decoded(_)) => {
+                Piece { content: Content::Stored(self.stored(piece.from)?), ..piece }
             }
             Some(piece) if piece.date.is_some() => Piece { date: None, ..piece },
             _ => return refused.map_or(Ok(()), |e| Err(e.into())),
@@ -359,19 +300,13 @@ impl<'a> Relocation<'a> {
                 note(pieces, &records, at);
                 restated.iter().for_each(|state| state.note(at));
             };
-            // Spend the reserve only if it is enough to free the segment.
-            let needed = self.goal.saturating_sub(self.moved.bytes).max(batch.size_in_log());
-            let is_hopeless = is_full(self.store) && !fits_in_reserve(self.store, needed);
-            let how = SubmitOptions::new().from_reserve(!is_hopeless);
+            let how = SubmitOptions::new().from_reserve(true);
             let ticket = match self.store.wal.submit_with(&batch, how, admit, place) {
                 Ok(ticket) => ticket,
                 Err(Refused::Changed) if states.len() > 1 => return Ok(false),
                 Err(Refused::Changed) => continue,
                 Err(Refused::Log(e)) => return Err(e.into()),
             };
-            for piece in pieces.iter().filter(|piece| matches!(piece.content, Content::Tombstone)) {
-                self.moved.note_discarded(piece.group.id, piece.index);
-            }
             self.moved.entries += pieces.len();
             self.moved.states += restated.len();
             self.moved.bytes += batch.size_in_log();
@@ -405,10 +340,14 @@ impl From<LogError> for Refused {
 }
 
 impl Content {
-    fn of(segment: &SegmentReader, record: StoredRecord) -> Content {
-        // Decoding fails for a record that was written with another codec, key or size limit, and
-        // for a tombstone. The stored bytes are intact, so copying them loses nothing.
-        segment.decode(record.clone()).map_or(Content::Stored(record), Content::Decoded)
+    fn of(segment: &SegmentReader, record: StoredRecord) -> Result<Content> {
+        match segment.decode(record.clone()) {
+            // It was written under a higher limit.
+            Err(LogError::Undecodable { source: DecodeError::TooLong { .. }, .. }) => {
+                Ok(Content::Stored(record))
+            }
+            decoded => Ok(Content::Decoded(decoded?)),
+        }
     }
 
     /// Estimated size of the rewritten record, decoded and encoded again, possibly with another
@@ -417,7 +356,6 @@ impl Content {
         let payload = match self {
             Content::Decoded(record) => (record.payload().len() as u64).max(record.stored_len().into()),
             Content::Stored(record) => record.bytes().len() as u64,
-            Content::Tombstone => 0,
         };
         Batch::record_size(payload + DATE as u64, true)
     }
@@ -480,7 +418,6 @@ fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> Stored {
         (Content::Decoded(record), Some(date)) => batch.push_dated(label, record.payload(), date),
         (Content::Decoded(record), None) => batch.push_labelled(label, &[record.payload()]),
         (Content::Stored(record), date) => batch.push_stored(label, record, date),
-        (Content::Tombstone, date) => batch.push_stored(label, &StoredRecord::tombstone(piece.from), date),
     };
     let record = Stored::last_of(batch, at);
     changes.push(group, &Change::Relocate(entry, record));

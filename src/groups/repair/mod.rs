@@ -40,7 +40,6 @@ use super::error::Result;
 use super::index::contents::Contents;
 use super::index::table::{GroupSummarizer, Groups};
 use super::state::Position;
-use super::view::tombstones;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
@@ -158,12 +157,9 @@ impl Damage {
         let view = LogView::open_damaged_on(disk).map(|view| view.with_codecs_of(options));
         let (view, damaged) = attribute::damaged_segments(disk, view, &problems)?;
         let groups = losses::groups_of(&view)?;
-        let is_affected =
-            |s: &&SegmentReader| damaged.iter().any(|d| d.id() == s.id()) || tombstones(s).next().is_some();
-        let affected: Vec<SegmentReader> = view.segments().iter().filter(is_affected).cloned().collect();
         let mut lost = BTreeMap::new();
         for (id, contents) in &groups {
-            let entries = losses::lost_entries(*id, contents, &affected)?;
+            let entries = losses::lost_entries(*id, contents, &damaged)?;
             if !entries.is_empty() {
                 lost.insert(*id, entries);
             }
@@ -171,7 +167,7 @@ impl Damage {
         Ok(Damage {
             disk: Arc::clone(disk),
             options: options.clone(),
-            untouched: untouched(&view, &affected),
+            untouched: untouched(&view, &damaged),
             view,
             problems,
             groups,

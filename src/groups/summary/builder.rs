@@ -198,7 +198,7 @@ impl EffectBuilder {
         match change {
             Change::Append { first, term, lsn, sizes } => return self.append(first, term, lsn, sizes),
             Change::Relocate(at, record) => return self.relocate(at, record),
-            Change::Set(field, at, bytes) => self.effect.state.set_stored(field, at, bytes),
+            Change::Set(field, at, bytes) => self.effect.state.set(field, at, bytes),
             Change::Purge(to) => return self.purge(to),
             Change::Truncate(from) => self.truncate(from),
             Change::State(kind, record, root) => self.state(kind, record, &root),

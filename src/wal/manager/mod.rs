@@ -84,7 +84,6 @@ use preallocator::Preallocator;
 pub(crate) use recycle_pool::ReleasedSegment;
 use recycler::Recycler;
 use reserve::Reserve;
-pub(crate) use reserve::ReserveSpace;
 use standby::Standby;
 use superblock::SharedSuperblock;
 pub(crate) use table::SegmentTable;
@@ -206,11 +205,6 @@ impl SegmentManager {
     /// The first LSNs of the prepared segments that have no durable block yet, in ascending order.
     pub(crate) fn segments_to_come(&self) -> Vec<Lsn> {
         self.preallocator.first_lsns()
-    }
-
-    /// The space that batches may still take from the reserve, if the log ends at `end`.
-    pub(crate) fn reserve_space(&self, end: Lsn) -> ReserveSpace {
-        self.reserve.space(end)
     }
 
     pub(crate) fn overhead(&self) -> Overhead {

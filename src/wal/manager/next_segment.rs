@@ -170,7 +170,6 @@ impl SegmentManager {
         self.reserve.consume(|disk, bytes| {
             let align = u64::from(self.options.block_align);
             let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
-            self.reserve.note_segment(first_lsn, plan.capacity);
             self.create_in(disk, &Plan { id, first_lsn, ..plan }, Some(RESERVE_FILE))
         })
     }
@@ -246,8 +245,7 @@ impl SegmentManager {
     fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.preallocator.current_capacity().max(next_capacity);
-        let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom());
-        let wanted = self.reserve.set_target(largest.min(self.options.most_rewritten), headroom);
+        let wanted = DATA_START + largest.min(self.options.most_rewritten);
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
         let is_new_log = || self.table.oldest().is_none();

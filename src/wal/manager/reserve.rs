@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Dirs, Disk, Side};
-use crate::lsn::Lsn;
 use crate::util::sync::Mutex;
 use crate::util::sync::atomic::{AtomicU64, Ordering};
 use crate::wal::segment::{RESERVE_FILE, empty_reserve, make_reserve};
@@ -21,40 +20,11 @@ pub(super) struct Reserve {
     bytes: [AtomicU64; 2],
     /// Held while a reserve file is created, resized or consumed.
     lock: Mutex<()>,
-    /// The size that the reserve should have, without and with the layer's headroom.
-    target: [AtomicU64; 2],
-    /// The first LSN and the limit of the last segment that was made from the reserve.
-    segment: [AtomicU64; 2],
-}
-
-/// The space that batches may still take from the reserve.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReserveSpace {
-    /// Bytes in the reserve file, plus the rest of a segment that was made from it.
-    pub(crate) left: u64,
-    /// The size of the reserve when it is whole.
-    pub(crate) size: u64,
-    /// While the log writes to a segment made from the reserve: the part of that segment which
-    /// exceeds the reserve's basic size. Otherwise 0.
-    headroom: u64,
-}
-
-impl ReserveSpace {
-    /// Whether only the headroom is left, and less of it than the layer needs.
-    pub(crate) fn is_below(self, needed: impl FnOnce() -> u64) -> bool {
-        self.left < self.headroom && self.left < needed()
-    }
 }
 
 impl Reserve {
     pub(super) fn new(dirs: &Dirs) -> Self {
-        Reserve {
-            dirs: dirs.clone(),
-            bytes: Default::default(),
-            lock: Mutex::default(),
-            target: Default::default(),
-            segment: Default::default(),
-        }
+        Reserve { dirs: dirs.clone(), bytes: Default::default(), lock: Mutex::default() }
     }
 
     /// The active directory and the size of its reserve.
@@ -65,30 +35,6 @@ impl Reserve {
 
     pub(super) fn bytes(&self) -> u64 {
         self.active().1.load(Ordering::Relaxed)
-    }
-
-    /// Records the intended capacity, and returns the file size for it.
-    pub(super) fn set_target(&self, basic: u64, headroom: u64) -> u64 {
-        let [without, with] = &self.target;
-        without.store(basic, Ordering::Relaxed);
-        with.store(basic + headroom, Ordering::Relaxed);
-        DATA_START + basic + headroom
-    }
-
-    /// Records that the reserve becomes the segment with these LSNs.
-    pub(super) fn note_segment(&self, first: Lsn, capacity: u64) {
-        let [start, limit] = &self.segment;
-        start.store(first.get(), Ordering::Relaxed);
-        limit.store(first.plus(capacity).get(), Ordering::Relaxed);
-    }
-
-    /// The space that is left if the log ends at `end`.
-    pub(super) fn space(&self, end: Lsn) -> ReserveSpace {
-        let [basic, size] = self.target.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
-        let [start, limit] = self.segment.each_ref().map(|lsn| lsn.load(Ordering::Relaxed));
-        let in_segment = limit.saturating_sub(start.max(end.get()));
-        let headroom = if in_segment > 0 { limit.saturating_sub(start).saturating_sub(basic) } else { 0 };
-        ReserveSpace { left: in_segment + self.bytes().saturating_sub(DATA_START), size, headroom }
     }
 
     /// Grows the reserve to `wanted` bytes. With `shrink`, a larger reserve is cut to that size.

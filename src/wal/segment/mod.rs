@@ -384,17 +384,6 @@ impl Segment {
         let stored_len = in_header(bytes.len() + date.map_or(0, |_| DATE));
         let payload = match codec {
             None => bytes,
-            Some(id @ record::TOMBSTONE) if !decoder.knows(id) => {
-                let hit = label.map(|l| crate::StreamRange {
-                    stream: l.stream,
-                    first: l.sequence,
-                    last: l.sequence,
-                });
-                return Err(self
-                    .damage(lsn, lsn, CorruptionReason::Tombstone)
-                    .hitting(hit.into_iter().collect())
-                    .into());
-            }
             Some(id) => match decoder.decode(id, &bytes) {
                 Ok(payload) => payload.into(),
                 Err(refused) => return Err(self.refused(lsn, id, refused)),

@@ -63,21 +63,7 @@ pub struct StoredRecord {
     pub(crate) date: Option<u32>,
 }
 
-/// The codec id of a tombstone: a record that stands for one which was unreadable when its segment
-/// was freed. No codec has this id, so every reader fails on it.
-pub(super) const TOMBSTONE: NonZeroU16 = NonZeroU16::MIN.saturating_add(254);
-
 impl StoredRecord {
-    /// A tombstone for the record that was at `lsn`.
-    pub(crate) fn tombstone(lsn: Lsn) -> Self {
-        let bytes = Bytes::copy_from_slice(&lsn.get().to_le_bytes());
-        StoredRecord { lsn, label: None, codec: Some(TOMBSTONE), bytes, date: None }
-    }
-
-    pub(crate) fn is_tombstone(&self) -> bool {
-        self.codec == Some(TOMBSTONE)
-    }
-
     /// Builds a record from its header and stored payload.
     pub(crate) fn new(lsn: Lsn, header: &RecordHeader, mut bytes: Bytes) -> Self {
         let date = if header.dated { take_date(&mut bytes) } else { None };
@@ -136,13 +122,6 @@ pub struct RecordHead {
 }
 
 impl RecordHead {
-    /// Whether the record is a tombstone: it stands for an entry that was corrupt when its segment
-    /// was freed, and reading it fails with [`Error::Corruption`](crate::Error::Corruption).
-    #[must_use]
-    pub fn is_tombstone(&self) -> bool {
-        self.codec == Some(TOMBSTONE)
-    }
-
     pub(super) fn of(lsn: Lsn, h: &RecordHeader) -> Self {
         RecordHead { lsn, label: h.label, codec: h.codec, payload_len: h.payload_len }
     }

@@ -65,8 +65,7 @@ pub(crate) fn make_reserve(
         }
         opened => opened?,
     };
-    let had = caller.call("stat", &path, || file.len())?;
-    let was_whole = had == bytes;
+    let was_whole = caller.call("stat", &path, || file.len())? == bytes;
     // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
     while let Err(e) =
@@ -78,8 +77,7 @@ pub(crate) fn make_reserve(
             drop(caller.call("truncate", &path, || file.set_len(0)));
             return Err(e);
         }
-        // A reserve that cannot grow keeps its size.
-        want = if (want / 2..want).contains(&had) { had } else { want / 2 };
+        want /= 2;
     }
     if is_synced_soon || was_whole && want == bytes {
         return Ok(want);

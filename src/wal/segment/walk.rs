@@ -37,12 +37,6 @@ pub trait Summarizer: Send + Sync + 'static {
         let _ = segment;
     }
 
-    /// The bytes by which the reserve should exceed its basic size, so that the layer can free a
-    /// segment on a full disk. Called whenever a segment is created.
-    fn reserve_headroom(&self) -> u64 {
-        0
-    }
-
     /// The footer of `segment` is durable; `summary.body` is the mapping.
     fn sealed(&self, segment: SegmentId, summary: &Summary);
 }
@@ -214,12 +208,6 @@ impl SegmentReader {
     /// As [`SegmentReader::read`], except for the payload.
     pub fn head(&self, lsn: Lsn) -> Result<RecordHead> {
         self.segment.read_head(lsn, self.limit).map(|(head, _)| head)
-    }
-
-    /// Whether the start of the segment's file can be read. If so, a failed read elsewhere in the
-    /// file is a local defect rather than an outage of the disk.
-    pub(crate) fn is_reachable(&self) -> bool {
-        self.segment.file.read_at(&mut [0; 8], 0).is_ok_and(|read| read > 0)
     }
 
     /// The numbers of blocks and records; block headers are verified, records are not examined.
