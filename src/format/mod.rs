@@ -25,7 +25,7 @@
 //! * An all-zero header is never valid. "Unwritten" means exactly that the whole header is zero.
 
 pub mod block;
-pub(crate) mod block_copy;
+pub(crate) mod failover_block;
 pub mod compressed;
 pub mod footer;
 pub mod legacy;

@@ -88,7 +88,7 @@ mod find;
 #[cfg(feature = "metrics")]
 mod gauges;
 mod group;
-mod ids;
+mod id_map;
 mod index;
 mod inner;
 mod log;

@@ -7,7 +7,7 @@
 use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{LightReady, Ready};
 
-use super::check::{Extent, View};
+use super::validate_batch::{Extent, View};
 use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, fields};

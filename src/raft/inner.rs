@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
 
-use super::check;
+use super::{validate_batch};
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::fetch::Fetcher;
@@ -70,7 +70,7 @@ impl RaftShared {
         let (groups, chunk) = (options.groups()?, options.checked_chunk()?);
         let (mut found, mut referred) = (None, Vec::new());
         let accept = |all: &Groups, log: &FoundLog| {
-            if let Some(e) = all.find(|id, group| check::verify_complete(id, group).err()).into_iter().next()
+            if let Some(e) = all.find(|id, group| validate_batch::verify_complete(id, group).err()).into_iter().next()
             {
                 return Err(e);
             }
@@ -187,7 +187,7 @@ impl RaftShared {
             // A newer one may have been installed or saved while the file was being written. If
             // that happens from here on, the batch is refused and this check is repeated.
             let now = group.read()?;
-            check::save_snapshot(id, &now, file.at.index, conf)?;
+            validate_batch::save_snapshot(id, &now, file.at.index, conf)?;
             let old = fields::fixed_of(now.state()).snapshot();
             drop(now);
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.

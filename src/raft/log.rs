@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::batch::WriteBatch;
-use super::check;
+use super::{validate_batch};
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::inner::{RaftShared, references};
@@ -106,7 +106,7 @@ impl RaftLog {
     /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
     pub fn create_group_behind(&self, id: u64, metadata: &SnapshotMetadata) -> Result<GroupStorage> {
         let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
-        check::check_start_after(id, at, conf)?;
+        validate_batch::check_start_after(id, at, conf)?;
         self.create(id, at, &Fixed::starting_after(at, self.shared.providers().policy()), conf)
     }
 

@@ -69,7 +69,7 @@
 //! | `node` | [`Node`], which drives raft |
 
 mod batch;
-mod check;
+mod validate_batch;
 mod codec;
 mod error;
 mod fetch;

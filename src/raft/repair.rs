@@ -27,7 +27,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::check;
+use super::{validate_batch};
 use super::codec::fields;
 use super::error::Result;
 use super::options::RaftOptions;
@@ -100,7 +100,7 @@ impl DropPlan {
     pub fn of(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<DropPlan> {
         let damage = Damage::of(disk, &options.below()?)?;
         for (id, contents) in &damage.groups {
-            check::verify_complete(*id, contents)?;
+            validate_batch::verify_complete(*id, contents)?;
         }
         let snapshots = lost_snapshots(disk, &damage)?;
         let mut plan = DropPlan {

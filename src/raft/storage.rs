@@ -10,7 +10,7 @@ use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
-use super::check::compacted;
+use super::validate_batch::{compacted};
 use super::codec::{entry, fields};
 use super::error::{Error, Missing, Result};
 use super::fetch::{Fetch, FetchRange};

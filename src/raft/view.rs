@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::check;
+use super::{validate_batch};
 use super::codec::conf_state::decode_conf;
 use super::codec::{entry, fields};
 use super::error::{Error, Result};
@@ -76,7 +76,7 @@ impl RaftView {
     /// Removes the groups whose fields cannot be interpreted and, if `whole` is set, those that
     /// raft could not be started with; returns the problems too.
     fn checked(mut groups: GroupView, whole: bool) -> (RaftView, Vec<Error>) {
-        let wrong = |(id, contents)| check::verify_complete(id, contents).err().map(|e| (id, e));
+        let wrong = |(id, contents)| validate_batch::verify_complete(id, contents).err().map(|e| (id, e));
         let wrong: Vec<(u64, Error)> = groups.contents().filter_map(wrong).collect();
         for (id, e) in &wrong {
             if whole || matches!(e, Error::Content { .. }) {

@@ -13,7 +13,7 @@ pub(crate) mod parallel;
 pub(crate) mod reader;
 pub(crate) mod recovery;
 pub(crate) mod reentrancy;
-pub(crate) mod restored;
+pub(crate) mod restore_mark;
 pub(crate) mod segment;
 pub(crate) mod stall_detector;
 

@@ -21,7 +21,7 @@
 //! records are deltas to it.
 
 pub(super) mod fields;
-pub(super) mod root;
+pub(super) mod state_record;
 
 use std::ops::RangeInclusive;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::extents::Extents;
-use super::pages::{Pages, SECTOR, Sector, same};
+use super::cow_sectors::{Pages, SECTOR, Sector, same};
 
 /// A file's bytes.
 #[derive(Clone, Debug)]

@@ -69,7 +69,7 @@ mod errno;
 mod extents;
 mod fault;
 mod inode;
-mod pages;
+mod cow_sectors;
 mod rng;
 #[cfg(test)]
 mod tests;
@@ -82,12 +82,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use inode::Inode;
-use pages::{Pages, mix};
+use cow_sectors::{Pages, mix};
 use trace::Event;
 
 pub use crash::{CrashStyle, Fate, Unsynced};
 pub use fault::{Call, Fault, FaultPlan, SyncFailure, Trigger};
-pub use pages::{SECTOR, TEAR};
+pub use cow_sectors::{SECTOR, TEAR};
 pub use rng::Rng;
 
 /// A simulated directory, for use as a [`Disk`](super::Disk).

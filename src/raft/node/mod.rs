@@ -60,7 +60,7 @@
 
 mod apply;
 mod campaigning;
-mod check;
+mod validate_message;
 mod config;
 mod data_loss;
 mod disk_stall;

@@ -65,7 +65,7 @@ use super::status::Role;
 use super::trace;
 use crate::groups::Position;
 use crate::groups::protocol::{Terms, Versions};
-use crate::raft::check::compacted;
+use crate::raft::validate_batch::{compacted};
 use crate::raft::start::check_members;
 use crate::raft::storage::{initial_state_of, last};
 use crate::raft::{Error, GroupStorage, SafeStorage};

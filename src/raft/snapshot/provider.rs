@@ -26,7 +26,7 @@ use parking_lot::{Mutex, RwLock};
 use super::SnapshotSource;
 use crate::groups::Position;
 use crate::groups::protocol::Contents;
-use crate::raft::check::compacted;
+use crate::raft::validate_batch::{compacted};
 use crate::raft::codec::fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};

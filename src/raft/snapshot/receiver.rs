@@ -13,7 +13,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::{FileWriter, Meta, SnapshotSource};
 use crate::groups::{Group, Position};
-use crate::raft::check::View;
+use crate::raft::validate_batch::{View};
 use crate::raft::codec::fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;

@@ -7,7 +7,7 @@ use ::raft::eraftpb::ConfState;
 
 use super::{FileWriter, Meta};
 use crate::groups::Group;
-use crate::raft::check;
+use crate::raft::{validate_batch};
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 
@@ -46,7 +46,7 @@ impl fmt::Debug for SnapshotSink {
 
 impl SnapshotSink {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, index: u64, conf: &ConfState) -> Result<Self> {
-        let at = check::save_snapshot(group.id(), &*group.read()?, index, conf)?;
+        let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf)?;
         let writer = FileWriter::create(shared.snapshots(), &Meta { group: group.id(), at, conf })?;
         Ok(SnapshotSink { writer, group: group.clone(), index, conf: conf.clone(), shared: shared.clone() })
     }

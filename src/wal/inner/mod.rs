@@ -1,9 +1,9 @@
 //! The state shared by all handles, readers and iterators of an open log. Dropping the last of them
 //! closes the log.
 
-mod assemble;
+mod open;
 mod found_log;
-mod standby;
+mod standby_config;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::format::block::BlockHeader;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::Superblock;
-use crate::format::{DATA_START, block_copy};
+use crate::format::{DATA_START, failover_block};
 use crate::io::{Access, Allocated, Disk, File, names, read_full_at, write_all_at};
 use crate::lsn::SegmentId;
 use crate::util::size::in_memory;
@@ -31,7 +31,7 @@ struct Patch {
 /// Writes the copies back to their segments and deletes them. The log's lock must be held.
 pub(crate) fn restore_blocks(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<()> {
     let mut copies = names(&**disk)?;
-    copies.retain(|name| block_copy::segment_of(name).is_some());
+    copies.retain(|name| failover_block::segment_of(name).is_some());
     if copies.is_empty() {
         return Ok(());
     }
@@ -67,7 +67,7 @@ fn load(
     name: &str,
     candidates: &BTreeMap<SegmentId, Candidate>,
 ) -> Result<Option<(SegmentId, Patch)>> {
-    let Some((id, _)) = block_copy::segment_of(name).and_then(parse_file_name) else { return Ok(None) };
+    let Some((id, _)) = failover_block::segment_of(name).and_then(parse_file_name) else { return Ok(None) };
     let Some(Ok(generation)) = candidates.get(&id).map(|segment| segment.generation) else { return Ok(None) };
     let read = || {
         let file = disk.open(name, Access::Read)?;
@@ -79,7 +79,7 @@ fn load(
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         content => content.map_err(Error::at("read", disk.path_of(name)))?,
     };
-    let patch = block_copy::decode(&content).and_then(|(lsn, block)| {
+    let patch = failover_block::decode(&content).and_then(|(lsn, block)| {
         let header = BlockHeader::decode(block.first_chunk()?, &generation.identity(), lsn).ok()?;
         let offset = DATA_START.checked_add(lsn.distance_from(generation.first_lsn)?)?;
         let end = header.lsn.plus(block.len() as u64);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::block_copy::overlay;
-use super::ownership::{First, is_foreign, is_log_name, is_temporary, open_named};
+use super::failover_block::{overlay};
+use super::own_files::{First, is_foreign, is_log_name, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::Superblock;
-use crate::format::{Invalid, VERSION, block_copy, legacy};
+use crate::format::{Invalid, VERSION, failover_block, legacy};
 use crate::io::{Access, Disk, File, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::segments_from;
@@ -59,7 +59,7 @@ impl Listing {
             let Some((id, first_lsn)) = parse_file_name(&name) else {
                 match is_temporary(&name) {
                     true => listing.temporaries.push(name),
-                    false if block_copy::segment_of(&name).is_some() => block_copies.push(name),
+                    false if failover_block::segment_of(&name).is_some() => block_copies.push(name),
                     false if is_log_name(&name) => {}
                     false => listing.foreign.push(name),
                 }

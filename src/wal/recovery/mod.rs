@@ -32,12 +32,12 @@
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
 //! last valid block, and new blocks go to another file.
 
-mod block_copy;
+mod failover_block;
 mod catalog;
 mod corruption;
 mod intact_prefix;
 mod listing;
-mod ownership;
+mod own_files;
 mod rebuild_superblock;
 mod rewrite_tail;
 mod scan;
@@ -62,12 +62,12 @@ use crate::wal::options::Checked;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
-pub(crate) use block_copy::restore_blocks;
+pub(crate) use failover_block::{restore_blocks};
 pub(crate) use catalog::{Catalog, ChainSegment};
 pub(crate) use corruption::{proven_by, walk};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
-pub(crate) use ownership::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
+pub(crate) use own_files::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
@@ -196,7 +196,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let _span = span!(INFO, "recovery");
     let since = Instant::now();
     let disk = dirs.disk();
-    ownership::check_reserve(disk)?;
+    own_files::check_reserve(disk)?;
     let evacuated = if options.detach_standby { standby::evacuate(disk)? } else { Evacuated::default() };
     let (superblock, created) = find_superblock(dirs, options, random)?;
     let sb = *superblock.content();

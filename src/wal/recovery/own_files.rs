@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name};
 use crate::format::superblock::FILE_NAME;
-use crate::format::{PAGE, TEMPORARY, UNDO, block_copy};
+use crate::format::{PAGE, TEMPORARY, UNDO, failover_block};
 use crate::io::{Access, Disk, File, read_full_at};
 use crate::wal::segment::RESERVE_FILE;
 
@@ -51,7 +51,7 @@ pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
-        || block_copy::segment_of(name).is_some()
+        || failover_block::segment_of(name).is_some()
 }
 
 /// The first two pages of a segment file.

@@ -33,10 +33,10 @@ mod prepare;
 mod record;
 mod reserve;
 mod salvage;
-mod seal;
+mod footer_io;
 mod source;
 mod superblock;
-mod walk;
+mod reader;
 mod zero_fill;
 
 use std::num::NonZeroU16;
@@ -72,11 +72,11 @@ pub use record::{Record, RecordHead, StoredRecord};
 pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
-pub(crate) use seal::{SealInput, clear_footer, load_footer, seal};
+pub(crate) use footer_io::{SealInput, clear_footer, load_footer, seal};
 pub(crate) use source::SegmentSource;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
-pub(crate) use walk::Blocks;
-pub use walk::{SegmentReader, Summarizer};
+pub(crate) use reader::{Blocks};
+pub use reader::{SegmentReader, Summarizer};
 
 /// The end of the log after the last flushed block.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@
 use std::io::{self, ErrorKind};
 
 use crate::error::{Error, Result, SYNC_NAMES};
-use crate::format::block_copy;
+use crate::format::{failover_block};
 use crate::io::{Side, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
@@ -30,7 +30,7 @@ impl SegmentManager {
             return Ok(());
         }
         let copy = read_last_block(&segment, tip.end).map_err(Error::at("read", &segment.path))?;
-        let name = block_copy::file_name(&segment.name);
+        let name = failover_block::file_name(&segment.name);
         let Some(copy) = mutant!(copy, LastBlockCopy => None::<Vec<u8>>) else { return Ok(()) };
         if !self.standby.add_block_copy(&name, copy.len() as u64) {
             return Ok(());
@@ -67,7 +67,7 @@ fn read_last_block(segment: &Segment, end: Lsn) -> io::Result<Option<Vec<u8>>> {
         };
         let next = header.end(segment.generation.block_align);
         if next == end {
-            return Ok(Some(block_copy::encode(lsn, bytes)));
+            return Ok(Some(failover_block::encode(lsn, bytes)));
         }
         lsn = next;
     }
