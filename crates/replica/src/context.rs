@@ -7,7 +7,7 @@ use crate::identity::Identity;
 use crate::settings::Settings;
 use crate::tasks::Tasks;
 use crate::telemetry::Metrics;
-use crate::troubles::Troubles;
+use crate::problem_log::{Troubles};
 
 pub(crate) struct Context {
     /// This member's id.

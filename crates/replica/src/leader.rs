@@ -6,7 +6,7 @@ use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
 
 use crate::admin::{Request, Responder};
-use crate::control::{Controller, Group};
+use crate::metadata_changes::{Controller, Group};
 use crate::membership::AdminQueue;
 use crate::reads::NO_TIMEOUT;
 use crate::telemetry::Metrics;

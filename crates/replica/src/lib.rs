@@ -72,7 +72,7 @@ mod admission;
 mod applier;
 mod clock;
 mod context;
-mod control;
+mod metadata_changes;
 mod cursor;
 mod data;
 mod dedup;
@@ -88,7 +88,7 @@ pub mod fuzzing;
 mod golden;
 mod host;
 mod identity;
-mod in_memory;
+mod in_memory_state_machine;
 mod leader;
 mod liveness;
 mod mailbox;
@@ -100,7 +100,7 @@ mod random;
 mod reads;
 mod replica;
 mod runtime;
-mod session;
+mod pending_proposals;
 mod settings;
 mod state;
 mod state_machine;
@@ -110,8 +110,8 @@ mod telemetry;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
-mod troubles;
-mod view;
+mod problem_log;
+mod leader_and_members;
 mod wakeups;
 
 pub use data::Data;
@@ -119,7 +119,7 @@ pub use data::Data;
 pub use data::Json;
 pub use error::Error;
 pub use host::{Host, HostOptions};
-pub use in_memory::InMemory;
+pub use in_memory_state_machine::{InMemory};
 pub use replica::{Proposal, Replica};
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
@@ -129,7 +129,7 @@ pub use status::{MemberStatus, Status};
 #[cfg(feature = "tls")]
 pub use tls::Tls;
 pub use transport::{Tcp, Transport};
-pub use view::View;
+pub use leader_and_members::{View};
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

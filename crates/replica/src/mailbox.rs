@@ -25,12 +25,12 @@ use crate::dedup::CommandHeader;
 use crate::envelope::SystemState;
 use crate::error::Error;
 use crate::metadata::Metadata;
-use crate::session::{Command, Outcome, Pause, Session};
+use crate::pending_proposals::{Command, Outcome, Pause, Session};
 use crate::settings::Guard;
 use crate::state::Effects;
 use crate::telemetry::{ProposalOutcome, event};
-use crate::troubles::Troubles;
-use crate::view::View;
+use crate::problem_log::{Troubles};
+use crate::leader_and_members::{View};
 use crate::wakeups::Wakeup;
 
 /// The memory of a pending command besides its bytes.

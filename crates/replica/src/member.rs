@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::admin::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
 use crate::context::Context;
-use crate::control::Group;
+use crate::metadata_changes::{Group};
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;
 use crate::error::Error;
@@ -23,7 +23,7 @@ use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::metadata::Metadata;
 use crate::network::{Body, Frame, Interest, Network, Source, send_snapshot};
 use crate::reads::Reads;
-use crate::session::Pause;
+use crate::pending_proposals::{Pause};
 use crate::telemetry::{GroupMetrics, GroupSample, event};
 
 /// Ticks that a stopping member waits for a successor and for its pending commands.

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::admin::{Operation, Reply, Request, Responder};
-use crate::control::{Controller, Group};
+use crate::metadata_changes::{Controller, Group};
 use crate::error::Error;
 use crate::liveness::ACTIVE_TICKS;
 use crate::metadata::{Control, StoredAddress};

@@ -16,12 +16,12 @@ use crate::mailbox::Mailbox;
 use crate::membership::REPLY_TICKS;
 use crate::network::{MAX_TEXT, Source};
 use crate::runtime::{Runtime, Started};
-use crate::session::Outcome;
+use crate::pending_proposals::{Outcome};
 use crate::settings::Guard;
 use crate::state_machine::StateMachine;
 use crate::status::Status;
 use crate::telemetry::ProposalOutcome;
-use crate::view::View;
+use crate::leader_and_members::{View};
 
 /// This host's member of a group. Clones are handles on the same replica.
 ///

@@ -17,7 +17,7 @@ use crate::dedup::{CommandHeader, Verdict};
 use crate::envelope::{Payload, SystemState};
 use crate::error::Error;
 use crate::metadata::{Control, Metadata};
-use crate::session::{Outcome, cached_outcome};
+use crate::pending_proposals::{Outcome, cached_outcome};
 use crate::settings::Guard;
 use crate::state_machine::StateMachine;
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::frame::{MAX_FRAME, read_frame, write_frame};
-use super::greeting::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
+use super::handshake_codec::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
 use super::peer::{Peer, Versions};
 use super::router::Network;
 use crate::settings::Guard;

@@ -9,14 +9,14 @@
 //! Delivery is not guaranteed. A full queue drops new frames, so a slow peer blocks nobody.
 
 mod frame;
-mod greeting;
+mod handshake_codec;
 mod handshake;
 mod peer;
 mod protobuf;
 mod receiving;
 mod router;
-mod runs;
-mod screening;
+mod duplicate_member;
+mod cluster_id_check;
 mod sending;
 mod snapshots;
 
@@ -25,9 +25,9 @@ use std::sync::Arc;
 use seawall::raft::RaftLog;
 
 pub(crate) use self::frame::{Body, Frame};
-pub(crate) use self::greeting::MAX_TEXT;
+pub(crate) use self::handshake_codec::{MAX_TEXT};
 #[cfg(feature = "test-hooks")]
-pub(crate) use self::greeting::{Hello, Introduction, Verdict};
+pub(crate) use self::handshake_codec::{Hello, Introduction, Verdict};
 pub(crate) use self::peer::{Interest, Source};
 pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;

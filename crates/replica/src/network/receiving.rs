@@ -9,10 +9,10 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
-use super::greeting::{Introduction, Purpose};
+use super::handshake_codec::{Introduction, Purpose};
 use super::handshake::{self, Caller, Incoming};
 use super::router::Network;
-use super::screening::screen;
+use super::cluster_id_check::{screen};
 use super::snapshots;
 use crate::event::EventKind;
 use crate::transport::Connection;

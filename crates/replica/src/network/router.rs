@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::frame::{Body, Frame};
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
-use super::runs::Runs;
+use super::duplicate_member::{Runs};
 use crate::admin::{Reply, Request};
 use crate::context::Context;
 use crate::dedup::CommandHeader;

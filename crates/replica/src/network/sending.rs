@@ -8,7 +8,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::frame::{CHUNK, write_bytes};
-use super::greeting::Purpose;
+use super::handshake_codec::{Purpose};
 use super::handshake::connect;
 use super::peer::{Lane, Peer, Queued};
 use super::router::Network;
