@@ -13,7 +13,7 @@ use crate::layout::identity::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::parts::Parts;
-use crate::layout::point::{Link, POINTS, Point};
+use crate::layout::restore_point::{Link, POINTS, Point};
 use crate::mutant::Mutant;
 use crate::store::Client;
 

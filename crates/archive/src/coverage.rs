@@ -12,7 +12,7 @@
 //! other restore points was a jump of the clock, not elapsed time, and claims nothing.
 
 use crate::catalog::Catalog;
-use crate::layout::point::{Link, Point};
+use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::timelines::Succession;
 

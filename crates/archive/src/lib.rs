@@ -55,7 +55,7 @@ mod mutant;
 mod plan;
 mod report;
 mod restore;
-mod state;
+mod local_state;
 mod store;
 mod time;
 mod timelines;

@@ -17,7 +17,7 @@ use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
-use crate::layout::text::{self, LAYOUT, Lines};
+use crate::layout::envelope::{self, LAYOUT, Lines};
 
 pub(crate) const DIRECTORY: &str = "archiver";
 const ORIGIN: &str = "origin";
@@ -105,7 +105,7 @@ impl<'a> State<'a> {
         );
         let path = self.0.path().join(DIRECTORY);
         let directory = self.0.subdir(DIRECTORY).map_err(Error::io("create", path))?;
-        write(&*directory, &format!("{archive:032x}"), &text::encode(&body))
+        write(&*directory, &format!("{archive:032x}"), &envelope::encode(&body))
     }
 
     pub(crate) fn origin(self) -> Result<Option<Manifest>> {
@@ -133,7 +133,7 @@ fn read<T>(directory: &dyn Disk, name: &str, parse: fn(&mut Lines<'_>) -> Option
         read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
     });
     match bytes {
-        Ok(bytes) => Ok(tolerate_damage(text::decode(name, &bytes, LAYOUT, parse))?.ok()),
+        Ok(bytes) => Ok(tolerate_damage(envelope::decode(name, &bytes, LAYOUT, parse))?.ok()),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(Error::io("read", directory.path_of(name))(e)),
     }

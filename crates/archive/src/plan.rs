@@ -8,7 +8,7 @@ use crate::catalog::Catalog;
 use crate::coverage::{self, Span};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
-use crate::layout::point::{Link, Point};
+use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::time::{at_second, millis, seconds};
 use crate::timelines::Succession;

@@ -14,7 +14,7 @@ use crate::coverage::{self, Span};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::files::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
-use crate::layout::point::{Link, Point};
+use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::plan::legacy_successor;
 use crate::store::{Client, Store};

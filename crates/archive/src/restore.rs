@@ -16,11 +16,11 @@ use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::files::FileRef;
 use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
 use crate::layout::parts::{Part, Parts};
-use crate::layout::point::{Point, PointId};
+use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::plan::{self, Cut, Moment, Target};
 use crate::report::Progress;
-use crate::state;
+use crate::{local_state};
 use crate::store::{Client, Store};
 use crate::time::at_second;
 use crate::truncate::{self, Truncated};
@@ -220,7 +220,7 @@ impl<'a> Plan<'a> {
         if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
             copy.mark_restored()?;
         }
-        state::write_origin(&*copy.subdir(state::DIRECTORY)?, &self.origin(log, superblock))?;
+        local_state::write_origin(&*copy.subdir(local_state::DIRECTORY)?, &self.origin(log, superblock))?;
         copy.set_superblock(superblock);
         copy.finish()?;
         Ok(restored)

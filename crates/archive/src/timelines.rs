@@ -18,8 +18,8 @@
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::identity::Promotion;
-use crate::layout::point::Point;
-use crate::layout::text;
+use crate::layout::restore_point::{Point};
+use crate::layout::{envelope};
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
 
@@ -113,5 +113,5 @@ pub fn promote(store: &dyn Store, timeline: u32) -> Result<()> {
     catalog.latest(timeline).ok_or(Error::NoSuchTimeline { timeline })?;
     let serial = catalog.promotion().map_or(1, |last| last.serial.saturating_add(1));
     let newest = catalog.timelines().last().copied().unwrap_or(timeline);
-    catalog.client().put(&Promotion { serial, newest, timeline }.name(), &text::encode(""))
+    catalog.client().put(&Promotion { serial, newest, timeline }.name(), &envelope::encode(""))
 }

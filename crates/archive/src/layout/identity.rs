@@ -1,6 +1,6 @@
 //! The small objects that identify an archive and arbitrate between its writers.
 
-use super::text::{self, LAYOUT};
+use super::envelope::{self, LAYOUT};
 use crate::error::Result;
 use crate::store::{Client, random};
 
@@ -32,12 +32,12 @@ impl Identity {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        text::encode(&format!("archive {:032x}\nlog {}\n", self.archive, self.log))
+        envelope::encode(&format!("archive {:032x}\nlog {}\n", self.archive, self.log))
     }
 
     pub(crate) fn read(client: Client<'_>) -> Result<Identity> {
         client.read(IDENTITY, |bytes| {
-            text::decode(IDENTITY, &bytes, LAYOUT, |lines| {
+            envelope::decode(IDENTITY, &bytes, LAYOUT, |lines| {
                 Some(Identity { archive: lines.hex("archive")?, log: lines.take("log")?.to_owned() })
             })
         })
@@ -65,13 +65,13 @@ impl Claim {
     /// Returns whether the epoch was free.
     pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
         let body = format!("timeline {}\nnewest {}\nnonce {:016x}\n", self.timeline, self.newest, random());
-        client.put_if_absent(&Claim::name(epoch), &text::encode(&body))
+        client.put_if_absent(&Claim::name(epoch), &envelope::encode(&body))
     }
 
     pub(crate) fn read(client: Client<'_>, epoch: u64) -> Result<Claim> {
         let name = Claim::name(epoch);
         client.read(&name, |bytes| {
-            text::decode(&name, &bytes, LAYOUT, |lines| {
+            envelope::decode(&name, &bytes, LAYOUT, |lines| {
                 let claim = Claim { timeline: lines.number("timeline")?, newest: lines.number("newest")? };
                 lines.hex("nonce").map(|_| claim)
             })

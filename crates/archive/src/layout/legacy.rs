@@ -13,8 +13,8 @@ use seawall::Lsn;
 
 use super::identity::MAX_NUMBER;
 use super::manifest::Contents;
-use super::point::{Link, Point, PointId};
-use super::text;
+use super::restore_point::{Link, Point, PointId};
+use super::{envelope};
 use crate::error::Result;
 use crate::store::Client;
 use crate::time::LAST_SECOND;
@@ -56,7 +56,7 @@ impl Key {
 
     pub(crate) fn read(self, client: Client<'_>) -> Result<Contents> {
         let name = self.name();
-        client.read(&name, |bytes| text::decode(&name, &bytes, 1, Contents::parse))
+        client.read(&name, |bytes| envelope::decode(&name, &bytes, 1, Contents::parse))
     }
 }
 

@@ -12,8 +12,8 @@ use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::files::FileRef;
 use super::identity::MAX_NUMBER;
-use super::point::{Point, PointId};
-use super::text::{self, LAYOUT, Lines};
+use super::restore_point::{Point, PointId};
+use super::envelope::{self, LAYOUT, Lines};
 use crate::error::Result;
 
 /// The files of a restore point.
@@ -194,7 +194,7 @@ impl Manifest {
         let tail = self.tail.map(|Tail { start, end, fingerprint, last_digest }| {
             format!("tail {} {} {fingerprint} {last_digest}\n", start.get(), end.get())
         });
-        text::encode(&format!(
+        envelope::encode(&format!(
             "point {}\narchive {:032x}\nkind {kind}\ntimeline {started} {} {seen_while_alive} {seen_on_return}\n{}{}{}",
             self.point.name(),
             self.archive,
@@ -208,7 +208,7 @@ impl Manifest {
     /// Decodes the manifest of `point`. A manifest that was copied to another name is corrupt.
     pub(crate) fn decode(point: &Point, bytes: &[u8]) -> Result<Manifest> {
         let name = point.name();
-        text::decode(&name, bytes, LAYOUT, |lines| Manifest::parse(lines).filter(|m| m.point == *point))
+        envelope::decode(&name, bytes, LAYOUT, |lines| Manifest::parse(lines).filter(|m| m.point == *point))
     }
 
     pub(crate) fn parse(lines: &mut Lines<'_>) -> Option<Manifest> {

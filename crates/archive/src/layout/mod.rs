@@ -6,5 +6,5 @@ pub(crate) mod identity;
 pub(crate) mod legacy;
 pub(crate) mod manifest;
 pub(crate) mod parts;
-pub(crate) mod point;
-pub(crate) mod text;
+pub(crate) mod restore_point;
+pub(crate) mod envelope;

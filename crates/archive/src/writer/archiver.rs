@@ -10,7 +10,7 @@ use seawall::{Lsn, Source, Wal};
 use super::attach::{Expectation, attach};
 use super::expiry::{Expiry, Pass};
 use super::holds::Holds;
-use super::link::{link, segments_of};
+use super::continuity::{link, segments_of};
 use super::session::{Draft, Session};
 use super::upload::Uploader;
 use crate::catalog::Catalog;
@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::layout::files::FileRef;
 use crate::layout::manifest::Contents;
 use crate::mutant::Mutant;
-use crate::state::State;
+use crate::local_state::{State};
 use crate::store::{Client, Store};
 use crate::time::{millis, seconds};
 

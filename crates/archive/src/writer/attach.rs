@@ -5,17 +5,17 @@ use std::io;
 use seawall::{Capture, Wal};
 
 use super::holds::Holds;
-use super::link::Previous;
+use super::continuity::{Previous};
 use super::session::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::identity::{Claim, IDENTITY, Identity};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
-use crate::layout::point::PointId;
-use crate::layout::text;
+use crate::layout::restore_point::{PointId};
+use crate::layout::{envelope};
 use crate::mutant::Mutant;
-use crate::state::{Outage, Record, State, hash_location};
+use crate::local_state::{Outage, Record, State, hash_location};
 
 /// Inputs that do not come from the store or the log's directory.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,7 +111,7 @@ fn establish_identity(
         }
     }
     if !catalog.has_sentinels() && client.get(legacy::GUARD)?.is_none() {
-        client.put(legacy::GUARD, &text::encode(""))?;
+        client.put(legacy::GUARD, &envelope::encode(""))?;
     }
     Ok(identity.archive)
 }

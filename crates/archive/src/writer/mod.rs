@@ -13,10 +13,10 @@ mod archiver;
 mod attach;
 mod expiry;
 mod holds;
-mod link;
-mod running;
+mod continuity;
+mod background;
 mod session;
 mod upload;
 
 pub use archiver::{Archiver, Saved};
-pub use running::Running;
+pub use background::{Running};

@@ -5,11 +5,11 @@
 
 use seawall::Lsn;
 
-use super::link::{Linked, Previous};
+use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::identity::{Claim, Identity};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
-use crate::layout::point::{Point, PointId};
+use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
 
