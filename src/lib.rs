@@ -123,7 +123,7 @@ pub use wal::commit::{Placement, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
 pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby_of};
 #[doc(hidden)]
-pub use wal::restore_mark::{SplitBlock};
+pub use wal::restore_mark::SplitBlock;
 #[doc(hidden)]
 pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
 

@@ -25,8 +25,8 @@
 //! * An all-zero header is never valid. "Unwritten" means exactly that the whole header is zero.
 
 pub mod block;
-pub(crate) mod failover_block;
 pub mod compressed;
+pub(crate) mod failover_block;
 pub mod footer;
 pub mod legacy;
 pub mod partial_block;

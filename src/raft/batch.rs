@@ -7,7 +7,6 @@
 use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{LightReady, Ready};
 
-use super::validate_batch::{Extent, View};
 use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, fields};
@@ -16,6 +15,7 @@ use super::inner::RaftShared;
 use super::snapshot::Meta;
 use super::snapshot::receiver::ReceivedSnapshot;
 use super::state::{ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
+use super::validate_batch::{Extent, View};
 use crate::groups::{self, Position};
 use crate::util::mutant::mutant;
 use crate::{Flush, Lsn, Ticket, Wait};

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
 
-use super::{validate_batch};
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::fetch::Fetcher;
@@ -16,6 +15,7 @@ use super::snapshot::SnapshotDir;
 use super::snapshot::provider::Providers;
 use super::snapshot::refs::{FrozenReferences, References};
 use super::state::SnapshotRef;
+use super::validate_batch;
 use crate::groups::protocol::{Accept, AfterPurge, Groups};
 use crate::groups::{self, Group, GroupLog};
 use crate::wal::inner::FoundLog;
@@ -70,7 +70,8 @@ impl RaftShared {
         let (groups, chunk) = (options.groups()?, options.checked_chunk()?);
         let (mut found, mut referred) = (None, Vec::new());
         let accept = |all: &Groups, log: &FoundLog| {
-            if let Some(e) = all.find(|id, group| validate_batch::verify_complete(id, group).err()).into_iter().next()
+            if let Some(e) =
+                all.find(|id, group| validate_batch::verify_complete(id, group).err()).into_iter().next()
             {
                 return Err(e);
             }

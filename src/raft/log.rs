@@ -7,7 +7,6 @@ use std::sync::Arc;
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::batch::WriteBatch;
-use super::{validate_batch};
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::inner::{RaftShared, references};
@@ -16,6 +15,7 @@ use super::snapshot;
 use super::state::{Fixed, Forgotten, SnapshotPolicy, SnapshotRef};
 use super::storage::GroupStorage;
 use super::submit_async::Submitting;
+use super::validate_batch;
 use crate::groups::{Position, PurgeReport, Space};
 use crate::io::Disk;
 use crate::repair::OfflineLog;

@@ -69,7 +69,6 @@
 //! | `node` | [`Node`], which drives raft |
 
 mod batch;
-mod validate_batch;
 mod codec;
 mod error;
 mod fetch;
@@ -77,6 +76,7 @@ mod log;
 pub mod lost_quorum;
 pub mod node;
 mod options;
+mod validate_batch;
 /// The earlier name of [`lost_quorum`].
 #[doc(hidden)]
 #[deprecated(note = "renamed to `lost_quorum`")]

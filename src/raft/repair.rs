@@ -27,12 +27,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{validate_batch};
 use super::codec::fields;
 use super::error::Result;
 use super::options::RaftOptions;
 use super::snapshot::{self, SnapshotFiles};
 use super::storage::Recovered;
+use super::validate_batch;
 use crate::Lsn;
 use crate::error::{Corruption, CorruptionReason, Error as LogError};
 use crate::groups::protocol::Contents;

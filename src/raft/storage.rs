@@ -10,7 +10,6 @@ use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
-use super::validate_batch::{compacted};
 use super::codec::{entry, fields};
 use super::error::{Error, Missing, Result};
 use super::fetch::{Fetch, FetchRange};
@@ -19,6 +18,7 @@ use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;
 use super::snapshot::sink::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
+use super::validate_batch::compacted;
 use crate::groups::protocol::Contents;
 use crate::groups::{Group, Position};
 

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::{validate_batch};
 use super::codec::conf_state::decode_conf;
 use super::codec::{entry, fields};
 use super::error::{Error, Result};
 use super::snapshot::SnapshotFiles;
 use super::state::SnapshotRef;
 use super::storage::Recovered;
+use super::validate_batch;
 use crate::error::LogUuid;
 use crate::groups::GroupView;
 use crate::groups::protocol::{Contents, Kind};

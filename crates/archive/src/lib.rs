@@ -50,12 +50,12 @@ mod catalog;
 mod coverage;
 mod error;
 mod layout;
+mod local_state;
 #[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
 mod mutant;
 mod plan;
 mod report;
 mod restore;
-mod local_state;
 mod store;
 mod time;
 mod timelines;

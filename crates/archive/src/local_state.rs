@@ -16,8 +16,8 @@ use seawall::format::superblock;
 use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::manifest::Manifest;
 use crate::layout::envelope::{self, LAYOUT, Lines};
+use crate::layout::manifest::Manifest;
 
 pub(crate) const DIRECTORY: &str = "archiver";
 const ORIGIN: &str = "origin";

@@ -17,9 +17,9 @@
 
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
+use crate::layout::envelope;
 use crate::layout::identity::Promotion;
-use crate::layout::restore_point::{Point};
-use crate::layout::{envelope};
+use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
 

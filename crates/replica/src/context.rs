@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::admission::ByteBudget;
 use crate::identity::Identity;
+use crate::problem_log::Troubles;
 use crate::settings::Settings;
 use crate::tasks::Tasks;
 use crate::telemetry::Metrics;
-use crate::problem_log::{Troubles};
 
 pub(crate) struct Context {
     /// This member's id.

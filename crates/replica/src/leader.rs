@@ -6,8 +6,8 @@ use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
 
 use crate::admin::{Request, Responder};
-use crate::metadata_changes::{Controller, Group};
 use crate::membership::AdminQueue;
+use crate::metadata_changes::{Controller, Group};
 use crate::reads::NO_TIMEOUT;
 use crate::telemetry::Metrics;
 

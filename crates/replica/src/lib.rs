@@ -72,7 +72,6 @@ mod admission;
 mod applier;
 mod clock;
 mod context;
-mod metadata_changes;
 mod cursor;
 mod data;
 mod dedup;
@@ -90,17 +89,20 @@ mod host;
 mod identity;
 mod in_memory_state_machine;
 mod leader;
+mod leader_and_members;
 mod liveness;
 mod mailbox;
 mod member;
 mod membership;
 mod metadata;
+mod metadata_changes;
 mod network;
+mod pending_proposals;
+mod problem_log;
 mod random;
 mod reads;
 mod replica;
 mod runtime;
-mod pending_proposals;
 mod settings;
 mod state;
 mod state_machine;
@@ -110,8 +112,6 @@ mod telemetry;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
-mod problem_log;
-mod leader_and_members;
 mod wakeups;
 
 pub use data::Data;
@@ -119,7 +119,8 @@ pub use data::Data;
 pub use data::Json;
 pub use error::Error;
 pub use host::{Host, HostOptions};
-pub use in_memory_state_machine::{InMemory};
+pub use in_memory_state_machine::InMemory;
+pub use leader_and_members::View;
 pub use replica::{Proposal, Replica};
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
@@ -129,7 +130,6 @@ pub use status::{MemberStatus, Status};
 #[cfg(feature = "tls")]
 pub use tls::Tls;
 pub use transport::{Tcp, Transport};
-pub use leader_and_members::{View};
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

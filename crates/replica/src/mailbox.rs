@@ -24,13 +24,13 @@ use crate::context::Context;
 use crate::dedup::CommandHeader;
 use crate::envelope::SystemState;
 use crate::error::Error;
+use crate::leader_and_members::View;
 use crate::metadata::Metadata;
 use crate::pending_proposals::{Command, Outcome, Pause, Session};
+use crate::problem_log::Troubles;
 use crate::settings::Guard;
 use crate::state::Effects;
 use crate::telemetry::{ProposalOutcome, event};
-use crate::problem_log::{Troubles};
-use crate::leader_and_members::{View};
 use crate::wakeups::Wakeup;
 
 /// The memory of a pending command besides its bytes.

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use crate::admin::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
 use crate::context::Context;
-use crate::metadata_changes::{Group};
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;
 use crate::error::Error;
@@ -21,9 +20,10 @@ use crate::leader::{Leader, Rejection};
 use crate::liveness::{ACTIVE_TICKS, Liveness};
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::metadata::Metadata;
+use crate::metadata_changes::Group;
 use crate::network::{Body, Frame, Interest, Network, Source, send_snapshot};
+use crate::pending_proposals::Pause;
 use crate::reads::Reads;
-use crate::pending_proposals::{Pause};
 use crate::telemetry::{GroupMetrics, GroupSample, event};
 
 /// Ticks that a stopping member waits for a successor and for its pending commands.

@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::admin::{Operation, Reply, Request, Responder};
-use crate::metadata_changes::{Controller, Group};
 use crate::error::Error;
 use crate::liveness::ACTIVE_TICKS;
 use crate::metadata::{Control, StoredAddress};
+use crate::metadata_changes::{Controller, Group};
 use crate::network::Source;
 use crate::reads::NO_TIMEOUT;
 use crate::settings::Guard;

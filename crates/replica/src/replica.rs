@@ -12,16 +12,16 @@ use crate::applier::{AnyApplier as _, Applier};
 use crate::data::Data as _;
 use crate::error::Error;
 use crate::event::{EventKind, Route};
+use crate::leader_and_members::View;
 use crate::mailbox::Mailbox;
 use crate::membership::REPLY_TICKS;
 use crate::network::{MAX_TEXT, Source};
+use crate::pending_proposals::Outcome;
 use crate::runtime::{Runtime, Started};
-use crate::pending_proposals::{Outcome};
 use crate::settings::Guard;
 use crate::state_machine::StateMachine;
 use crate::status::Status;
 use crate::telemetry::ProposalOutcome;
-use crate::leader_and_members::{View};
 
 /// This host's member of a group. Clones are handles on the same replica.
 ///

@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use super::draft::Draft;
 use super::prefetch::{GroupAddresses, Prefetcher};
-use crate::groups::codec::state_record::{encode_root};
+use crate::groups::codec::state_record::encode_root;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
-use crate::groups::id_map::{ById};
+use crate::groups::id_map::ById;
 use crate::groups::index::contents::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use super::contents::{Contents, SharedGroup};
 use crate::error::{Corruption, CorruptionReason};
 use crate::groups::error::Error;
-use crate::groups::id_map::{ById};
+use crate::groups::id_map::ById;
 use crate::groups::summary::recent::Recent;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::util::yielding::yielding;

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::groups::codec::state_record::{encode_root};
+use crate::groups::codec::state_record::encode_root;
 use crate::groups::error::Result;
 use crate::groups::index::contents::{Contents, SharedGroup};
 use crate::groups::index::{Accuracy, Counted};

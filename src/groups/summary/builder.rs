@@ -10,10 +10,10 @@ use std::sync::Arc;
 use super::changes::{Change, Changes};
 use super::{Before, Effect, EntryRange, SegmentSummary, Suffix};
 use crate::error::Error as LogError;
-use crate::groups::codec::state_record::{decode_root};
+use crate::groups::codec::state_record::decode_root;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{ContentProblem, Error, Result};
-use crate::groups::id_map::{ById};
+use crate::groups::id_map::ById;
 use crate::groups::index::location::Stored;
 use crate::groups::index::terms::Terms;
 use crate::groups::index::{SegmentPositions, Slice, Width};
@@ -338,7 +338,7 @@ fn check_index(index: u64) -> Result<(), ContentProblem> {
 #[allow(clippy::cast_possible_truncation)]
 mod tests {
     use super::*;
-    use crate::groups::codec::state_record::{encode_root};
+    use crate::groups::codec::state_record::encode_root;
     use crate::groups::state::{EntryKind, Field};
 
     const ZERO: EntryKind = EntryKind::new(0).unwrap();

@@ -12,7 +12,7 @@ use super::{
     RESET, ROOT, SegmentSummary, Suffix, VERSION,
 };
 use crate::groups::codec::fields::Cursor;
-use crate::groups::codec::state_record::{decode_root};
+use crate::groups::codec::state_record::decode_root;
 use crate::groups::error::ContentProblem;
 use crate::groups::index::location::Stored;
 use crate::groups::index::{SegmentPositions, Slice, Width};

@@ -41,7 +41,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::codec::fields::Put;
-use super::codec::state_record::{encode_root};
+use super::codec::state_record::encode_root;
 use super::index::location::Stored;
 use super::index::{SegmentPositions, Slice, Width};
 use super::state::{Position, Root, State};

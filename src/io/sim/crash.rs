@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::inode::{Inode, Pending};
 use super::cow_sectors::{Pages, Sector, bytes_of, same, sector_of};
+use super::inode::{Inode, Pending};
 use super::rng::Rng;
 use super::{NameChange, Names, SECTOR, SimDisk, State, TEAR};
 

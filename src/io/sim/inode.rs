@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::extents::Extents;
 use super::cow_sectors::{Pages, SECTOR, Sector, same};
+use super::extents::Extents;
 
 /// A file's bytes.
 #[derive(Clone, Debug)]

@@ -62,6 +62,7 @@
 //! Assumptions: directories themselves are durable, a rename is atomic, and bytes of a file that
 //! were never written read as zeros.
 
+mod cow_sectors;
 mod crash;
 mod directory;
 mod disk;
@@ -69,7 +70,6 @@ mod errno;
 mod extents;
 mod fault;
 mod inode;
-mod cow_sectors;
 mod rng;
 #[cfg(test)]
 mod tests;
@@ -81,13 +81,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use inode::Inode;
 use cow_sectors::{Pages, mix};
+use inode::Inode;
 use trace::Event;
 
+pub use cow_sectors::{SECTOR, TEAR};
 pub use crash::{CrashStyle, Fate, Unsynced};
 pub use fault::{Call, Fault, FaultPlan, SyncFailure, Trigger};
-pub use cow_sectors::{SECTOR, TEAR};
 pub use rng::Rng;
 
 /// A simulated directory, for use as a [`Disk`](super::Disk).

@@ -60,7 +60,6 @@
 
 mod apply;
 mod campaigning;
-mod validate_message;
 mod config;
 mod data_loss;
 mod disk_stall;
@@ -77,6 +76,7 @@ mod snapshot;
 mod start;
 mod status;
 mod trace;
+mod validate_message;
 
 use std::sync::Arc;
 

@@ -65,9 +65,9 @@ use super::status::Role;
 use super::trace;
 use crate::groups::Position;
 use crate::groups::protocol::{Terms, Versions};
-use crate::raft::validate_batch::{compacted};
 use crate::raft::start::check_members;
 use crate::raft::storage::{initial_state_of, last};
+use crate::raft::validate_batch::compacted;
 use crate::raft::{Error, GroupStorage, SafeStorage};
 
 /// The wrapped `RawNode`. Its state can be read freely, but changed only through these methods,

@@ -26,11 +26,11 @@ use parking_lot::{Mutex, RwLock};
 use super::SnapshotSource;
 use crate::groups::Position;
 use crate::groups::protocol::Contents;
-use crate::raft::validate_batch::{compacted};
 use crate::raft::codec::fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};
 use crate::raft::storage::GroupStorage;
+use crate::raft::validate_batch::compacted;
 use crate::util::trace;
 
 /// Creates snapshots on demand for a state machine with its own durable storage.

@@ -13,11 +13,11 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::{FileWriter, Meta, SnapshotSource};
 use crate::groups::{Group, Position};
-use crate::raft::validate_batch::{View};
 use crate::raft::codec::fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 use crate::raft::state::{SnapshotRef, Snapshots};
+use crate::raft::validate_batch::View;
 
 /// Receives a leader's snapshot of any size, buffering at most one chunk.
 ///

@@ -7,9 +7,9 @@ use ::raft::eraftpb::ConfState;
 
 use super::{FileWriter, Meta};
 use crate::groups::Group;
-use crate::raft::{validate_batch};
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
+use crate::raft::validate_batch;
 
 /// Writes a snapshot of the application's state, of any size, buffering at most one chunk
 /// (`RaftOptions::snapshot_chunk`).

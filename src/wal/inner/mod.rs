@@ -1,8 +1,8 @@
 //! The state shared by all handles, readers and iterators of an open log. Dropping the last of them
 //! closes the log.
 
-mod open;
 mod found_log;
+mod open;
 mod standby_config;
 
 use std::sync::Arc;

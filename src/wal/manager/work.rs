@@ -11,7 +11,9 @@ use crate::io::Side;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
-use crate::wal::segment::{SealInput, Segment, SegmentReader, SegmentSource, SpacePool, Summary, Tip, footer_io};
+use crate::wal::segment::{
+    SealInput, Segment, SegmentReader, SegmentSource, SpacePool, Summary, Tip, footer_io,
+};
 
 impl SegmentSource for SegmentManager {
     fn request(&self, first_lsn: Lsn, pool: SpacePool) {

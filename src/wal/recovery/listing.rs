@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::failover_block::{overlay};
+use super::failover_block::overlay;
 use super::own_files::{First, is_foreign, is_log_name, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};

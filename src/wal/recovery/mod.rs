@@ -32,9 +32,9 @@
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
 //! last valid block, and new blocks go to another file.
 
-mod failover_block;
 mod catalog;
 mod corruption;
+mod failover_block;
 mod intact_prefix;
 mod listing;
 mod own_files;
@@ -62,9 +62,9 @@ use crate::wal::options::Checked;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
-pub(crate) use failover_block::{restore_blocks};
 pub(crate) use catalog::{Catalog, ChainSegment};
 pub(crate) use corruption::{proven_by, walk};
+pub(crate) use failover_block::restore_blocks;
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
 pub(crate) use own_files::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};

@@ -15,7 +15,7 @@ use crate::io::{
 use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
-use super::failover_block::{restore_blocks};
+use super::failover_block::restore_blocks;
 use super::own_files::{LOCK, is_log_name, not_locked};
 
 /// Opens the directory of a log for reading, together with its standby if it has one.

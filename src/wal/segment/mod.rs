@@ -28,15 +28,15 @@ mod block_times;
 mod blocks;
 mod commit_progress;
 mod compressed;
+mod footer_io;
 mod locate;
 mod prepare;
+mod reader;
 mod record;
 mod reserve;
 mod salvage;
-mod footer_io;
 mod source;
 mod superblock;
-mod reader;
 mod zero_fill;
 
 use std::num::NonZeroU16;
@@ -66,17 +66,17 @@ pub(crate) use blocks::{
     examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
 };
 pub(crate) use commit_progress::Progress;
+pub(crate) use footer_io::{SealInput, clear_footer, load_footer, seal};
 pub(crate) use prepare::{Plan, Unprepared, prepare, size_of};
+pub(crate) use reader::Blocks;
+pub use reader::{SegmentReader, Summarizer};
 use record::is_intact;
 pub use record::{Record, RecordHead, StoredRecord};
 pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
-pub(crate) use footer_io::{SealInput, clear_footer, load_footer, seal};
 pub(crate) use source::SegmentSource;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
-pub(crate) use reader::{Blocks};
-pub use reader::{SegmentReader, Summarizer};
 
 /// The end of the log after the last flushed block.
 #[derive(Clone, Copy, Debug)]

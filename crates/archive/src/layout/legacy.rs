@@ -11,10 +11,10 @@
 
 use seawall::Lsn;
 
+use super::envelope;
 use super::identity::MAX_NUMBER;
 use super::manifest::Contents;
 use super::restore_point::{Link, Point, PointId};
-use super::{envelope};
 use crate::error::Result;
 use crate::store::Client;
 use crate::time::LAST_SECOND;

@@ -10,10 +10,10 @@ use seawall::format::segment::{Generation, Predecessor, SegmentHeader};
 use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
+use super::envelope::{self, LAYOUT, Lines};
 use super::files::FileRef;
 use super::identity::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
-use super::envelope::{self, LAYOUT, Lines};
 use crate::error::Result;
 
 /// The files of a restore point.

@@ -1,10 +1,10 @@
 //! The names and encodings of an archive's objects. `docs/FORMAT.md` specifies them.
 
 pub(crate) mod compression;
+pub(crate) mod envelope;
 pub(crate) mod files;
 pub(crate) mod identity;
 pub(crate) mod legacy;
 pub(crate) mod manifest;
 pub(crate) mod parts;
 pub(crate) mod restore_point;
-pub(crate) mod envelope;

@@ -5,9 +5,9 @@
 //! worst keeps restore points for one more retention period.
 
 use crate::coverage::{LONGEST_INTERVAL, usual_interval};
-use crate::layout::restore_point::{Point};
+use crate::layout::restore_point::Point;
+use crate::local_state::Outage;
 use crate::mutant::Mutant;
-use crate::local_state::{Outage};
 
 /// Automatic expiry always believes a step of this many seconds.
 pub(super) const AUTOMATIC: u64 = 3600;

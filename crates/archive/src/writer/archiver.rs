@@ -8,17 +8,17 @@ use std::time::Duration;
 use seawall::{Lsn, Source, Wal};
 
 use super::attach::{Expectation, attach};
+use super::continuity::{link, segments_of};
 use super::expiry::{Expiry, Pass};
 use super::holds::Holds;
-use super::continuity::{link, segments_of};
 use super::session::{Draft, Session};
 use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::files::FileRef;
 use crate::layout::manifest::Contents;
+use crate::local_state::State;
 use crate::mutant::Mutant;
-use crate::local_state::{State};
 use crate::store::{Client, Store};
 use crate::time::{millis, seconds};
 

@@ -4,18 +4,18 @@ use std::io;
 
 use seawall::{Capture, Wal};
 
+use super::continuity::Previous;
 use super::holds::Holds;
-use super::continuity::{Previous};
 use super::session::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::envelope;
 use crate::layout::identity::{Claim, IDENTITY, Identity};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
-use crate::layout::restore_point::{PointId};
-use crate::layout::{envelope};
-use crate::mutant::Mutant;
+use crate::layout::restore_point::PointId;
 use crate::local_state::{Outage, Record, State, hash_location};
+use crate::mutant::Mutant;
 
 /// Inputs that do not come from the store or the log's directory.
 #[derive(Clone, Copy, Debug, Default)]

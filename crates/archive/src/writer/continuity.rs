@@ -6,7 +6,7 @@ use seawall::{Capture, CapturedBlock, Lsn};
 use crate::error::Result;
 use crate::layout::files::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
-use crate::layout::restore_point::{Link};
+use crate::layout::restore_point::Link;
 use crate::mutant::Mutant;
 
 /// A block is timestamped before its fsync, so it can be this many seconds older than a restore

@@ -11,12 +11,12 @@
 mod age;
 mod archiver;
 mod attach;
+mod background;
+mod continuity;
 mod expiry;
 mod holds;
-mod continuity;
-mod background;
 mod session;
 mod upload;
 
 pub use archiver::{Archiver, Saved};
-pub use background::{Running};
+pub use background::Running;

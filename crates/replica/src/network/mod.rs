@@ -8,15 +8,15 @@
 //!
 //! Delivery is not guaranteed. A full queue drops new frames, so a slow peer blocks nobody.
 
+mod cluster_id_check;
+mod duplicate_member;
 mod frame;
-mod handshake_codec;
 mod handshake;
+mod handshake_codec;
 mod peer;
 mod protobuf;
 mod receiving;
 mod router;
-mod duplicate_member;
-mod cluster_id_check;
 mod sending;
 mod snapshots;
 
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use seawall::raft::RaftLog;
 
 pub(crate) use self::frame::{Body, Frame};
-pub(crate) use self::handshake_codec::{MAX_TEXT};
+pub(crate) use self::handshake_codec::MAX_TEXT;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::handshake_codec::{Hello, Introduction, Verdict};
 pub(crate) use self::peer::{Interest, Source};

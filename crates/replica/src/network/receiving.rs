@@ -8,11 +8,11 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+use super::cluster_id_check::screen;
 use super::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
-use super::handshake_codec::{Introduction, Purpose};
 use super::handshake::{self, Caller, Incoming};
+use super::handshake_codec::{Introduction, Purpose};
 use super::router::Network;
-use super::cluster_id_check::{screen};
 use super::snapshots;
 use crate::event::EventKind;
 use crate::transport::Connection;

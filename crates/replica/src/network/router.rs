@@ -10,9 +10,9 @@ use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::duplicate_member::Runs;
 use super::frame::{Body, Frame};
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
-use super::duplicate_member::{Runs};
 use crate::admin::{Reply, Request};
 use crate::context::Context;
 use crate::dedup::CommandHeader;

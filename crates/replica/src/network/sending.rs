@@ -8,8 +8,8 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::frame::{CHUNK, write_bytes};
-use super::handshake_codec::{Purpose};
 use super::handshake::connect;
+use super::handshake_codec::Purpose;
 use super::peer::{Lane, Peer, Queued};
 use super::router::Network;
 

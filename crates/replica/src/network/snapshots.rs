@@ -8,11 +8,11 @@ use seawall::raft::OutgoingSnapshot;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use super::cluster_id_check::screen;
 use super::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
-use super::handshake_codec::{Purpose};
 use super::handshake::{Caller, connect};
+use super::handshake_codec::Purpose;
 use super::router::Network;
-use super::cluster_id_check::{screen};
 use crate::envelope::check_snapshot;
 use crate::event::{EventKind, Route};
 use crate::transport::Connection;

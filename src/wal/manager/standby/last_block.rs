@@ -11,7 +11,7 @@
 use std::io::{self, ErrorKind};
 
 use crate::error::{Error, Result, SYNC_NAMES};
-use crate::format::{failover_block};
+use crate::format::failover_block;
 use crate::io::{Side, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
