@@ -1,5 +1,7 @@
-//! A small broker: topics by name, three kinds of acknowledgement, consumers with a place that survives, reading from a time,
-//! retention, and an archive from which any second can be restored. All topics share one log. Run it twice to see it continue: `cargo run --example streams -- /tmp/broker`.
+//! A small broker: topics by name, three kinds of acknowledgement, consumers with a place that
+//! survives, reading from a time, retention, and an archive from which any second can be restored.
+//! All topics share one log. Run it twice to see it continue:
+//! `cargo run --example streams -- /tmp/broker`.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -19,13 +21,15 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 enum Acks {
     /// Nothing.
     None,
-    /// The broker has it: it survives the end of the process, and is synced within a tenth of a second.
+    /// The broker has it: it survives the end of the process, and is synced within a tenth of a
+    /// second.
     One,
     /// It is on the device.
     All,
 }
 
-/// Where a partition keeps the place of its consumer: a field of its state that producers do not touch.
+/// Where a partition keeps the place of its consumer: a field of its state that producers do not
+/// touch.
 const PLACE: Field = Field::ALL[4];
 
 struct Broker {
@@ -60,7 +64,8 @@ impl Broker {
         self.streams.all().into_iter().filter(|stream| is_of(stream.name())).collect()
     }
 
-    /// The next messages for the partition's consumer, who has no more to do than to [`Broker::commit`] when they are dealt with.
+    /// The next messages for the partition's consumer, who has no more to do than to
+    /// [`Broker::commit`] when they are dealt with.
     fn consume(&self, partition: &Stream) -> Result<Vec<Message>> {
         let place = partition.group().state()?.get(PLACE).map_or(0, |(at, _)| at.index);
         Ok(partition.read(place, 64 << 10)?)

@@ -1,7 +1,8 @@
 //! Many named streams in one log: the partitions of a broker, or an outbox for each receiver.
 //!
-//! A [`Stream`] has messages by offset. One record can hold many messages and takes as many offsets, as a producer's batch does. Whatever
-//! was appended to any stream becomes durable with one sync.
+//! A [`Stream`] has messages by offset. One record can hold many messages and takes as many
+//! offsets, as a producer's batch does. Whatever was appended to any stream becomes durable with
+//! one sync.
 //!
 //! ```
 //! use std::time::{Duration, SystemTime};
@@ -30,8 +31,9 @@
 //!
 //! # How it is stored
 //!
-//! A stream is a [group](crate::groups) with its name in the last field of its state. The term of an entry says how many offsets more
-//! than entries there are up to it. So an offset leads to its record without reading one, and nothing has to be kept beside the log.
+//! A stream is a [group](crate::groups) with its name in the last field of its state. The term of
+//! an entry says how many offsets more than entries there are up to it. So an offset leads to its
+//! record without reading one, and nothing has to be kept beside the log.
 
 mod error;
 mod stream;

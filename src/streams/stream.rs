@@ -54,8 +54,8 @@ impl Stream {
         Ok(offsets.start)
     }
 
-    /// Appends a record that takes `count` offsets. When this returns it survives the end of the process, and it is synced soon: see
-    /// [`Wal::write`](crate::Wal::write). The ticket says when.
+    /// Appends a record that takes `count` offsets. When this returns it survives the end of the
+    /// process, and it is synced soon: see [`Wal::write`](crate::Wal::write). The ticket says when.
     ///
     /// # Errors
     /// [`Error::Count`]; [`Error::Groups`] as for [`Group::append`].
@@ -63,7 +63,8 @@ impl Stream {
         self.submit(payload, count, Flush::Soon)
     }
 
-    /// Appends a record that takes `count` offsets, with a choice of who makes it durable. Nothing is before the ticket says so.
+    /// Appends a record that takes `count` offsets, with a choice of who makes it durable. Nothing
+    /// is before the ticket says so.
     ///
     /// # Errors
     /// As [`Stream::write`].
@@ -106,8 +107,8 @@ impl Stream {
         Ok(self.first_offset(indexes.start)?.min(end)..end)
     }
 
-    /// Durable records, starting with the one that has this offset, or with the first one if that was trimmed: as many as fit into `max_bytes`, but at
-    /// least one if there is any.
+    /// Durable records, starting with the one that has this offset, or with the first one if that
+    /// was trimmed: as many as fit into `max_bytes`, but at least one if there is any.
     ///
     /// # Errors
     /// [`Error::Groups`] when a record cannot be read, or the stream was removed.
@@ -134,8 +135,8 @@ impl Stream {
         }
     }
 
-    /// The first offset of a record that was appended at this time or later, if there is a durable one. Exact to the second, and never too late: see
-    /// [`Group::find_time`].
+    /// The first offset of a record that was appended at this time or later, if there is a durable
+    /// one. Exact to the second, and never too late: see [`Group::find_time`].
     ///
     /// # Errors
     /// [`Error::Groups`] when a record cannot be read, or the stream was removed.
@@ -170,7 +171,8 @@ impl Stream {
         Ok(true)
     }
 
-    /// The entry that is missing before this offset is durable. What comes may take many offsets, or one.
+    /// The entry that is missing before this offset is durable. What comes may take many offsets,
+    /// or one.
     fn awaited(&self, offset: u64) -> Result<Option<u64>> {
         let (index, durable) = (self.index_of(offset)?, self.group.durable_end()?);
         Ok((index >= durable).then_some(index))
@@ -199,7 +201,8 @@ impl Stream {
     }
 }
 
-/// The offset after an entry: its term is the number of offsets that its stream has up to there beyond one for each entry.
+/// The offset after an entry: its term is the number of offsets that its stream has up to there
+/// beyond one for each entry.
 fn end_of(at: Position) -> u64 {
     at.index.saturating_add(1).saturating_add(at.term)
 }

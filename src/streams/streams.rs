@@ -35,7 +35,8 @@ impl Streams {
         Self::of(GroupLog::open(dir)?)
     }
 
-    /// The streams in a log that was opened with options of the program's. Groups without a name are left alone.
+    /// The streams in a log that was opened with options of the program's. Groups without a name
+    /// are left alone.
     ///
     /// # Errors
     /// [`Error::Groups`].
@@ -49,8 +50,8 @@ impl Streams {
         Ok(Streams { log, by_name: Arc::new(RwLock::new(by_name)) })
     }
 
-    /// The stream with this name. If it is missing it is made: both the stream and its name are durable when this returns, or neither
-    /// is.
+    /// The stream with this name. If it is missing it is made: both the stream and its name are
+    /// durable when this returns, or neither is.
     ///
     /// # Errors
     /// [`Error::Name`]; [`Error::Groups`].
@@ -107,7 +108,8 @@ impl Streams {
         Ok(true)
     }
 
-    /// The log that holds them: for batches over several streams, its state, a backup, and to close it.
+    /// The log that holds them: for batches over several streams, its state, a backup, and to close
+    /// it.
     #[must_use]
     pub fn log(&self) -> &GroupLog {
         &self.log

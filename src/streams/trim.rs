@@ -39,7 +39,8 @@ impl Keep {
         self
     }
 
-    /// Only the newest records that take about this many bytes of the log: at least so many, and at most a segment more.
+    /// Only the newest records that take about this many bytes of the log: at least so many, and at
+    /// most a segment more.
     #[must_use]
     pub const fn about(mut self, bytes: u64) -> Self {
         self.bytes = Some(bytes);
@@ -61,7 +62,8 @@ impl Keep {
 }
 
 impl Streams {
-    /// Drops what need not be kept of each stream, and frees the files that only held that. Call this regularly.
+    /// Drops what need not be kept of each stream, and frees the files that only held that. Call
+    /// this regularly.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups).

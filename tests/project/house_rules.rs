@@ -61,7 +61,8 @@ fn functions_have_at_most_70_lines() {
     }
 }
 
-/// The steps at the top of `commit/mod.rs` name the functions to read, and the files that have them.
+/// The steps at the top of `commit/mod.rs` name the functions to read, and the files that have
+/// them.
 #[test]
 fn the_path_of_a_record_can_be_followed() {
     let read = |file: &str| std::fs::read_to_string(root().join("src/wal/commit").join(file)).unwrap();

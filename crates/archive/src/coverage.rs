@@ -110,8 +110,9 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
     without_overlaps(all)
 }
 
-/// Appends the seconds `from..end`. They replace earlier spans of the stretch, because a restore
-/// yields the state at the end of a second.
+/// Appends a span that maps the seconds `from..end` to `point`. Existing spans are first truncated
+/// at `from`: a restore yields the state at the end of a second, so the later span wins a shared
+/// second.
 fn push<'a>(stretch: &mut Vec<Span<'a>>, from: u64, end: u64, point: &'a Point, is_cut: bool) {
     if from < end {
         truncate(stretch, from);

@@ -40,7 +40,7 @@
 //! | The current timeline changes only after its writer has stopped, or by promotion. | `timelines.rs` |
 //! | An incomplete listing is never acted on. | `catalog.rs` |
 //! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `coverage.rs` |
-//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/point.rs`, `writer/age.rs` |
+//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/age.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]

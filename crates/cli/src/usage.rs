@@ -169,7 +169,8 @@ pub(crate) fn openraft_codec(view: &GroupView, group: u64) -> Option<&str> {
 /// Whether the groups are voting replicas, for which losing acknowledged data is unsafe.
 pub(crate) fn are_replicas(kind: Kind, log: &LogView) -> bool {
     let are_openraft = |view: &GroupView| view.groups().iter().any(|id| openraft_codec(view, *id).is_some());
-    // Groups that this build cannot interpret may be replicas.
+    // Assume replicas if that cannot be ruled out: this build has no Raft layer, or cannot read the
+    // groups.
     let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
     kind == Kind::Raft
         || !has_raft_layer

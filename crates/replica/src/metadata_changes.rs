@@ -68,7 +68,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Brings the metadata up to date with what this host knows about the members.
+    /// Proposes the entries that bring the group's replicated metadata up to date: the cluster id,
+    /// the lowest application version, and the members' addresses.
     pub(crate) fn update_metadata(&mut self, group: &mut Group<'_>) {
         let generation = group.network.generation();
         if self.reviewed == Some(generation) || !self.is_settled(group) {

@@ -2,8 +2,8 @@
 //!
 //! `Raft::become_leader` and `RawNode::ready` assert that every entry is persisted. With several
 //! voters this holds automatically: vote requests are sent only after the fsync, and no response
-//! can precede its request ([`check`](super::validate_message)). A sole voter sends no requests and would
-//! become leader immediately, so it needs an explicit guard.
+//! can precede its request ([`validate_message`](super::validate_message)). A sole voter sends no
+//! requests and would become leader immediately, so it needs an explicit guard.
 
 use ::raft::StateRole;
 

@@ -22,7 +22,7 @@
 //! and applied index are    RaftLog::applied_to                   NodeConfig::validate
 //! consistent with the log
 //!
-//! messages come from       RaftLog::{maybe_append, commit_to,    check.rs; data_loss.rs for
+//! messages come from       RaftLog::{maybe_append, commit_to,    validate_message.rs; data_loss.rs for
 //! correct peers            restore}, Raft::{restore,             heartbeats beyond the log
 //!                          step_leader}, RaftCore::send,
 //!                          ReadOnly

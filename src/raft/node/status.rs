@@ -106,7 +106,8 @@ pub struct PeerStatus {
     pub recent_active: bool,
     /// The index of the snapshot being sent to it; 0 without one.
     pub pending_snapshot: u64,
-    /// Bytes read so far from the latest snapshot sent to it. `None` once it has caught up.
+    /// Bytes read so far from the latest snapshot sent to this peer. `None` once the peer has
+    /// caught up.
     pub snapshot_bytes: Option<u64>,
 }
 

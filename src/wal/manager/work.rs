@@ -11,9 +11,7 @@ use crate::io::Side;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
-use crate::wal::segment::{
-    SealInput, Segment, SegmentReader, SegmentSource, SpacePool, Summary, Tip, footer_io,
-};
+use crate::wal::segment::{SealInput, Segment, SegmentReader, SegmentSource, SpacePool, Summary, Tip, seal};
 
 impl SegmentSource for SegmentManager {
     fn request(&self, first_lsn: Lsn, pool: SpacePool) {

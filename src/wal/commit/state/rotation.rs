@@ -78,7 +78,8 @@ impl Rotation {
         self.current.as_ref()
     }
 
-    /// The current segment, if a block with `len` bytes of records fits into it at `start`.
+    /// The current segment, if `pool` may use it and a block with `len` bytes of records fits into
+    /// it at `start`.
     #[inline]
     pub(crate) fn current_with_space(&self, start: Lsn, len: u64, pool: SpacePool) -> Option<&Arc<Segment>> {
         let end = start.plus(BLOCK_HEADER as u64 + len);
