@@ -21,6 +21,7 @@ macro_rules! links { () => { "
 [disk usage]: operating#disk-usage
 [durability]: durability
 [errors]: errors
+[ext4]: systems#when-ext4s-journal-aborts
 [freeing space]: operating#freeing-space
 [glossary]: glossary
 [health]: observing#health

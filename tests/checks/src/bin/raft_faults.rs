@@ -1,9 +1,9 @@
 //! Simulates Raft under faults for millions of steps: the long version of
 //! `tests/raft_under_faults.rs`.
 //!
-//! `cargo run --release -p seawall-checks --bin raft_faults -- --steps N --seed
-//! S` simulates one cluster per seed, starting at `S`, for 10,000 steps each, until `N` steps have run. `--paranoid
-//! 1` compares every output with a crashed copy of the disk, instead of one in fifty.
+//! `cargo run --release -p seawall-checks --bin raft_faults -- --steps N --seed S` simulates one
+//! cluster per seed, starting at `S`, for 10,000 steps each, until `N` steps have run.
+//! `--paranoid 1` compares every output with a crashed copy of the disk, instead of one in fifty.
 //!
 //! The exit status is 0 only if no violation was found. A finding is printed with its seed, its
 //! step and the preceding events. `--steps 10000 --seed S` replays that seed.
