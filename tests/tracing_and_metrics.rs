@@ -163,6 +163,7 @@ fn metrics_match_documented_names_and_stats() {
 
 #[test]
 fn largest_groups_get_own_gauges() {
+    let _alone = ONE_AT_A_TIME.lock();
     let recorder = TestRecorder::default();
     let log = GroupOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
     let grow = |id: u64, bytes: usize| {

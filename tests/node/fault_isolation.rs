@@ -248,7 +248,9 @@ fn w17_missing_snapshot_fails_only_the_leader() {
 #[test]
 fn snapshot_is_saved_on_nearly_full_disk() {
     let disk = SimDisk::new();
-    let log = open(&disk);
+    // Background preallocation would race with the measurement of the used space.
+    let inline = Options::new().segment_size(64 << 10).threads(false);
+    let log = options().wal(inline).open_on(Arc::new(disk.clone())).unwrap();
     let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
     (0..40).for_each(|_| put(&mut node, &[7; 3000]));
     disk.set_space(Some(u64::MAX / 2));

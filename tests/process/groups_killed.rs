@@ -119,5 +119,5 @@ fn early_acknowledgement_is_detected() {
     }));
     let Err(panic) = found else { panic!("nothing was found") };
     let what = panic.downcast_ref::<String>().unwrap();
-    assert!(what.contains("neither what was acknowledged") || what.contains("half a batch"), "{what}");
+    assert!(what.contains("neither the acknowledged state") || what.contains("half a batch"), "{what}");
 }

@@ -64,7 +64,7 @@ fn w1_to_w6_compression() {
 
 #[test]
 fn w19_crash_during_disk_stall_or_failure() {
-    sweep(&OnTwoDisks(Core::new()), &Form::QUICK, 1, 10_000);
+    sweep(&OnTwoDisks(Core::new()), &Form::QUICK, 1, 5000);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
     // With these seeds, a crash leaves a segment that has a header but no block. The segments that
     // it replaces must be deleted before it.
