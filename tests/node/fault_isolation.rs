@@ -244,24 +244,32 @@ fn w17_missing_snapshot_fails_only_the_leader() {
     assert_eq!(group.commands(3), group.commands(2));
 }
 
-/// Without a snapshot, nothing can be compacted and no space can be freed.
+/// Without a snapshot, nothing can be compacted and no space can be freed. The log's records must
+/// therefore come from the reserve when only the snapshot's file fits on the disk.
 #[test]
 fn snapshot_is_saved_on_nearly_full_disk() {
-    let disk = SimDisk::new();
-    // Background preallocation would race with the measurement of the used space.
-    let inline = Options::new().segment_size(64 << 10).threads(false);
-    let log = options().wal(inline).open_on(Arc::new(disk.clone())).unwrap();
-    let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
-    (0..40).for_each(|_| put(&mut node, &[7; 3000]));
-    disk.set_space(Some(u64::MAX / 2));
-    let used = u64::MAX / 2 - disk.free_space().unwrap();
-    disk.set_space(Some(used));
-    while other.propose(vec![7; 300], SOON).is_ok() && settle(&mut other).is_ok() {}
-    let last = node.status().applied;
-    assert!(last > log.group(GROUP).unwrap().applied().0);
-    disk.set_space(Some(used + (16 << 10)));
-    node.save_snapshot(last, b"state").unwrap();
-    assert_eq!(node.compact(last).unwrap(), last);
+    // Depending on the timing of background work, the file itself does not fit. Such a run shows
+    // nothing about the reserve, and is repeated.
+    for _ in 0..20 {
+        let disk = SimDisk::new();
+        let log = open(&disk);
+        let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
+        (0..40).for_each(|_| put(&mut node, &[7; 3000]));
+        disk.set_space(Some(u64::MAX / 2));
+        let used = u64::MAX / 2 - disk.free_space().unwrap();
+        disk.set_space(Some(used));
+        while other.propose(vec![7; 300], SOON).is_ok() && settle(&mut other).is_ok() {}
+        let last = node.status().applied;
+        assert!(last > log.group(GROUP).unwrap().applied().0);
+        disk.set_space(Some(used + (16 << 10)));
+        match node.save_snapshot(last, b"state") {
+            Err(e) if e.to_string().contains(".snap.tmp: no storage space") => continue,
+            saved => saved.unwrap(),
+        }
+        assert_eq!(node.compact(last).unwrap(), last);
+        return;
+    }
+    panic!("the snapshot's file never fitted");
 }
 
 #[test]
