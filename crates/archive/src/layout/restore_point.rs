@@ -42,7 +42,7 @@ pub(crate) struct Point {
     pub(crate) end: Lsn,
     pub(crate) link: Link,
     /// The second of the link's first record. `None` if the link cannot be cut by time, because the
-    /// timestamps of its blocks contradict each other or the restore points around them.
+    /// timestamps of its blocks contradict each other or the restore points around them, or jump.
     pub(crate) first_write: Option<u64>,
     /// The second in which the log was captured.
     pub(crate) time: u64,

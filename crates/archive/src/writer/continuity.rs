@@ -3,6 +3,7 @@
 
 use seawall::{Capture, CapturedBlock, Lsn};
 
+use crate::coverage::LONGEST_INTERVAL;
 use crate::error::Result;
 use crate::layout::files::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
@@ -86,7 +87,8 @@ pub(super) fn link(
         _ => Link::Unproven,
     };
     let earliest = before.map_or(0, |before| before.point.until());
-    let mut times = Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_ordered: true };
+    let mut times =
+        Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
     let (mut last_block, mut last_with_records) = (None, None);
     capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
         // Format version 1 has no timestamps. Its links are restored whole.
@@ -102,23 +104,33 @@ pub(super) fn link(
     }
     let tail =
         tail.map(|tail| Tail { last_digest: last_block.map_or(tail.last_digest, |b| b.digest), ..tail });
-    let is_timed = times.are_ordered && times.last <= now && earliest <= now && link != Link::Gap;
+    times.step_to(now);
+    let is_timed = times.are_plausible && earliest <= now && link != Link::Gap;
     let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > 0);
     Ok(Linked { link, first_write, tail })
 }
 
-/// Checks that the timestamps of a link's blocks never decrease.
+/// Checks that the timestamps of a link's blocks never decrease, and that the clock did not jump
+/// ahead after the first record. A reader can find such a jump only by comparing a restore point
+/// with its predecessor, which may have expired or may never have existed.
 struct Timestamps {
     /// The timestamp of the first block with records.
     first: Option<u64>,
     last: u64,
-    are_ordered: bool,
+    are_plausible: bool,
 }
 
 impl Timestamps {
     fn add(&mut self, block: &CapturedBlock, time: u64) {
-        self.are_ordered &= time >= self.last;
-        self.last = time;
+        self.step_to(time);
         self.first = self.first.or(block.has_records.then_some(time));
+    }
+
+    fn step_to(&mut self, time: u64) {
+        let is_jump = self.first.is_some()
+            && time.saturating_sub(self.last) > LONGEST_INTERVAL
+            && !Mutant::TrustClock.is_on();
+        self.are_plausible &= time >= self.last && !is_jump;
+        self.last = time;
     }
 }
