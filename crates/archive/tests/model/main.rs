@@ -46,6 +46,25 @@ fn the_archive_never_reports_more_than_it_can_restore() {
     assert!(histories < 300 || tally.len() == 21, "some kinds of trouble never happened: {tally:#?}");
 }
 
+/// Seeds from the long form. They reproduce these cases only while `World` draws the same numbers.
+#[test]
+fn histories_that_once_failed_pass() {
+    // The clock jumps ahead within the link of the oldest restore point.
+    let clock_jumps = [
+        11683, 21451, 21452, 23534, 28793, 29559, 29752, 30107, 41014, 46597, 48268, 50568, 53721, 53865,
+        56338, 57693, 59956, 60853, 61313, 72201, 79191, 84027,
+    ];
+    // A timeline ends with unarchived records, and the next one begins a second later.
+    let adjacent_timelines = [
+        10745, 18239, 20163, 25578, 29245, 32711, 38491, 51291, 51576, 53486, 54286, 57397, 62013, 62202,
+        64077, 66549, 67249, 75983, 82163, 87014, 93718, 94619,
+    ];
+    let seeds = clock_jumps.into_iter().chain(adjacent_timelines);
+    let failures: Vec<String> =
+        seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
 /// Each safeguard is needed: without it, the oracle fails for some history.
 #[test]
 fn every_negative_control_is_detected() {

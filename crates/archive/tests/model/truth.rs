@@ -51,6 +51,11 @@ impl Truth {
         if may_be_partial && captures().any(is_captured) {
             return true;
         }
+        // Records written after the log's last run never reached the store. The range still goes on
+        // if another timeline begins in the next second.
+        if captures().next_back().is_some_and(is_captured) {
+            return true;
+        }
         // If the clock was right around this second, no wrong reading may stand in for it.
         let is_known = captures().any(|seen| seen.skew == 0 && seen.clock <= second);
         let mut crossings = Vec::new();
