@@ -5,9 +5,9 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use seawall::Compression;
 use seawall::io::sim::{Call, CrashStyle, Fate, Fault, FaultPlan, Rng, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Failover, Pair};
+use seawall::{Compression, Wal};
 use seawall_test_support::common::skip_sync::SkippedSync;
 use seawall_test_support::common::{Oracle, open, options};
 use seawall_test_support::crash::controls::{Breach, Broken, SkipSync};
@@ -66,23 +66,22 @@ fn w1_to_w6_compression() {
 fn w19_crash_during_disk_stall_or_failure() {
     sweep(&OnTwoDisks(Core::new()), &Form::QUICK, 1, 5000);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
-    // With these seeds, a crash leaves a segment that has a header but no block. The segments that
-    // it replaces must be deleted before it.
-    sweep(&early, &Form::QUICK, 74, 9000);
+    sweep(&early, &Form::QUICK, 74, 5000);
 }
 
-/// A block reaches the primary although its sync timed out, and the power fails while its copy is
-/// written to the standby. Recovery must adopt the block: if it ignored the block, an open that
-/// no longer sees the standby's segment would bring it back.
-#[test]
-fn w19_late_block_is_recovered() {
-    let open = |primary: &SimDisk, standby: &SimDisk| {
-        let pair = Pair::new(Arc::new(primary.clone()), Arc::new(standby.clone()), Failover::NEVER);
-        options().open_on(Arc::new(pair)).unwrap()
-    };
+fn open_pair(primary: &SimDisk, standby: &SimDisk) -> seawall::Result<Wal> {
+    let pair = Pair::new(Arc::new(primary.clone()), Arc::new(standby.clone()), Failover::NEVER);
+    options().open_on(Arc::new(pair))
+}
+
+/// After `acknowledged` blocks, one more reaches the primary although its sync times out. Returns
+/// the states of both disks if the power fails during the failover.
+fn crashes_during_failover(acknowledged: usize) -> Vec<(SimDisk, SimDisk)> {
     let (primary, standby) = (SimDisk::new(), SimDisk::new());
-    let wal = open(&primary, &standby);
-    wal.append(b"acknowledged").unwrap();
+    let wal = open_pair(&primary, &standby).unwrap();
+    for _ in 0..acknowledged {
+        wal.append(b"acknowledged").unwrap();
+    }
     primary.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Error(ErrorKind::TimedOut)));
     standby.plan(FaultPlan::none());
     primary.keep_history();
@@ -92,17 +91,46 @@ fn w19_late_block_is_recovered() {
     let timed_out = primary.trace()[earlier..].iter().position(|call| call.contains("sync")).unwrap();
     let primary = primary.before(timed_out as u64).unwrap();
 
-    let mut states = 0;
+    let mut states = Vec::new();
     for standby in standby.history().into_iter().map(|call| standby.before(call).unwrap()) {
         // One of these prefixes of the unsynced sectors is a header page without its block.
         for kept in 0..=standby.unsynced().len().min(20) {
-            let primary = primary.crash(CrashStyle::KeepAll);
-            let standby = standby.crash(CrashStyle::Subset((1 << kept) - 1));
-            assert_eq!(open(&primary, &standby).iter().count(), 2, "{kept} unsynced changes kept");
-            states += 1;
+            states.push((
+                primary.crash(CrashStyle::KeepAll),
+                standby.crash(CrashStyle::Subset((1 << kept) - 1)),
+            ));
         }
     }
-    assert!(states > 20, "{states}");
+    assert!(states.len() > 20, "{}", states.len());
+    states
+}
+
+/// Recovery must adopt a late block. If it ignored the block, an open that no longer sees the
+/// standby's segment would bring it back.
+#[test]
+fn w19_late_block_is_recovered() {
+    for (primary, standby) in crashes_during_failover(1) {
+        assert_eq!(open_pair(&primary, &standby).unwrap().iter().count(), 2);
+    }
+}
+
+/// The late block starts a segment, which an empty segment on the standby replaces. The open must
+/// durably remove the replaced segment, or its block would return when the replacement is removed.
+#[test]
+fn w19_replaced_segment_is_removed_first() {
+    let records = |primary: &SimDisk, standby: &SimDisk| open_pair(primary, standby).unwrap().iter().count();
+    let mut states = crashes_during_failover(4);
+    states.retain(|(primary, standby)| records(&primary.kill(), &standby.kill()) == 4);
+    assert!(!states.is_empty());
+    for (primary, standby) in states {
+        let _open = open_pair(&primary, &standby).unwrap();
+        let (primary, standby) = (primary.crash(CrashStyle::LoseAll), standby.crash(CrashStyle::KeepAll));
+        // From now on, the segment manager may remove the empty segment at any time.
+        for name in standby.files().iter().filter(|name| name.ends_with(".seg")) {
+            standby.take(name).unwrap();
+        }
+        assert_eq!(records(&primary, &standby), 4);
+    }
 }
 
 /// The seed determines the whole run.

@@ -85,7 +85,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("LastBlockCopy", "a failover after an I/O error does not save the last durable block", at("hanging_disk", &["lost_block::"])),
     ("LateBlock", "a block that completes after a failover is overlooked and reappears later", at("wal", &["crash_states::w19_late_block"])),
     ("CountedTwice", "data that completes after a failover is recovered along with its copy", TWO_DISKS),
-    ("ExcludedLast", "an open removes an empty segment before the segments that it replaced", TWO_DISKS),
+    ("ExcludedLast", "an open removes an empty segment before the segments that it replaced", at("wal", &["crash_states::w19_replaced_segment"])),
     ("DirectoryPath", "a new log's directory is not synced in its parent", at("real_system", &["w1_"])),
     ("ForkedChild", "a handle works in a forked child", at("process", &["forked::w13_inherited_handle_refuses_every_call"])),
     ("ReleaseOrder", "released files are deleted before the superblock records the release", SWEEP),
