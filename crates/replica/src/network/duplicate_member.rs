@@ -1,26 +1,40 @@
-//! Detects two live processes with the same member id.
+//! Detects two live processes with the same member id and copies of the same directory.
+//!
+//! A run is the random number that a host draws at each start. A process that has restarted never
+//! returns to an earlier run, so an earlier run that calls again reveals two processes.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
+use crate::identity::DirectoryId;
+
 /// Earlier runs that are remembered for each member.
 const MAX_RUNS: usize = 16;
 
-/// The runs of each member that have called here, the latest last.
+/// A run, and its directory. Protocol 1 does not carry the directory.
+type Run = (u64, Option<DirectoryId>);
+
+/// The runs of each member that were admitted here, the latest last.
 #[derive(Default)]
-pub(super) struct Runs(Mutex<HashMap<u64, Vec<u64>>>);
+pub(super) struct Runs(Mutex<HashMap<u64, Vec<Run>>>);
 
 impl Runs {
-    /// Records a run. A process that has restarted never returns to an earlier run, so an earlier
-    /// run that calls again reveals two processes with one id.
-    pub(super) fn is_latest(&self, member: u64, run: u64) -> bool {
+    /// Records the run of a caller that has passed the identity checks.
+    pub(super) fn record(&self, member: u64, run: u64, directory: Option<DirectoryId>) {
         let mut runs = self.0.lock();
         let runs = runs.entry(member).or_default();
-        if !runs.contains(&run) {
-            runs.push(run);
+        if !runs.contains(&(run, directory)) {
+            runs.push((run, directory));
             runs.drain(..runs.len().saturating_sub(MAX_RUNS));
         }
-        runs.last() == Some(&run)
+    }
+
+    /// Whether a later run has called from the same directory. Runs of other directories do not
+    /// count, or a host of another cluster could lock out the member whose id it shares.
+    pub(super) fn is_superseded(&self, member: u64, run: u64) -> bool {
+        let runs = self.0.lock();
+        let mut from_run = runs.get(&member).into_iter().flatten().skip_while(|(known, _)| *known != run);
+        from_run.next().is_some_and(|(_, directory)| from_run.any(|(_, later)| later == directory))
     }
 }

@@ -10,6 +10,9 @@
 //!
 //! A caller of protocol 1 ignores the bytes after the 0 and continues with regular frames. A callee
 //! of protocol 1 sends only the 0. So both ends learn the other's version on a single connection.
+//!
+//! Anyone can call and claim a member id. A caller that is refused, or that cannot show its
+//! directory, must therefore not change how this host treats the real member with that id.
 
 use std::time::Duration;
 
@@ -197,7 +200,7 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
     #[cfg(feature = "tls")]
     let hello =
         hello.and_then(|hello| certificate.map_or(Ok(()), |theirs| theirs.check(hello.from)).map(|()| hello));
-    let Hello { from, purpose, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
+    let Hello { from, purpose, run, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
         Ok(hello) => hello,
         Err(why) => {
             send(&mut stream, &[&[1], why.as_bytes()].concat()).await.ok();
@@ -210,12 +213,13 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
     let frame = receive(&mut stream, MAX_FRAME).await?;
     let Some(ours) = ours.filter(|_| Introduction::is_one(&frame)) else {
         let peer = network.peer(from).ok_or_else(|| unknown(network, from))?;
-        peer.set_versions(Versions::LEGACY);
+        network.runs().record(from, run, None);
+        // The peer's versions are taken from the call to its address that this starts.
         peer.retry_now();
         let caller = Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None };
         return Ok(Incoming { stream, caller, purpose, first_frame: Some(frame) });
     };
-    let admitted = admit(network, &ours, from, &frame).await;
+    let admitted = admit(network, &ours, (from, run), &frame).await;
     let verdict = match &admitted {
         Ok(Caller { unconfirmed_address: None, .. }) => &Verdict::Accepted,
         Ok(_) => &Verdict::Provisional,
@@ -238,17 +242,22 @@ fn check_hello(network: &Network, hello: Hello) -> Result<Hello, String> {
     if to != id {
         return Err(format!("this is member {id}, not member {to}: check the addresses of member {from}"));
     }
-    let is_known = network.peer(from).is_some();
-    if from == id || (is_known && !network.runs().is_latest(from, run)) {
+    if from == id || network.runs().is_superseded(from, run) {
         return Err(format!("two processes are member {from}: give each an id of its own"));
     }
     // An unknown caller may have been added while this host was down. It can prove that only with a
     // cluster id.
+    let is_known = network.peer(from).is_some();
     if is_known || network.has_cluster_id() { Ok(hello) } else { Err(unknown(network, from)) }
 }
 
 /// Judges the caller's introduction and records what it says.
-async fn admit(network: &Network, ours: &Introduction, from: u64, frame: &[u8]) -> Result<Caller, Verdict> {
+async fn admit(
+    network: &Network,
+    ours: &Introduction,
+    (from, run): (u64, u64),
+    frame: &[u8],
+) -> Result<Caller, Verdict> {
     let context = network.context();
     let invalid = || Verdict::Refused(format!("the introduction of member {from} is invalid"));
     let theirs = Introduction::decode(frame).ok_or_else(invalid)?;
@@ -267,12 +276,13 @@ async fn admit(network: &Network, ours: &Introduction, from: u64, frame: &[u8]) 
     {
         return Err(Verdict::Unverified(format!(
             "member {} knows member {from} with another directory, and accepts the new one only by calling member \
-             {from} at its address",
+             {from} at its address. If this persists, two processes are member {from}: check ids and addresses",
             context.id
         )));
     }
     // A full disk must not cut this member off. The next handshake tries the write again.
     context.sync_identity().await.ok();
     peer.set_versions(versions);
+    network.runs().record(from, run, theirs.roster.get(&from).copied());
     Ok(Caller { id: from, versions, unconfirmed_address: None })
 }

@@ -200,7 +200,7 @@ impl Peer {
         async move { changes.changed().await.unwrap_or_default() }
     }
 
-    /// From the latest handshake in either direction.
+    /// From the latest handshake that this host began, or in which the caller showed its directory.
     pub(super) fn versions(&self) -> Option<Versions> {
         *self.versions.lock()
     }

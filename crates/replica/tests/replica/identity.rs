@@ -136,13 +136,52 @@ async fn a_new_member_of_another_cluster_cannot_take_over_an_id_by_calling_in() 
     test.addresses[1].1 = address(2);
     test.start(1, SimDisk::new(), How::Create(3)).await;
     status_says(test.replica(1), "with another directory").await;
-    production.mesh.disconnect_all();
-    sleep(Duration::from_secs(5)).await;
-    for id in 1..=3 {
-        let status = production.replica(id).status().await.unwrap();
-        assert!(!status.to_string().contains("lost its data"), "{status}");
+    assert_unharmed(&production).await;
+}
+
+/// The caller has the id of a real member, and a newer process than that member.
+#[tokio::test(start_paused = true)]
+async fn a_refused_caller_does_not_lock_the_real_member_out() {
+    for protocol in [1, 2] {
+        let production = Cluster::new(2, |_| HostOptions::new().application_version(5)).with_three().await;
+        production.settle().await;
+        let test = busy_neighbour(&production, protocol).await;
+        test.replica(1).transfer_leader(1).await.unwrap();
+        test.servers[&1].host.set_address(2, address(2));
+        status_says(production.replica(2), "another cluster").await;
+        assert_unharmed(&production).await;
+        assert_eq!(production.replica(2).status().await.unwrap().lowest_version, 5);
     }
-    once(production.replica(2).clone(), 1).await.unwrap();
+}
+
+/// After all connections were broken, each member can lead, and serves the others.
+async fn assert_unharmed(cluster: &Cluster) {
+    cluster.mesh.disconnect_all();
+    sleep(Duration::from_secs(5)).await;
+    for leader in 1..=3 {
+        cluster.replica(leader).within(Duration::from_secs(60)).transfer_leader(leader).await.unwrap();
+        for id in 1..=3 {
+            once(cluster.replica(id).clone(), 10 * leader + id).await.unwrap();
+            let status = cluster.replica(id).status().await.unwrap();
+            assert!(!status.to_string().contains("lost its data"), "{status}");
+            assert!(status.members.iter().all(|member| member.protocol == Some(2)), "{status}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_process_on_a_copy_of_a_directory_is_noticed() {
+    let mut cluster = Cluster::of_three(8).await;
+    cluster.settle().await;
+    let disk = cluster.kill(2, CrashStyle::KeepAll);
+    cluster.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    cluster.settle().await;
+    let mut copy = cluster.neighbour(|_| HostOptions::new());
+    (copy.addresses[0].1, copy.addresses[2].1) = (address(1), address(3));
+    copy.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    sleep(Duration::from_secs(2)).await;
+    cluster.mesh.disconnect_all();
+    status_says(cluster.replica(1), "two processes are member 2: give each").await;
 }
 
 #[tokio::test(start_paused = true)]

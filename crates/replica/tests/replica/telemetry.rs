@@ -1,5 +1,6 @@
-//! Metrics, recorded on the thread of the test.
+//! Metrics and trace events, recorded on the thread of the test.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::HostOptions;
 use tokio::time::sleep;
+use tracing::span;
 
 use crate::cluster::{Cluster, GROUP, Journal, Note, host, once, others};
 use crate::mesh::Mesh;
@@ -136,4 +138,57 @@ async fn the_dashboard_shows_every_metric_and_the_alerts_name_only_real_ones() {
     assert_eq!(in_file("examples/metrics/dashboard.json"), exported);
     let alerts = in_file("examples/metrics/alerts.yml");
     assert!(alerts.len() > 5 && alerts.is_subset(&exported), "{alerts:?}");
+}
+
+thread_local! {
+    /// The fields of each trace event on this thread, as ` name=value` words.
+    static EVENTS: RefCell<Vec<String>> = RefCell::default();
+}
+
+/// A global subscriber, because a scoped one misses events that another test's thread emits first.
+struct Events;
+
+impl tracing::Subscriber for Events {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        metadata.target() == "seawall::replica"
+    }
+
+    fn event(&self, event: &tracing::Event<'_>) {
+        let mut line = String::new();
+        event.record(&mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
+            line += &format!(" {field}={value:?}");
+        });
+        EVENTS.with_borrow_mut(|events| events.push(line));
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+
+    fn enter(&self, _: &span::Id) {}
+
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn trace_events_name_the_leader_an_unreachable_peer_and_a_membership_change() {
+    tracing::subscriber::set_global_default(Events).unwrap();
+    let mut cluster = Cluster::of_three(3).await;
+    let leader = cluster.settle().await;
+    let (dead, _) = others(leader);
+    cluster.kill(dead, CrashStyle::LoseAll);
+    sleep(Duration::from_secs(15)).await;
+    cluster.replica(leader).remove(dead).await.unwrap();
+    let events = EVENTS.take();
+    for (message, field) in [
+        ("leader changed", format!(" leader={leader}")),
+        ("peer unreachable", format!(" peer={dead}")),
+        ("proposing a membership change", format!(" peer={dead}")),
+    ] {
+        assert!(events.iter().any(|line| line.contains(message) && line.contains(&field)), "{events:#?}");
+    }
 }
