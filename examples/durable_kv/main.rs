@@ -23,6 +23,11 @@
 mod database;
 mod node;
 
+use seawall_example_kv::replica::host_args::{HostArgs, USAGE};
+
 fn main() -> std::process::ExitCode {
-    seawall_example_kv::main("durable_kv", node::run)
+    let passed = HostArgs::extract(std::env::args().skip(1)).and_then(|(host, words)| {
+        seawall_example_kv::run("durable_kv", words.into_iter(), USAGE, |node| node::run(node, &host))
+    });
+    seawall_example_kv::exit_code("durable_kv", passed)
 }

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use seawall::raft::RaftOptions;
 use seawall_example_kv::args::NodeArgs;
+use seawall_example_kv::replica::host_args::HostArgs;
 use seawall_example_kv::replica::listen::{self, Sharding};
 use seawall_example_kv::trial::GROUPS;
 use seawall_example_kv::{Fallible, cluster};
-use seawall_replica::HostOptions;
 
 use crate::database::{self, Database};
 
@@ -28,7 +28,7 @@ fn group_of(key: &str) -> u64 {
 
 /// Runs a node until it is killed or fails.
 #[tokio::main]
-pub(crate) async fn run(args: NodeArgs) -> Fallible<()> {
+pub(crate) async fn run(args: NodeArgs, host: &HostArgs) -> Fallible<()> {
     if args.managed {
         cluster::end_with_the_parent()?;
     }
@@ -36,7 +36,7 @@ pub(crate) async fn run(args: NodeArgs) -> Fallible<()> {
     std::fs::create_dir_all(&args.data)?;
     let database = database::open(&args.data.join("state.redb"))?;
     let log = RaftOptions::new().node_id(args.id).wal(args.log_options()).open(args.data.join("log"))?;
-    let options = HostOptions::new().tick(TICK).timeout(WITHIN).snapshot_every(SNAPSHOT_EVERY);
+    let options = host.options(args.id)?.tick(TICK).timeout(WITHIN).snapshot_every(SNAPSHOT_EVERY);
     let sharding = Sharding { groups: &GROUPS, group_of };
     listen::run(&args, sharding, (log, begun.elapsed()), options, move |group| {
         Database::new(&database, group)

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use seawall_example_kv::Fallible;
 use seawall_example_kv::args::{NodeArgs, address, peer};
 use seawall_example_kv::fault::Fault;
+use seawall_example_kv::replica::host_args::HostArgs;
 
 pub(crate) const USAGE: &str = "\
 usage:
@@ -30,6 +31,7 @@ pub(crate) enum Command {
     Trial(Trial),
     Node {
         node: NodeArgs,
+        host: HostArgs,
         /// The number of entries after which a group takes a snapshot and compacts its log.
         snapshot_every: u64,
     },
@@ -57,6 +59,8 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
         let nodes = nodes.split(',').map(address).collect::<Fallible<_>>()?;
         return Ok(Command::Client(ClientArgs { nodes, words: words.collect() }));
     }
+    let (host, words) = HostArgs::extract(words)?;
+    let mut words = words.into_iter();
     let mut options: BTreeMap<String, String> = BTreeMap::new();
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -103,5 +107,5 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
         managed: options.contains_key("--managed"),
     };
     let snapshot_every = options.get("--snapshot-every").map_or(Ok(1000), |n| n.parse())?;
-    Ok(Command::Node { node, snapshot_every })
+    Ok(Command::Node { node, host, snapshot_every })
 }

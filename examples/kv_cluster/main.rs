@@ -29,15 +29,18 @@ mod orchestrate;
 use std::process::ExitCode;
 
 use args::Command;
+use seawall_example_kv::replica::host_args;
 
 fn main() -> ExitCode {
     let done = args::parse(std::env::args().skip(1)).and_then(|command| match command {
         Command::Help => {
-            println!("{}", args::USAGE);
+            println!("{}\n{}", args::USAGE, host_args::USAGE);
             Ok(true)
         }
         Command::Trial(trial) => orchestrate::run(&trial),
-        Command::Node { node, snapshot_every } => node::run(&node, snapshot_every).map(|()| true),
+        Command::Node { node, host, snapshot_every } => {
+            node::run(&node, &host, snapshot_every).map(|()| true)
+        }
         Command::Client(client) => commands::run(&client).map(|()| true),
     });
     seawall_example_kv::exit_code("kv_cluster", done)

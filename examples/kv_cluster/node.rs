@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use seawall::Options;
 use seawall::raft::RaftOptions;
 use seawall_example_kv::args::NodeArgs;
+use seawall_example_kv::replica::host_args::HostArgs;
 use seawall_example_kv::replica::listen::{self, Sharding};
 use seawall_example_kv::{Fallible, cluster};
-use seawall_replica::HostOptions;
 
 use crate::machine::Map;
 
@@ -50,14 +50,15 @@ pub(crate) fn group_of(key: &str) -> u64 {
 
 /// Runs a node until it is killed or fails.
 #[tokio::main]
-pub(crate) async fn run(args: &NodeArgs, snapshot_every: u64) -> Fallible<()> {
+pub(crate) async fn run(args: &NodeArgs, host: &HostArgs, snapshot_every: u64) -> Fallible<()> {
     if args.managed {
         cluster::end_with_the_parent()?;
     }
     let begun = Instant::now();
     let wal = Options::new().segment_size(SEGMENT);
     let log = RaftOptions::new().node_id(args.id).wal(wal).open(&args.data)?;
-    let options = HostOptions::new()
+    let options = host
+        .options(args.id)?
         .tick(TICK)
         .timeout(WITHIN)
         .largest_command(LARGEST_COMMAND)

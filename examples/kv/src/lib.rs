@@ -30,15 +30,25 @@ pub fn members_key(group: u64) -> String {
 
 /// The `main` function of the example `name`: runs the [`trial`], or one node through `run_node`.
 pub fn main(name: &str, run_node: impl FnOnce(NodeArgs) -> Fallible<()>) -> ExitCode {
-    let passed = args::parse(name, std::env::args().skip(1)).and_then(|command| match command {
+    exit_code(name, run(name, std::env::args().skip(1), "", run_node))
+}
+
+/// Like [`main`], for an example that has taken its own options out of `words` and describes them in
+/// `more_usage`. Returns whether the run passed.
+pub fn run(
+    name: &str,
+    words: impl Iterator<Item = String>,
+    more_usage: &str,
+    run_node: impl FnOnce(NodeArgs) -> Fallible<()>,
+) -> Fallible<bool> {
+    match args::parse(name, words)? {
         Command::Help => {
-            println!("{}", args::usage(name));
+            println!("{}", format!("{}\n{more_usage}", args::usage(name)).trim_end());
             Ok(true)
         }
         Command::Trial(trial) => trial::run(&trial),
         Command::Node(node) => run_node(node).map(|()| true),
-    });
-    exit_code(name, passed)
+    }
 }
 
 /// Returns 0 if the run passed, 1 if it found a fault, and 2 if it could not be carried out.

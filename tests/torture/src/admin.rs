@@ -32,6 +32,34 @@ impl Operator {
         self.kind.groups().iter().try_for_each(|group| self.order_one(*group, words, end))
     }
 
+    /// Like [`Operator::order`], but asks only this node.
+    pub(crate) fn order_at(&mut self, node: u64, words: &str, within: Duration) -> Fallible<()> {
+        for &group in self.kind.groups() {
+            let answer = self.client.ask(node, &Request::Order { group, words: words.to_owned() }, within);
+            if answer != Ok(Answer::Done) {
+                thread::sleep(PAUSE);
+                return Err(format!("group {group}: node {node} answered {words:?} with {answer:?}").into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Succeeds if every group has its cluster id on every member, so all of them use protocol 2.
+    pub(crate) fn check_cluster_ids(&mut self) -> Fallible<()> {
+        for node in self.members.all() {
+            let answer = self.client.ask(node, &Request::Status, ANSWER_WITHIN);
+            let has_ids = |text: &str| {
+                text.matches(" cluster=").count() == self.kind.groups().len()
+                    && !text.contains(" cluster=none")
+            };
+            if !matches!(&answer, Ok(Answer::Text { text }) if has_ids(text)) {
+                thread::sleep(PAUSE);
+                return Err(format!("node {node} lacks a cluster id: {answer:?}").into());
+            }
+        }
+        Ok(())
+    }
+
     /// Removes a node from every group. A leader cannot be removed, so leadership is first
     /// transferred to `other`, repeatedly if it moves back.
     pub(crate) fn remove(&mut self, id: u64, other: u64, within: Duration) -> Fallible<()> {

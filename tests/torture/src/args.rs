@@ -22,6 +22,9 @@ pub(crate) struct Args {
     /// Seconds of faults in a round
     #[arg(long, default_value_t = 25.0)]
     pub(crate) round: f64,
+    /// Milliseconds that each client waits between operations, to leave CPU time to other work
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    pub(crate) think_time: u64,
     /// The kinds of nodes, used in rotation
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::DurableKv])]
     pub(crate) nodes: Vec<Kind>,
@@ -42,6 +45,10 @@ pub(crate) struct Args {
     /// Make each log always compress; by default it does so only on slow disks
     #[arg(long)]
     pub(crate) compress: bool,
+    /// Use mutual TLS in half of the rounds of `durable_kv` and `kv_cluster`, which must be built
+    /// with `--features tls`
+    #[arg(long)]
+    pub(crate) tls: bool,
     /// Instead of checking, measure how long writes are unavailable when a node or link fails, this
     /// many times per event
     #[arg(long, value_name = "TIMES")]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -11,10 +12,13 @@ use parking_lot::RwLock;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Fallible;
+use crate::certificates;
 use crate::clock::Clocks;
 use crate::disk::{DiskFault, Injected, SmallDisk};
 use crate::kind::Kind;
 use crate::network::Network;
+use crate::overload::MAX_PENDING_BYTES;
+use crate::wire::Form;
 
 /// The initial members.
 const FIRST: [u64; 3] = [1, 2, 3];
@@ -83,7 +87,35 @@ pub(crate) struct Cluster {
     pub(crate) missing: BTreeSet<String>,
     has_standbys: bool,
     compresses: bool,
+    uses_tls: bool,
+    /// The nodes that still start with protocol 1.
+    outdated: BTreeSet<u64>,
     clocks: Clocks,
+}
+
+/// How nodes that are built on `seawall-replica` talk to each other.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Links {
+    pub(crate) use_tls: bool,
+    /// The nemesis then upgrades them one at a time.
+    pub(crate) begin_with_protocol_1: bool,
+}
+
+/// The only member of another cluster. Dropping it kills the process.
+pub(crate) struct Stranger(Child, SocketAddr);
+
+impl Stranger {
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.1
+    }
+}
+
+impl Drop for Stranger {
+    fn drop(&mut self) {
+        // A process that is already gone is fine.
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
 }
 
 /// The storage configuration of the nodes.
@@ -104,15 +136,20 @@ impl Cluster {
         dir: &Path,
         fault: Option<String>,
         disks: Disks,
+        links: Links,
     ) -> Fallible<Self> {
         fs::create_dir_all(dir)?;
         let ids = [FIRST.as_slice(), &SPARE].concat();
+        if links.use_tls {
+            certificates::issue(&dir.join("tls"), &ids)?;
+        }
+        let form = if links.use_tls { Form::Encrypted } else { kind.form() };
         let mut cluster = Cluster {
             kind,
             program,
             dir: dir.to_owned(),
             fault,
-            network: Arc::new(Network::new(kind.form(), &ids)?),
+            network: Arc::new(Network::new(form, &ids)?),
             members: Members(Arc::new(RwLock::new(FIRST.to_vec()))),
             spare: SPARE.to_vec(),
             running: BTreeMap::new(),
@@ -122,6 +159,8 @@ impl Cluster {
             missing: BTreeSet::new(),
             has_standbys: disks.have_standbys,
             compresses: disks.compress,
+            uses_tls: links.use_tls,
+            outdated: FIRST.into_iter().filter(|_| links.begin_with_protocol_1).collect(),
             clocks: Clocks::find(),
         };
         for id in FIRST {
@@ -152,6 +191,53 @@ impl Cluster {
         self.dir.join(format!("node-{id}.clock"))
     }
 
+    /// The part of a node's command that members and strangers share.
+    fn command(&self, id: u64, listen: SocketAddr, peers: &[String], messages: &Path) -> Fallible<Command> {
+        let mut command = Command::new(&self.program);
+        command
+            .args(["--managed", "--id", &id.to_string(), "--listen", &listen.to_string()])
+            .args(["--peers", &peers.join(",")])
+            // The node exits with this process, because its standard input closes.
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(File::options().create(true).append(true).open(messages)?)
+            // Use a separate process group. The OS hangs up a group that is orphaned while one of
+            // its processes is stopped.
+            .process_group(0);
+        if self.kind.form() == Form::Replica {
+            command.args(["--max-pending-bytes", &MAX_PENDING_BYTES.to_string()]);
+        }
+        if self.uses_tls {
+            command.arg("--tls").arg(self.dir.join("tls"));
+        }
+        Ok(command)
+    }
+
+    /// Starts a new cluster whose only member has the id and the certificate of `twin`, and knows
+    /// the address of `victim`.
+    pub(crate) fn start_stranger(&self, twin: u64, victim: u64) -> Fallible<Stranger> {
+        let (listen, data) = (self.network.spare_address()?, self.dir.join("stranger"));
+        if data.exists() {
+            fs::remove_dir_all(&data)?;
+        }
+        let peers =
+            [format!("{twin}={listen}"), format!("{victim}={}", self.network.seen_by(victim, victim)?)];
+        let mut command = self.command(twin, listen, &peers, &self.dir.join("stranger.err"))?;
+        command.args(["--members", &twin.to_string()]).arg("--data").arg(data);
+        Ok(Stranger(command.spawn()?, listen))
+    }
+
+    pub(crate) fn has_outdated_nodes(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// Restarts an outdated node with the newest protocol. Returns its id, if there was one.
+    pub(crate) fn upgrade_one(&mut self) -> Fallible<Option<u64>> {
+        let Some(id) = self.outdated.pop_first() else { return Ok(None) };
+        self.kill(id)?;
+        self.start(id).map(|()| Some(id))
+    }
+
     /// Starts a node, unless it is already running.
     pub(crate) fn start(&mut self, id: u64) -> Fallible<()> {
         if self.running.contains_key(&id) {
@@ -161,21 +247,12 @@ impl Cluster {
         let peers: Vec<String> = nodes
             .map(|peer| Ok(format!("{peer}={}", self.network.seen_by(id, *peer)?)))
             .collect::<Fallible<_>>()?;
-        let listen = self.network.seen_by(id, id)?;
-        let mut command = Command::new(&self.program);
-        command
-            .args(["--managed", "--id", &id.to_string(), "--listen", &listen.to_string()])
-            .args(["--peers", &peers.join(",")])
-            .arg("--data")
-            .arg(self.directory_of(id).join("data"))
-            // The node exits with this process, because its standard input closes.
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(File::options().create(true).append(true).open(self.messages_of(id))?)
-            // Use a separate process group. The OS hangs up a group that is orphaned while one of
-            // its processes is stopped.
-            .process_group(0);
+        let mut command = self.command(id, self.network.seen_by(id, id)?, &peers, &self.messages_of(id))?;
+        command.arg("--data").arg(self.directory_of(id).join("data"));
         command.args(self.kind.arguments(FIRST.contains(&id)));
+        if self.outdated.contains(&id) {
+            command.args(["--max-protocol", "1"]);
+        }
         if self.has_standbys {
             command.arg("--standby").arg(self.standby_of(id));
         }

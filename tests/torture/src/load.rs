@@ -93,13 +93,11 @@ impl Load {
     }
 
     /// One client, until the load ends.
-    pub(crate) fn run(&self, id: usize, seed: u64, network: &Network) {
+    pub(crate) fn run(&self, id: usize, seed: u64, network: &Network, think_time: Duration) {
         let client = Client::new(network.nodes());
         let mut user = User { load: self, id, random: fastrand::Rng::with_seed(seed), client };
         while !self.is_over() {
-            if !user.operate() {
-                thread::sleep(PAUSE);
-            }
+            thread::sleep(if user.operate() { think_time } else { think_time.max(PAUSE) });
         }
     }
 

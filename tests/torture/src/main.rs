@@ -20,6 +20,7 @@ compile_error!("this test needs Linux: it pauses nodes with signals and injects 
 
 mod admin;
 mod args;
+mod certificates;
 mod check;
 mod client;
 mod clock;
@@ -31,7 +32,9 @@ mod kind;
 mod load;
 mod nemesis;
 mod network;
+mod operator_errors;
 mod outage;
+mod overload;
 mod report;
 mod round;
 mod sequences;
@@ -45,9 +48,10 @@ use std::time::{Duration, Instant};
 use clap::Parser as _;
 
 use args::Args;
-use cluster::Disks;
+use cluster::{Disks, Links};
 use report::Report;
 use round::Round;
+use wire::Form;
 
 /// The result of fallible functions here; the message is for the person at the terminal.
 pub(crate) type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -88,7 +92,9 @@ fn rounds(args: &Args) -> Fallible<bool> {
         let dir = report::directory(args.data.as_deref(), *kind, seed)?;
         let disks =
             Disks { are_small: are_small(seed), have_standbys: args.standbys, compress: args.compress };
-        let round = Round { kind: *kind, program, seed, time, fault: args.fault.clone(), disks };
+        let links = if kind.form() == Form::Replica { links(seed, args.tls) } else { Links::default() };
+        let (think_time, fault) = (Duration::from_millis(args.think_time), args.fault.clone());
+        let round = Round { kind: *kind, program, seed, time, think_time, fault, disks, links };
         let outcome = round.run(dir.path())?;
         if !report.add(&round, outcome, dir)? {
             return Ok(false);
@@ -106,6 +112,12 @@ fn rounds(args: &Args) -> Fallible<bool> {
 /// nodes rotate too.
 fn are_small(seed: u64) -> bool {
     fastrand::Rng::with_seed(seed).bool()
+}
+
+/// Half of the rounds use TLS if it was asked for, and a quarter begin with protocol 1.
+fn links(seed: u64, may_use_tls: bool) -> Links {
+    let mut random = fastrand::Rng::with_seed(!seed);
+    Links { use_tls: random.bool() && may_use_tls, begin_with_protocol_1: random.u8(..4) == 0 }
 }
 
 #[cfg(test)]

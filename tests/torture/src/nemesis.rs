@@ -3,7 +3,7 @@
 //! A fault lasts for a while and is then healed; sometimes two overlap. A quiet period follows, in
 //! which the cluster can elect a leader and clients can notice lost data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,10 @@ use crate::Fallible;
 use crate::admin::Operator;
 use crate::cluster::Cluster;
 use crate::disk::{DiskFault, Injected};
-use crate::sequences;
+use crate::overload::Flood;
 use crate::watch::Watch;
 use crate::wire::Form;
+use crate::{operator_errors, sequences};
 
 /// The leader that is asked to transfer its leadership may be gone.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
@@ -35,16 +36,19 @@ enum Step {
     /// One or two random faults.
     RandomFaults,
     ChangeMembers,
-    /// This step and the following ones are scripted in [`sequences`].
+    Overload,
+    /// This step and the next three are scripted in [`sequences`].
     SlowDisk,
     Emptied,
     Candidates,
     Behind,
+    /// This step and the following ones are scripted in [`operator_errors`].
     Wiped,
     UnsafeRemoval,
+    CrossedAddress,
 }
 
-const STEPS: [Step; 12] = [
+const STEPS: [Step; 14] = [
     Step::RandomFaults,
     Step::RandomFaults,
     Step::RandomFaults,
@@ -57,6 +61,8 @@ const STEPS: [Step; 12] = [
     Step::Behind,
     Step::Wiped,
     Step::UnsafeRemoval,
+    Step::CrossedAddress,
+    Step::Overload,
 ];
 
 /// An active fault that must be healed later.
@@ -82,6 +88,8 @@ pub(crate) struct Nemesis<'a> {
     /// The nodes that `strace` is attached to in this step. A process can have only one tracer.
     traced: BTreeSet<u64>,
     pub(crate) episodes: Vec<Episode>,
+    /// How often the rarer faults occurred.
+    pub(crate) counts: BTreeMap<&'static str, usize>,
     pub(crate) wrong: Vec<String>,
     /// Faults that could not be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
@@ -99,6 +107,7 @@ impl<'a> Nemesis<'a> {
             begun,
             traced: BTreeSet::new(),
             episodes: Vec::new(),
+            counts: BTreeMap::new(),
             wrong: Vec::new(),
             missing,
         }
@@ -129,7 +138,14 @@ impl<'a> Nemesis<'a> {
             self.random.shuffle(&mut self.steps);
         }
         let (step, victim, kind) = (self.steps.pop(), self.victim(), self.cluster.kind);
+        let is_replica = kind.form() == Form::Replica;
         match step {
+            // These steps need protocol 2 on all members.
+            Some(Step::ChangeMembers | Step::Wiped | Step::UnsafeRemoval | Step::CrossedAddress)
+                if self.cluster.has_outdated_nodes() =>
+            {
+                self.upgrade()
+            }
             Some(Step::ChangeMembers) => self.change_members(victim),
             Some(Step::SlowDisk) => match sequences::killed_with_a_slow_disk(self.cluster, victim) {
                 Err(e) => {
@@ -145,17 +161,68 @@ impl<'a> Nemesis<'a> {
                 sequences::asked_by_two_candidates(self.cluster, &mut self.operator, victim, &mut self.random)
             }
             Some(Step::Behind) => sequences::killed_behind(self.cluster, victim, &mut self.random),
-            Some(Step::Wiped) if kind.form() == Form::Replica && self.cluster.has_first_members() => {
-                sequences::wiped_behind_the_leaders_back(self.cluster, &mut self.operator, victim)
+            Some(Step::Wiped) if is_replica && self.cluster.has_first_members() => {
+                self.wait_for_cluster_ids();
+                self.count("wiped directories", 1);
+                operator_errors::wiped_behind_the_leaders_back(self.cluster, &mut self.operator, victim)
             }
-            Some(Step::UnsafeRemoval) if kind.form() == Form::Replica => {
-                if !sequences::unsafe_removal(self.cluster, &mut self.operator, victim)? {
+            Some(Step::UnsafeRemoval) if is_replica => {
+                self.count("unsafe removals", 1);
+                if !operator_errors::unsafe_removal(self.cluster, &mut self.operator, victim)? {
                     self.wrong.push(format!("a member was removed while {victim} was down"));
                 }
                 Ok(format!("{victim} killed, and another member's removal requested"))
             }
+            Some(Step::CrossedAddress) if is_replica => self.cross_address(victim),
+            Some(Step::Overload) if is_replica => Ok(self.overload(victim)),
             _ => self.random_faults(),
         }
+    }
+
+    fn count(&mut self, what: &'static str, times: usize) {
+        *self.counts.entry(what).or_default() += times;
+    }
+
+    /// Members are protected from operators' errors only once they have all met in protocol 2.
+    fn wait_for_cluster_ids(&mut self) {
+        let done = self.change(|operator, _| operator.check_cluster_ids());
+        self.wrong.extend(done.err().map(|e| e.to_string()));
+    }
+
+    /// Upgrades one or two nodes, with faults in between.
+    fn upgrade(&mut self) -> Fallible<String> {
+        let mut what = Vec::new();
+        for _ in 0..self.random.u8(1..=2) {
+            let Some(id) = self.cluster.upgrade_one()? else { break };
+            self.count("upgrades to protocol 2", 1);
+            what.extend([format!("{id} upgraded"), self.random_faults()?]);
+            self.restart_exited_nodes()?;
+        }
+        Ok(what.join("; "))
+    }
+
+    fn cross_address(&mut self, victim: u64) -> Fallible<String> {
+        self.wait_for_cluster_ids();
+        self.count("crossed addresses", 1);
+        let twin = self.cluster.members.next(victim);
+        operator_errors::crossed_address(self.cluster, twin, victim)?;
+        // The victim can confirm this only if it still accepts the real member with that id.
+        let done = self.change(|operator, within| operator.order_at(victim, &format!("lead {twin}"), within));
+        self.wrong.extend(done.err().map(|e| e.to_string()));
+        Ok(format!("{victim} called by member {twin} of another cluster"))
+    }
+
+    fn overload(&mut self, victim: u64) -> String {
+        let flood = Flood::run(&self.cluster.network, victim, &format!("flood {}", self.episodes.len()));
+        let (answered, refused) = (flood.answered.into_inner(), flood.refused.into_inner());
+        self.count("floods", 1);
+        self.count("writes answered in floods", answered);
+        self.count("writes refused in floods", refused);
+        if flood.wrong.into_inner() > 0 {
+            self.wrong
+                .push(format!("a refused write at {victim} took effect, or an acknowledged one was lost"));
+        }
+        format!("{victim} flooded: {answered} writes answered, {refused} refused")
     }
 
     fn between(&mut self, least: u64, most: u64) -> Duration {

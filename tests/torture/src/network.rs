@@ -15,7 +15,8 @@
 //! TCP delivers reliably and in order, but Raft must not depend on that. An unreliable link
 //! therefore handles each message separately: some are dropped, some arrive late on a new
 //! connection, and some arrive twice. A network namespace would need privileges and could only drop
-//! packets, which TCP retransmits.
+//! packets, which TCP retransmits. Messages inside TLS cannot be told apart, so an unreliable link
+//! breaks such connections at random instead.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -53,7 +54,7 @@ pub(crate) struct Network {
     links: BTreeMap<(u64, u64), Arc<Link>>,
     is_over: Arc<AtomicBool>,
     /// Keeps other runs from using the same addresses.
-    _reserved: TcpListener,
+    reserved: TcpListener,
 }
 
 impl Network {
@@ -67,7 +68,7 @@ impl Network {
             ids.iter().map(|id| Ok((*id, address(*id, PORT)?))).collect::<Fallible<_>>()?;
         let pairs = ids.iter().flat_map(|a| ids.iter().filter(move |b| a != *b).map(|b| (*a, *b)));
         let links: BTreeMap<_, Arc<Link>> = pairs.map(|pair| (pair, Arc::default())).collect();
-        let network = Network { form, nodes, links, is_over: Arc::default(), _reserved: reserved };
+        let network = Network { form, nodes, links, is_over: Arc::default(), reserved };
         for (from, to) in network.links.keys() {
             let listener = TcpListener::bind(network.seen_by(*from, *to)?)?;
             network.serve(listener, *from, *to)?;
@@ -86,6 +87,11 @@ impl Network {
             address.set_port(PORT + u16::try_from(from)?);
         }
         Ok(address)
+    }
+
+    /// An address in this network's range that belongs to no node.
+    pub(crate) fn spare_address(&self) -> Fallible<SocketAddr> {
+        Ok((self.reserved.local_addr()?.ip(), PORT + 1).into())
     }
 
     fn serve(&self, listener: TcpListener, from: u64, to: u64) -> Fallible<()> {
@@ -239,7 +245,7 @@ impl Direction<'_> {
         to.set_nodelay(true)?;
         let (mut buffer, mut received, mut greeting) = (vec![0; 1 << 16], Vec::new(), Vec::new());
         // The stream is parsed as messages until something else appears, such as snapshot data.
-        let mut has_messages = true;
+        let mut has_messages = self.form != Form::Encrypted;
         while !is_over() {
             let n = match from.read(&mut buffer) {
                 // The sender may have died within a message.
@@ -250,6 +256,10 @@ impl Direction<'_> {
             received.extend_from_slice(buffer.get(..n).unwrap_or_default());
             thread::sleep(Duration::from_millis(self.link.delay.load(Ordering::Relaxed).into()));
             if !self.link.wait(&is_over) {
+                return Ok(());
+            }
+            let is_unreliable = self.link.is_unreliable.load(Ordering::Relaxed);
+            if self.form == Form::Encrypted && is_unreliable && fastrand::u8(..20) == 0 {
                 return Ok(());
             }
             let (mut rest, mut delivered) = (received.as_slice(), Vec::new());

@@ -18,6 +18,8 @@ use crate::timeline;
 pub(crate) struct Report {
     begun: Instant,
     kinds: BTreeMap<&'static str, Sums>,
+    /// How often the rarer faults and settings occurred.
+    counts: BTreeMap<&'static str, usize>,
     missing: BTreeSet<String>,
 }
 
@@ -81,7 +83,12 @@ pub(crate) fn directory(data: Option<&Path>, kind: Kind, seed: u64) -> Fallible<
 
 impl Report {
     pub(crate) fn new() -> Self {
-        Report { begun: Instant::now(), kinds: BTreeMap::new(), missing: BTreeSet::new() }
+        Report {
+            begun: Instant::now(),
+            kinds: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            missing: BTreeSet::new(),
+        }
     }
 
     /// Adds a round; returns whether nothing was wrong in it.
@@ -100,6 +107,10 @@ impl Report {
             sums.elections,
             sums.without_leader.as_secs_f64()
         );
+        let tls = round.links.use_tls.then_some((&"rounds with TLS", &1));
+        for (what, count) in outcome.counts.iter().chain(tls) {
+            *self.counts.entry(what).or_default() += count;
+        }
         self.missing.extend(outcome.missing.iter().cloned());
         if outcome.wrong.is_empty() {
             return Ok(true);
@@ -127,6 +138,8 @@ impl Report {
                 s.without_write.as_secs_f64()
             );
         }
+        println!();
+        self.counts.iter().for_each(|(what, count)| println!("{what}: {count}"));
         self.missing.iter().for_each(|what| println!("not tried here: {what}"));
         println!("\nPASSED: nothing was wrong in {:.0} s", self.begun.elapsed().as_secs_f64());
     }
@@ -150,8 +163,9 @@ fn explain(round: &Round, outcome: &Outcome, dir: &Path) -> Fallible<()> {
     let fault = round.fault.as_ref().map_or_else(String::new, |fault| format!(" --fault {fault}"));
     let standbys = if round.disks.have_standbys { " --standbys" } else { "" };
     let compress = if round.disks.compress { " --compress" } else { "" };
+    let tls = if round.links.use_tls { " --tls" } else { "" };
     println!(
-        "again: torture --nodes {} --seed {} --round {} --minutes 0{fault}{standbys}{compress}",
+        "again: torture --nodes {} --seed {} --round {} --minutes 0{fault}{standbys}{compress}{tls}",
         round.kind.name(),
         round.seed,
         round.time.as_secs_f64()

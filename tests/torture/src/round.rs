@@ -1,6 +1,6 @@
 //! One round: start a cluster, run clients under faults, heal the faults, and check the history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 
 use crate::Fallible;
 use crate::check::{Verdict, check, smallest_failing};
-use crate::cluster::{Cluster, Disks, ExitedNode};
+use crate::client::Client;
+use crate::cluster::{Cluster, Disks, ExitedNode, Links};
 use crate::convergence::laggards;
 use crate::history::Operation;
 use crate::kind::Kind;
 use crate::load::{CLIENTS, Load};
 use crate::nemesis::{Episode, Nemesis};
+use crate::operator_errors::FOREIGN_KEY;
 use crate::watch::Watch;
+use crate::wire::{Answer, Request};
 
 /// The time limit of the linearizability search.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
@@ -26,8 +29,10 @@ pub(crate) struct Round {
     pub(crate) program: PathBuf,
     pub(crate) seed: u64,
     pub(crate) time: Duration,
+    pub(crate) think_time: Duration,
     pub(crate) fault: Option<String>,
     pub(crate) disks: Disks,
+    pub(crate) links: Links,
 }
 
 /// The result of a round.
@@ -41,6 +46,7 @@ pub(crate) struct Outcome {
     pub(crate) longest_without_leader: Duration,
     pub(crate) longest_without_write: Duration,
     pub(crate) episodes: Vec<Episode>,
+    pub(crate) counts: BTreeMap<&'static str, usize>,
     /// Faults that could not be injected on this machine, with the reasons.
     pub(crate) missing: BTreeSet<String>,
     /// Descriptions of the violations found.
@@ -52,7 +58,8 @@ pub(crate) struct Outcome {
 impl Round {
     /// Runs it in this directory.
     pub(crate) fn run(&self, dir: &Path) -> Fallible<Outcome> {
-        let mut cluster = Cluster::new(self.kind, self.program.clone(), dir, self.fault.clone(), self.disks)?;
+        let mut cluster =
+            Cluster::new(self.kind, self.program.clone(), dir, self.fault.clone(), self.disks, self.links)?;
         let (begun, watch) = (Instant::now(), Watch::default());
         let load = Load::new(begun, &cluster.members);
         let network = Arc::clone(&cluster.network);
@@ -61,16 +68,16 @@ impl Round {
             scope.spawn(move || watch.run(network, || load.is_over()));
             for id in 0..CLIENTS {
                 let seed = self.seed.wrapping_mul(1000).wrapping_add(id as u64);
-                scope.spawn(move || load.run(id, seed, network));
+                scope.spawn(move || load.run(id, seed, network, self.think_time));
             }
             let mut nemesis = Nemesis::new(&mut cluster, watch, self.seed, begun);
             let done = self.wait_for_leaders(watch).and_then(|()| {
                 load.forget_pauses();
                 nemesis.run(self.time)
             });
-            let (episodes, wrong, missing) = (nemesis.episodes, nemesis.wrong, nemesis.missing);
+            let Nemesis { episodes, counts, wrong, missing, .. } = nemesis;
             load.end();
-            done.map(|()| Outcome { episodes, wrong, missing, ..Outcome::default() })
+            done.map(|()| Outcome { episodes, counts, wrong, missing, ..Outcome::default() })
         })?;
         // Do not wait for convergence if a violation was already found.
         if outcome.wrong.is_empty() {
@@ -93,7 +100,13 @@ impl Round {
             format!("{count} of {all} keys could not be read in the end: {key:?} and others")
         });
         let lagging = laggards(self.kind, &cluster.network, &cluster.members.all());
-        keys.into_iter().chain(lagging).collect()
+        let mut client = Client::new(cluster.network.nodes());
+        let foreign = Request::Get { key: FOREIGN_KEY.to_owned() };
+        let mixed = cluster.members.all().into_iter().filter_map(|node| {
+            let has_key = matches!(client.ask(node, &foreign, ELECT_WITHIN), Ok(Answer::Value { .. }));
+            has_key.then(|| format!("node {node} has data of another cluster"))
+        });
+        keys.into_iter().chain(lagging).chain(mixed).collect()
     }
 
     fn wait_for_leaders(&self, watch: &Watch) -> Fallible<()> {

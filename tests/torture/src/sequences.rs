@@ -27,30 +27,34 @@ use crate::cluster::Cluster;
 use crate::disk::DiskFault;
 use crate::wire::{Answer, Request};
 
-const LEAD_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const LEAD_WITHIN: Duration = Duration::from_secs(5);
 const LEARN_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Long enough for an election and a few committed writes.
-const WHILE: Duration = Duration::from_millis(1500);
+pub(crate) const WHILE: Duration = Duration::from_millis(1500);
 /// Long enough for the other nodes to compact their logs.
-const LONG: Duration = Duration::from_secs(4);
+pub(crate) const LONG: Duration = Duration::from_secs(4);
 const BETWEEN_STEPS: Duration = Duration::from_millis(40);
 
 /// The leader and the third node in the first two lines of the module's diagram.
 #[derive(Clone, Copy)]
-struct Others {
+pub(crate) struct Others {
     leader: u64,
     third: u64,
 }
 
 impl Others {
+    pub(crate) fn new(leader: u64, third: u64) -> Others {
+        Others { leader, third }
+    }
+
     /// The voter is connected with the leader only.
-    fn first_half(self, cluster: &Cluster) {
+    pub(crate) fn first_half(self, cluster: &Cluster) {
         cluster.network.cut(true, |from, to| from == self.third || to == self.third);
     }
 
     /// The voter is connected with the third only.
-    fn second_half(self, cluster: &Cluster) {
+    pub(crate) fn second_half(self, cluster: &Cluster) {
         cluster.network.cut(true, |from, to| from == self.leader || to == self.leader);
         cluster.network.cut(false, |from, to| from != self.leader && to != self.leader);
     }
@@ -189,39 +193,4 @@ pub(crate) fn killed_behind(cluster: &mut Cluster, voter: u64, random: &mut Rng)
     }
     cluster.start(voter)?;
     Ok(format!("{voter} away for long, and killed {times} times while it caught up"))
-}
-
-/// The voter is wiped, and restarts connected only to the third node, which lacks the latest
-/// writes. No leader can tell it what it has lost, so the third node must recognize the new
-/// directory.
-pub(crate) fn wiped_behind_the_leaders_back(
-    cluster: &mut Cluster,
-    operator: &mut Operator,
-    voter: u64,
-) -> Fallible<String> {
-    let leader = cluster.members.next(voter);
-    let others = Others { leader, third: cluster.members.next(leader) };
-    if operator.order(&format!("lead {leader}"), LEAD_WITHIN).is_err() {
-        return Ok(format!("{leader} does not lead every group"));
-    }
-    others.first_half(cluster);
-    thread::sleep(WHILE);
-    cluster.empty(voter)?;
-    others.second_half(cluster);
-    cluster.start(voter)?;
-    thread::sleep(LONG);
-    cluster.network.cut(false, |_, _| true);
-    thread::sleep(LONG);
-    Ok(format!("{voter} wiped, and connected only to {}, which lacked writes", others.third))
-}
-
-/// While one member is down, the operator tries to remove another. Returns whether that was
-/// refused.
-pub(crate) fn unsafe_removal(cluster: &mut Cluster, operator: &mut Operator, down: u64) -> Fallible<bool> {
-    cluster.kill(down)?;
-    let is_refused = operator.order(&format!("remove {}", cluster.members.next(down)), LONG).is_err();
-    // A request that is still queued at the leader would be safe, and succeed, after the restart.
-    thread::sleep(WHILE);
-    cluster.start(down)?;
-    Ok(is_refused)
 }

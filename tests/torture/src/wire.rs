@@ -12,6 +12,8 @@ const LARGEST: u32 = 1 << 26;
 pub(crate) enum Form {
     Replica,
     Openraft,
+    /// Any protocol inside TLS.
+    Encrypted,
 }
 
 /// The first frame that a node sends to a peer.

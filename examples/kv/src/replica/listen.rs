@@ -204,7 +204,7 @@ impl<M: Pairs> Service<M> {
             };
             text += &format!(
                 "group={group} role={role} term={} leader={} commit={} applied={} first={} last={} durable={} \
-                 received={} forgotten={}\n",
+                 received={} forgotten={} cluster={}\n",
                 node.term,
                 node.leader.unwrap_or(0),
                 node.commit,
@@ -213,7 +213,8 @@ impl<M: Pairs> Service<M> {
                 node.last,
                 node.durable,
                 status.snapshots_received,
-                node.forgotten.is_some()
+                node.forgotten.is_some(),
+                status.cluster_id.as_deref().unwrap_or("none")
             );
         }
         text

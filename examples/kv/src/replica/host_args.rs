@@ -1,0 +1,63 @@
+//! The command-line options of a node that configure its [`Host`](seawall_replica::Host).
+
+use std::path::{Path, PathBuf};
+
+use seawall_replica::HostOptions;
+
+use crate::Fallible;
+
+/// The help text of these options.
+pub const USAGE: &str = "\
+further options of a node:
+        --tls DIR               use mutual TLS, with ca.pem, member-N.pem and member-N.key in DIR (needs `--features tls`)
+        --max-protocol N        speak at most this protocol version, as during an upgrade that may be rolled back
+        --max-pending-bytes N   refuse writes while this many bytes of them are unanswered";
+
+#[derive(Default)]
+pub struct HostArgs {
+    tls: Option<PathBuf>,
+    max_protocol: Option<u8>,
+    max_pending_bytes: Option<u64>,
+}
+
+impl HostArgs {
+    /// Takes these options out of a command line, and returns the remaining words too.
+    pub fn extract(mut words: impl Iterator<Item = String>) -> Fallible<(HostArgs, Vec<String>)> {
+        let (mut args, mut rest) = (HostArgs::default(), Vec::new());
+        while let Some(word) = words.next() {
+            let mut value = || words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"));
+            match word.as_str() {
+                "--tls" => args.tls = Some(value()?.into()),
+                "--max-protocol" => args.max_protocol = Some(value()?.parse()?),
+                "--max-pending-bytes" => args.max_pending_bytes = Some(value()?.parse()?),
+                _ => rest.push(word),
+            }
+        }
+        Ok((args, rest))
+    }
+
+    /// The host options of member `id`.
+    pub fn options(&self, id: u64) -> Fallible<HostOptions> {
+        let options = self.max_protocol.into_iter().fold(HostOptions::new(), HostOptions::max_protocol);
+        let options = self.max_pending_bytes.into_iter().fold(options, HostOptions::max_pending_bytes);
+        match &self.tls {
+            Some(dir) => with_tls(options, dir, id),
+            None => Ok(options),
+        }
+    }
+}
+
+#[cfg(feature = "tls")]
+fn with_tls(options: HostOptions, dir: &Path, id: u64) -> Fallible<HostOptions> {
+    let read = |name: &str| {
+        let path = dir.join(name);
+        std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))
+    };
+    let (certificate, key) = (read(&format!("member-{id}.pem"))?, read(&format!("member-{id}.key"))?);
+    Ok(options.tls(seawall_replica::Tls::from_pem(&read("ca.pem")?, &certificate, &key)?))
+}
+
+#[cfg(not(feature = "tls"))]
+fn with_tls(_: HostOptions, _: &Path, _: u64) -> Fallible<HostOptions> {
+    Err("this program was built without TLS: build it with `--features tls`".into())
+}
