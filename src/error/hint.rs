@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::cause::Cause;
+use super::os_error_codes::Cause;
 
 /// The operation name for a directory that holds no log.
 pub(crate) const FIND_LOG: &str = "find a log in";

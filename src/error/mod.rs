@@ -1,8 +1,8 @@
 //! The crate's error types. Each message tells an operator where to look and what to do.
 
-mod cause;
 mod corruption;
 mod hint;
+mod os_error_codes;
 mod repair_problem;
 mod shell;
 mod standby_problem;
@@ -13,7 +13,7 @@ use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cause::Cause;
+use os_error_codes::Cause;
 
 use crate::lsn::{Lsn, SegmentId};
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
 
+use super::async_fetch::Fetcher;
 use super::codec::fields;
 use super::error::{Error, Result};
-use super::fetch::Fetcher;
 use super::options::RaftOptions;
 use super::snapshot::SnapshotDir;
+use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
-use super::snapshot::refs::{FrozenReferences, References};
 use super::state::SnapshotRef;
 use super::validate_batch;
 use crate::groups::protocol::{Accept, AfterPurge, Groups};

@@ -60,18 +60,18 @@
 //! | module | contents |
 //! |---|---|
 //! | `log`, `options`, `inner` | [`RaftLog`], its options, and the state that handles share |
-//! | `batch`, `check`, `submit_async` | [`WriteBatch`], its validation, and async submission |
+//! | `batch`, `validate_batch`, `submit_async` | [`WriteBatch`], its validation, and async submission |
 //! | `storage`, `safe_storage` | [`GroupStorage`], and a wrapper that keeps raft from panicking |
-//! | `start`, `fetch` | reconciling log and state machine at start; async entry reads |
+//! | `reconcile`, `async_fetch` | reconciling log and state machine at start; async entry reads |
 //! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
 //! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
 //! | `view`, `verify`, `repair`, `lost_quorum` | offline inspection and repair |
 //! | `node` | [`Node`], which drives raft |
 
+mod async_fetch;
 mod batch;
 mod codec;
 mod error;
-mod fetch;
 mod log;
 pub mod lost_quorum;
 pub mod node;
@@ -84,10 +84,10 @@ pub mod recover {
     pub use super::lost_quorum::*;
 }
 mod inner;
+mod reconcile;
 pub mod repair;
 mod safe_storage;
 mod snapshot;
-mod start;
 mod state;
 mod storage;
 mod submit_async;
@@ -110,12 +110,12 @@ pub use node::{
     ProposalId, ReadError, ReadId, Role, SnapshotReceiving, SnapshotWriter, drive_all, drive_all_async,
 };
 pub use options::RaftOptions;
+pub use reconcile::Start;
 pub use safe_storage::SafeStorage;
 pub use snapshot::SnapshotSource;
 pub use snapshot::provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
 pub use snapshot::receiver::{ReceivedSnapshot, SnapshotReceiver};
 pub use snapshot::sink::SnapshotSink;
-pub use start::Start;
 pub use state::{Forgotten, SnapshotPolicy};
 pub use storage::{GroupStorage, Recovered};
 pub use submit_async::Submitting;

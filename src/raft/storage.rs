@@ -10,9 +10,9 @@ use ::raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
+use super::async_fetch::{Fetch, FetchRange};
 use super::codec::{entry, fields};
 use super::error::{Error, Missing, Result};
-use super::fetch::{Fetch, FetchRange};
 use super::inner::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;

@@ -25,7 +25,7 @@
 
 mod loss;
 mod offline;
-mod repaired;
+mod outcome;
 mod undo;
 mod undo_dir;
 
@@ -46,7 +46,7 @@ use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, c
 
 pub use loss::Loss;
 pub use offline::OfflineLog;
-pub use repaired::Repaired;
+pub use outcome::Repaired;
 pub use undo::{Undone, undo};
 use undo_dir::copy_to_undo_dir;
 pub use undo_dir::{Layer, UNDO_DIR_PREFIX};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::identity::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};

@@ -33,29 +33,29 @@
 //!
 //! | invariant | enforced in |
 //! |---|---|
-//! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/files.rs` |
+//! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/file_keys.rs` |
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
-//! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/session.rs` |
+//! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/timeline_writer.rs` |
 //! | The current timeline changes only after its writer has stopped, or by promotion. | `timelines.rs` |
 //! | An incomplete listing is never acted on. | `catalog.rs` |
-//! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `coverage.rs` |
-//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/age.rs` |
+//! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `restorable_times.rs` |
+//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/restore_point_age.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 mod catalog;
-mod coverage;
 mod error;
 mod layout;
-mod local_state;
 #[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
 mod mutant;
-mod plan;
-mod report;
+mod restorable_times;
 mod restore;
+mod restore_target;
+mod state_files;
+mod status_and_verify;
 mod store;
 mod time;
 mod timelines;
@@ -66,9 +66,9 @@ pub use error::{Error, Result};
 #[cfg(feature = "mutants")]
 #[doc(hidden)]
 pub use mutant::Mutant;
-pub use plan::Moment;
-pub use report::{Progress, Report, Role, Status, Timeline, status, verify};
 pub use restore::{Plan, Restored, moments, restore};
+pub use restore_target::Moment;
+pub use status_and_verify::{Progress, Report, Role, Status, Timeline, status, verify};
 #[cfg(feature = "object-store")]
 pub use store::Bucket;
 pub use store::{Directory, Store};

@@ -13,14 +13,14 @@ use seawall::{Lsn, Options, UnfinishedBackup};
 
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
 use crate::layout::parts::{Part, Parts};
 use crate::layout::restore_point::{Point, PointId};
-use crate::local_state;
 use crate::mutant::Mutant;
-use crate::plan::{self, Cut, Moment, Target};
-use crate::report::Progress;
+use crate::restore_target::{self, Cut, Moment, Target};
+use crate::state_files;
+use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
 use crate::time::at_second;
 use crate::truncate::{self, Truncated};
@@ -110,7 +110,7 @@ impl<'a> Plan<'a> {
 
     fn resolve(store: &'a dyn Store, timeline: Option<u32>, moment: Moment) -> Result<Plan<'a>> {
         let client = Client::new(store);
-        let target = plan::resolve(&Catalog::load(client)?, timeline, moment)?;
+        let target = restore_target::resolve(&Catalog::load(client)?, timeline, moment)?;
         let Contents { segments, side_files, replaced, released, .. } = target.manifest.contents.clone();
         let (segments, side_files) = match target.cut {
             Some(_) => ([released, segments].concat(), [replaced, side_files].concat()),
@@ -220,7 +220,7 @@ impl<'a> Plan<'a> {
         if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
             copy.mark_restored()?;
         }
-        local_state::write_origin(&*copy.subdir(local_state::DIRECTORY)?, &self.origin(log, superblock))?;
+        state_files::write_origin(&*copy.subdir(state_files::DIRECTORY)?, &self.origin(log, superblock))?;
         copy.set_superblock(superblock);
         copy.finish()?;
         Ok(restored)

@@ -10,10 +10,10 @@ use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, SplitBlock};
 
 use crate::error::{Error, Result};
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::manifest::predecessor_in;
 use crate::mutant::Mutant;
-use crate::plan::Cut;
+use crate::restore_target::Cut;
 
 /// The segments that remain.
 pub(crate) struct Truncated {

@@ -18,9 +18,9 @@ use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::{Apply, IncomingSnapshot, SnapshotSink, SnapshotWriter};
 use tokio::sync::RwLock;
 
-use crate::context::Context;
+use crate::host_context::Context;
 use crate::mailbox::{Activity, Mailbox};
-use crate::state::State;
+use crate::replicated_state::State;
 use crate::state_machine::StateMachine;
 use crate::telemetry::event;
 
@@ -372,7 +372,7 @@ mod tests {
     use std::io::{self, Read, Write};
 
     use super::*;
-    use crate::data::Data as _;
+    use crate::command_encoding::Data as _;
     use crate::dedup::CommandHeader;
     use crate::envelope::Payload;
     use crate::wakeups::Wakeup;

@@ -14,9 +14,9 @@ use seawall::raft::{Driven, drive_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::context::Context;
 use crate::error::Error;
 use crate::event::{Event, Route};
+use crate::host_context::Context;
 use crate::member::Member;
 use crate::wakeups::{Wakeup, Wakeups};
 

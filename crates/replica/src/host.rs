@@ -8,8 +8,8 @@ use std::time::Duration;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
 
-use crate::context::Context;
 use crate::error::Error;
+use crate::host_context::Context;
 use crate::identity::Identity;
 use crate::network::{self, Link, MAX_TEXT, Source};
 use crate::replica::Replica;

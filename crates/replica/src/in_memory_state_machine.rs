@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Read, Write};
 
-use crate::data::Data;
+use crate::command_encoding::Data;
 use crate::state_machine::StateMachine;
 
 /// The simplest [`StateMachine`]: a state in memory, and a function that applies a command to it.

@@ -20,16 +20,16 @@ use tokio::sync::{oneshot, watch};
 
 use crate::admission::{Admission, Backlog, Load};
 use crate::clock::Timestamp;
-use crate::context::Context;
 use crate::dedup::CommandHeader;
 use crate::envelope::SystemState;
 use crate::error::Error;
+use crate::host_context::Context;
 use crate::leader_and_members::View;
 use crate::metadata::Metadata;
 use crate::pending_proposals::{Command, Outcome, Pause, Session};
 use crate::problem_log::Troubles;
+use crate::replicated_state::Effects;
 use crate::settings::Guard;
-use crate::state::Effects;
 use crate::telemetry::{ProposalOutcome, event};
 use crate::wakeups::Wakeup;
 

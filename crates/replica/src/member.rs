@@ -11,11 +11,11 @@ use tokio::time::Instant;
 
 use crate::admin::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
-use crate::context::Context;
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;
 use crate::error::Error;
 use crate::event::{EventKind, Report, Route};
+use crate::host_context::Context;
 use crate::leader::{Leader, Rejection};
 use crate::liveness::{ACTIVE_TICKS, Liveness};
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};

@@ -259,7 +259,7 @@ pub(crate) fn cached_outcome(answer: Option<Vec<u8>>, group: u64) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::Context;
+    use crate::host_context::Context;
 
     fn command(length: usize) -> Command {
         let reservation = Context::for_test().pending_bytes.reserve(length as u64, u64::MAX).unwrap();

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::admin::{Operation, Reply, Request};
 use crate::applier::{AnyApplier as _, Applier};
-use crate::data::Data as _;
+use crate::command_encoding::Data as _;
 use crate::error::Error;
 use crate::event::{EventKind, Route};
 use crate::leader_and_members::View;

@@ -11,15 +11,15 @@ use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
 use crate::applier::{AnyApplier, Applier};
-use crate::context::Context;
 use crate::driver::DriverHandle;
 use crate::envelope::COMMAND_OVERHEAD;
 use crate::error::Error;
 use crate::event::{EventKind, Route};
+use crate::host_context::Context;
 use crate::mailbox::Mailbox;
 use crate::member::{Member, Parts};
 use crate::network::Network;
-use crate::state::State;
+use crate::replicated_state::State;
 use crate::state_machine::StateMachine;
 
 /// The log is purged at this interval if it has grown by this many bytes.

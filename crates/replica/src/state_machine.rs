@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use crate::data::Data;
+use crate::command_encoding::Data;
 
 /// The application's logic: a state that changes only through commands.
 ///

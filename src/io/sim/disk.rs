@@ -9,9 +9,9 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::errno::{EIO, error};
-use super::extents::sectors;
 use super::fault::{Call, Fault, SyncFailure};
 use super::inode::Inode;
+use super::space_accounting::sectors;
 use super::trace::{Event, With};
 use super::{DirectoryId, NameChange, SECTOR, SimDisk, World};
 use crate::io::{Access, Allocated, Disk, File, Lock};

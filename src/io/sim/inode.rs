@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::cow_sectors::{Pages, SECTOR, Sector, same};
-use super::extents::Extents;
+use super::space_accounting::Extents;
 
 /// A file's bytes.
 #[derive(Clone, Debug)]

@@ -67,10 +67,10 @@ mod crash;
 mod directory;
 mod disk;
 mod errno;
-mod extents;
 mod fault;
 mod inode;
 mod rng;
+mod space_accounting;
 #[cfg(test)]
 mod tests;
 mod trace;

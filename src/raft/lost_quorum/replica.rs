@@ -9,7 +9,7 @@ use crate::groups::EntryKind;
 use crate::groups::protocol::{Contents, Kind};
 use crate::raft::codec::entry;
 use crate::raft::error::{Error, Missing};
-use crate::raft::start::check_conf_state;
+use crate::raft::reconcile::check_conf_state;
 use crate::raft::storage::Recovered;
 use crate::{LogView, Lsn, SegmentReader};
 

@@ -13,9 +13,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use super::drive::{Driven, drive_all};
 use super::error::NodeResult;
 use super::output::Output;
+use super::ready_loop::{Driven, drive_all};
 use super::{Node, RECORD_OVERHEAD};
 
 /// Buffer space reserved for the HardState, ConfState and applied index.

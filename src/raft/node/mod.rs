@@ -63,17 +63,17 @@ mod campaigning;
 mod config;
 mod data_loss;
 mod disk_stall;
-mod drive;
 mod drive_async;
 mod error;
 mod membership;
 mod output;
-mod persist;
+mod pending_writes;
 mod proposal;
 mod raw_node;
 mod reads;
+mod ready_loop;
 mod snapshot;
-mod start;
+mod startup_checks;
 mod status;
 mod trace;
 mod validate_message;
@@ -86,7 +86,7 @@ use ::raft::{SnapshotStatus, StateRole};
 use self::apply::{Applying, Configurations};
 use self::data_loss::DataLoss;
 use self::disk_stall::DiskStall;
-use self::persist::Persists;
+use self::pending_writes::Persists;
 use self::proposal::Proposals;
 use self::raw_node::Raw;
 use self::reads::Reads;
@@ -99,12 +99,12 @@ use crate::Wal;
 
 pub use self::apply::Apply;
 pub use self::config::NodeConfig;
-pub use self::drive::{Driven, drive_all};
 pub use self::drive_async::{Driving, DrivingAll, drive_all_async};
 pub use self::error::{NodeError, NodeResult};
 pub use self::output::Output;
 pub use self::proposal::{Applied, Proposal, ProposalError, ProposalId};
 pub use self::reads::{ReadError, ReadId};
+pub use self::ready_loop::{Driven, drive_all};
 pub use self::snapshot::SnapshotWriter;
 pub use self::snapshot::incoming::{IncomingSnapshot, SnapshotReceiving};
 pub use self::snapshot::outgoing::OutgoingSnapshot;
@@ -177,13 +177,13 @@ impl Node {
             return Err(NodeError::WrongDirectory { group, configured: config.id, log: log.node_id() });
         }
         let drive = storage.shared().drive(group).ok_or(NodeError::AlreadyDriven { group })?;
-        start::wait_until_durable(&log)?;
-        start::finish_snapshot(&config, &storage)?;
+        startup_checks::wait_until_durable(&log)?;
+        startup_checks::finish_snapshot(&config, &storage)?;
         let recovered = storage.recovered();
         let (index, term) = config.applied.unwrap_or((recovered.applied, recovered.applied_term));
         let start = storage.start_from(index, term)?;
         if config.is_restored {
-            start::check_others_can_vote(&config, &recovered.conf_state, group)?;
+            startup_checks::check_others_can_vote(&config, &recovered.conf_state, group)?;
             data_loss::declare(&storage)?;
         }
         let mut node = Node {

@@ -60,12 +60,12 @@ use ::raft::{
 };
 
 use super::error::{NodeError, NodeResult};
-use super::persist::dedup_heartbeat_responses;
+use super::pending_writes::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
 use crate::groups::Position;
 use crate::groups::protocol::{Terms, Versions};
-use crate::raft::start::check_members;
+use crate::raft::reconcile::check_members;
 use crate::raft::storage::{initial_state_of, last};
 use crate::raft::validate_batch::compacted;
 use crate::raft::{Error, GroupStorage, SafeStorage};

@@ -28,12 +28,12 @@
 //! The checksums of the chunks and the trailer are seeded with the log's UUID, the serial and the
 //! chunk number, so a chunk from another offset, file or log fails its checksum.
 
-mod capture;
+mod archive_pins;
+pub(super) mod backup_lock;
 mod files;
 mod header;
 pub(super) mod provider;
 pub(super) mod receiver;
-pub(super) mod refs;
 pub(super) mod sink;
 mod source;
 #[cfg(test)]

@@ -17,8 +17,8 @@
 //! | [`Jobs`] | the queue of the background thread, and the next segment id |
 //!
 //! Each part keeps its state and locks private. The operations that involve several parts are
-//! methods of [`SegmentManager`], in `next_segment`, `release`, `disk_full`, `file_check`, `work`
-//! and `standby`.
+//! methods of [`SegmentManager`], in `next_segment`, `release`, `disk_full`, `file_check`,
+//! `run_jobs` and `standby`.
 //!
 //! # Lock order
 //!
@@ -50,16 +50,16 @@ mod jobs;
 #[cfg(all(test, shuttle))]
 mod model;
 mod next_segment;
-mod preallocator;
+mod prepared_segments;
 mod recycle_pool;
 mod recycler;
 mod release;
 mod reserve;
+mod run_jobs;
 mod segment_size;
 mod standby;
 mod superblock;
 mod table;
-mod work;
 
 use std::fmt;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ pub use hold::Hold;
 pub(crate) use hold::Holds;
 use jobs::Jobs;
 pub(crate) use next_segment::random_salt;
-use preallocator::Preallocator;
+use prepared_segments::Preallocator;
 pub(crate) use recycle_pool::ReleasedSegment;
 use recycler::Recycler;
 use reserve::Reserve;

@@ -25,14 +25,15 @@
 //! * It created a superblock in a directory that had no log (`find_superblock`).
 //! * With `Options::give_up_standby`, it copied the standby's segments to the primary directory
 //!   (see `standby`).
-//! * It wrote a block that a failover had saved on the standby back to its segment (`block_copy`).
+//! * It wrote a block that a failover had saved on the standby back to its segment
+//!   (`failover_block`).
 //! * If the disk was too full for the copy of the tail, it removed files that hold no records, and
 //!   their entries in the superblock (`Tail::copy`).
 //!
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
 //! last valid block, and new blocks go to another file.
 
-mod catalog;
+mod broken_chain;
 mod corruption;
 mod failover_block;
 mod intact_prefix;
@@ -41,10 +42,10 @@ mod own_files;
 mod rebuild_superblock;
 mod rewrite_tail;
 mod scan;
+mod segment_chain;
 mod standby;
 mod tail;
-mod unchained;
-mod verdict;
+mod tail_verdict;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -62,7 +63,7 @@ use crate::wal::options::Checked;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
-pub(crate) use catalog::{Catalog, ChainSegment};
+pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
 pub(crate) use corruption::{proven_by, walk};
 pub(crate) use failover_block::restore_blocks;
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
@@ -71,12 +72,12 @@ pub(crate) use own_files::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
+pub(crate) use segment_chain::{Catalog, ChainSegment};
 use standby::Evacuated;
 pub(crate) use standby::{clear_standby, take_lock, with_standby};
 pub use standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 use tail::Tail;
 pub(crate) use tail::{ScanOptions, scan_sealed, scan_tail};
-pub(crate) use unchained::{Unchained, UnchainedSegment, witness};
 
 /// A recovered log. Its directory is unchanged until [`Opened::settle`].
 #[derive(Debug)]

@@ -21,10 +21,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::catalog::Catalog;
 use super::corruption::proven_by;
 use super::intact_prefix::has_blocks;
 use super::listing::{Candidate, Listing, identity};
+use super::segment_chain::Catalog;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;

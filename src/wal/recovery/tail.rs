@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::catalog::{Catalog, ChainSegment};
 use super::scan::{Scan, Stop, scan};
-use super::verdict::{Facts, Found, Proof, Verdict, Within, decide};
+use super::segment_chain::{Catalog, ChainSegment};
+use super::tail_verdict::{Facts, Found, Proof, Verdict, Within, decide};
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::PAGE;
 use crate::format::segment::{Predecessor, SegmentHeader};

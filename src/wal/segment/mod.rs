@@ -9,10 +9,10 @@
 //!
 //! | transition | performed by |
 //! |---|---|
-//! | prepare | [`prepare`], called from `manager/preallocate.rs` |
+//! | prepare | [`prepare`], called from `manager/next_segment.rs` |
 //! | first block | `commit/flush.rs`, which writes the header page with that block |
-//! | rotation | `manager/work.rs`, as soon as the first block of the next segment is durable |
-//! | footer | [`seal`], called from `manager/work.rs` |
+//! | rotation | `manager/run_jobs.rs`, as soon as the first block of the next segment is durable |
+//! | footer | [`seal`], called from `manager/run_jobs.rs` |
 //! | removed, recycled | the segment manager's `release`, through `manager/recycler.rs` |
 //!
 //! A segment is *sealed* once it is closed to appends. Its footer is written later.
@@ -30,12 +30,12 @@ mod commit_progress;
 mod compressed;
 mod footer_io;
 mod locate;
-mod prepare;
+mod manager_interface;
+mod preallocate;
 mod reader;
 mod record;
 mod reserve;
 mod salvage;
-mod source;
 mod superblock;
 mod zero_fill;
 
@@ -67,7 +67,8 @@ pub(crate) use blocks::{
 };
 pub(crate) use commit_progress::Progress;
 pub(crate) use footer_io::{SealInput, clear_footer, load_footer, seal};
-pub(crate) use prepare::{Plan, Unprepared, prepare, size_of};
+pub(crate) use manager_interface::SegmentSource;
+pub(crate) use preallocate::{Plan, Unprepared, prepare, size_of};
 pub(crate) use reader::Blocks;
 pub use reader::{SegmentReader, Summarizer};
 use record::is_intact;
@@ -75,7 +76,6 @@ pub use record::{Record, RecordHead, StoredRecord};
 pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
-pub(crate) use source::SegmentSource;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
 
 /// The end of the log after the last flushed block.

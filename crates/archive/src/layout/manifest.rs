@@ -11,7 +11,7 @@ use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::envelope::{self, LAYOUT, Lines};
-use super::files::FileRef;
+use super::file_keys::FileRef;
 use super::identity::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;

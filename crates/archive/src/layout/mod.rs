@@ -2,7 +2,7 @@
 
 pub(crate) mod compression;
 pub(crate) mod envelope;
-pub(crate) mod files;
+pub(crate) mod file_keys;
 pub(crate) mod identity;
 pub(crate) mod legacy;
 pub(crate) mod manifest;

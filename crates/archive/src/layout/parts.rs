@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use seawall::format::crc32;
 
 use super::compression::{compress, decompress};
-use super::files::{FileRef, SEGMENTS, SIDE_FILES};
+use super::file_keys::{FileRef, SEGMENTS, SIDE_FILES};
 use crate::error::{CORRUPT, Error, Result};
 use crate::store::Client;
 

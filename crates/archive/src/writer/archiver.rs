@@ -11,14 +11,14 @@ use super::attach::{Expectation, attach};
 use super::continuity::{link, segments_of};
 use super::expiry::{Expiry, Pass};
 use super::holds::Holds;
-use super::session::{Draft, Session};
+use super::timeline_writer::{Draft, Session};
 use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::manifest::Contents;
-use crate::local_state::State;
 use crate::mutant::Mutant;
+use crate::state_files::State;
 use crate::store::{Client, Store};
 use crate::time::{millis, seconds};
 
@@ -162,7 +162,7 @@ impl Archiver {
     /// new restore point has been saved then. Otherwise as [`Archiver::save`].
     pub fn check(&mut self) -> Result<Saved> {
         let saved = self.run_and_expire(true)?;
-        let report = crate::report::verify(&*self.store, |_| {})?;
+        let report = crate::status_and_verify::verify(&*self.store, |_| {})?;
         report.problems.into_iter().next().map_or(Ok(saved), Err)
     }
 

@@ -6,7 +6,7 @@ use seawall::{Capture, Wal};
 
 use super::continuity::Previous;
 use super::holds::Holds;
-use super::session::Session;
+use super::timeline_writer::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::envelope;
@@ -14,8 +14,8 @@ use crate::layout::identity::{Claim, IDENTITY, Identity};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
-use crate::local_state::{Outage, Record, State, hash_location};
 use crate::mutant::Mutant;
+use crate::state_files::{Outage, Record, State, hash_location};
 
 /// Inputs that do not come from the store or the log's directory.
 #[derive(Clone, Copy, Debug, Default)]

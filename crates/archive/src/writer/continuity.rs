@@ -3,12 +3,12 @@
 
 use seawall::{Capture, CapturedBlock, Lsn};
 
-use crate::coverage::LONGEST_INTERVAL;
 use crate::error::Result;
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
 use crate::mutant::Mutant;
+use crate::restorable_times::LONGEST_INTERVAL;
 
 /// A block is timestamped before its fsync, so it can be this many seconds older than a restore
 /// point that does not contain it.

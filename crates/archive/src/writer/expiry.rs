@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use seawall::Wal;
 
-use super::age::Stopwatch;
+use super::restore_point_age::Stopwatch;
 use super::upload::Uploader;
 use crate::catalog::Catalog;
-use crate::coverage::points_of;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::files::{SEGMENTS, file_name};
+use crate::layout::file_keys::{SEGMENTS, file_name};
 use crate::layout::identity::Claim;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::{Point, PointId};
-use crate::local_state::{Outage, Record, State};
+use crate::restorable_times::points_of;
+use crate::state_files::{Outage, Record, State};
 use crate::store::Client;
 use crate::time::seconds;
 use crate::timelines::Succession;
@@ -189,8 +189,14 @@ fn expired<'a>(
     let is_current = succession.current().is_ok_and(|current| current == own);
     let timelines = if is_current { succession.mainline() } else { &[own][..] };
     let points = points_of(catalog, timelines);
-    let stopwatch =
-        Stopwatch::new(&points, if pass.is_explicit { super::age::EXPLICIT } else { super::age::AUTOMATIC });
+    let stopwatch = Stopwatch::new(
+        &points,
+        if pass.is_explicit {
+            super::restore_point_age::EXPLICIT
+        } else {
+            super::restore_point_age::AUTOMATIC
+        },
+    );
     // The newest of the old restore points stays: it holds the state at the start of the period.
     let newest = stopwatch.newest_expired(&points, outage, now, pass.age.as_secs());
     let Some(first_kept) = newest.and_then(|at| points.get(at)) else { return Vec::new() };

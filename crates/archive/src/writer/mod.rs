@@ -8,14 +8,14 @@
 //! Parts go first and the manifest last, so a restore point appears only when all of its data is in
 //! the store. Expiry removes in the opposite order.
 
-mod age;
 mod archiver;
 mod attach;
 mod background;
 mod continuity;
 mod expiry;
 mod holds;
-mod session;
+mod restore_point_age;
+mod timeline_writer;
 mod upload;
 
 pub use archiver::{Archiver, Saved};

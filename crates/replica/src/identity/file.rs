@@ -5,7 +5,7 @@ use std::io;
 
 use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
-use super::roster::{Roster, decode_roster, encode_roster};
+use super::known_directories::{Roster, decode_roster, encode_roster};
 use crate::cursor::{Cursor, put_u32, put_u64};
 
 const DIRECTORY: &str = "replica";

@@ -15,7 +15,7 @@
 //! This state is local and not in the Raft log, because it must take effect before any election.
 
 mod file;
-mod roster;
+mod known_directories;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,7 @@ use seawall::io::Disk;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::file::Contents as IdentityFile;
 use self::file::{Contents, Loss};
-pub(crate) use self::roster::{DirectoryId, Party, Roster, decode_roster, encode_roster};
+pub(crate) use self::known_directories::{DirectoryId, Party, Roster, decode_roster, encode_roster};
 use crate::random::random_id;
 
 /// Roster entries in one handshake. A caller of protocol 1 reads at most 4,096 bytes of the reply.

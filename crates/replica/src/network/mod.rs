@@ -31,7 +31,7 @@ pub(crate) use self::handshake_codec::{Hello, Introduction, Verdict};
 pub(crate) use self::peer::{Interest, Source};
 pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;
-use crate::context::Context;
+use crate::host_context::Context;
 
 /// Starts to accept connections from these members.
 pub(crate) fn start(

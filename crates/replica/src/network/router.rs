@@ -14,9 +14,9 @@ use super::duplicate_member::Runs;
 use super::frame::{Body, Frame};
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
 use crate::admin::{Reply, Request};
-use crate::context::Context;
 use crate::dedup::CommandHeader;
 use crate::event::{EventKind, Route};
+use crate::host_context::Context;
 use crate::random::random_id;
 use crate::transport::AnyTransport;
 

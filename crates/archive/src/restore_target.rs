@@ -5,11 +5,11 @@ use std::time::SystemTime;
 use seawall::Lsn;
 
 use crate::catalog::Catalog;
-use crate::coverage::{self, Span};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
+use crate::restorable_times::{self, Span};
 use crate::time::{at_second, millis, seconds};
 use crate::timelines::Succession;
 
@@ -66,8 +66,8 @@ pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Mome
         Moment::Below(lsn) => check_uncontested().and_then(|_| below(catalog, latest, lsn))?,
         Moment::At(time) => {
             let spans = match timeline {
-                Some(timeline) => coverage::of_timeline(catalog, timeline),
-                None => coverage::of_mainline(catalog, &succession),
+                Some(timeline) => restorable_times::of_timeline(catalog, timeline),
+                None => restorable_times::of_mainline(catalog, &succession),
             };
             if spans.last().is_none_or(|last| last.to < seconds(time)) {
                 check_uncontested()?;

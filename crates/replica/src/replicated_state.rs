@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use seawall::raft::SnapshotSource;
 use seawall::raft::raft::eraftpb::{Entry, EntryType};
 
-use crate::context::Context;
-use crate::data::Data as _;
+use crate::command_encoding::Data as _;
 use crate::dedup::{CommandHeader, Verdict};
 use crate::envelope::{Payload, SystemState};
 use crate::error::Error;
+use crate::host_context::Context;
 use crate::metadata::{Control, Metadata};
 use crate::pending_proposals::{Outcome, cached_outcome};
 use crate::settings::Guard;

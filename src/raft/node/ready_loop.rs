@@ -8,7 +8,7 @@ use ::raft::{Ready, SnapshotStatus, Storage as _};
 use super::apply::Apply;
 use super::error::{NodeError, NodeResult};
 use super::output::Output;
-use super::persist::{InFlight, Installed, SharedTicket};
+use super::pending_writes::{InFlight, Installed, SharedTicket};
 use super::proposal::EntryContext;
 use super::raw_node::Raw;
 use super::reads::ReadId;

@@ -4,10 +4,10 @@
 //! the others may be downtime or a wrong clock; nothing can tell which. It counts as zero, which at
 //! worst keeps restore points for one more retention period.
 
-use crate::coverage::{LONGEST_INTERVAL, usual_interval};
 use crate::layout::restore_point::Point;
-use crate::local_state::Outage;
 use crate::mutant::Mutant;
+use crate::restorable_times::{LONGEST_INTERVAL, usual_interval};
+use crate::state_files::Outage;
 
 /// Automatic expiry always believes a step of this many seconds.
 pub(super) const AUTOMATIC: u64 = 3600;

@@ -18,7 +18,7 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Landmark, Segment, Window, search_from};
 
 use super::listing::{Candidate, Listing, overlap};
-use super::verdict::{Facts, Found, Proof, decide};
+use super::tail_verdict::{Facts, Found, Proof, decide};
 
 /// A segment of the log, with its header.
 #[derive(Debug)]

@@ -10,13 +10,13 @@ use std::time::SystemTime;
 use seawall::{LogUuid, Lsn};
 
 use crate::catalog::Catalog;
-use crate::coverage::{self, Span};
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::files::FileRef;
+use crate::layout::file_keys::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
-use crate::plan::legacy_successor;
+use crate::restorable_times::{self, Span};
+use crate::restore_target::legacy_successor;
 use crate::store::{Client, Store};
 use crate::time::at_second;
 use crate::timelines::Succession;
@@ -329,7 +329,7 @@ impl<'a> Survey<'a> {
 
     /// The restorable points of the mainline, in order.
     fn restorable(&self) -> Vec<&Point> {
-        let mut points = coverage::points_of(&self.catalog, self.succession.mainline());
+        let mut points = restorable_times::points_of(&self.catalog, self.succession.mainline());
         points.retain(|point| self.has(point, |health| health.has_own_files));
         points
     }
@@ -355,7 +355,7 @@ impl<'a> Survey<'a> {
     }
 
     fn mainline_ranges(&self) -> Vec<RangeInclusive<SystemTime>> {
-        self.ranges(&coverage::of_mainline(&self.catalog, &self.succession))
+        self.ranges(&restorable_times::of_mainline(&self.catalog, &self.succession))
     }
 
     fn timelines(&self) -> Vec<Timeline> {
@@ -378,7 +378,7 @@ impl<'a> Survey<'a> {
                     .parent
                     .map(|parent| (parent.point.timeline, parent.fork)),
                 end: (latest.end, at_second(latest.until())),
-                ranges: self.ranges(&coverage::of_timeline(&self.catalog, number)),
+                ranges: self.ranges(&restorable_times::of_timeline(&self.catalog, number)),
             })
         };
         self.catalog.timelines().into_iter().filter_map(describe).collect()
