@@ -12,8 +12,9 @@
 //!        └── clients ──put, get, status, dump (TCP)──┘   └── members (TCP) ──┘
 //! ```
 //!
-//! To build your own service, start from `node` (the log and its groups) and `machine` (the state
-//! machine). The other modules implement the crash test. The client protocol is in `examples/kv`.
+//! `node` has the log and its groups, and `machine` the state machine. The other modules implement
+//! the crash test, and the client protocol is in `examples/kv`. To build your own service, start
+//! from `examples/jobs`.
 //!
 //! The same binary runs a single node: `kv_cluster --id 1 --listen ADDR --peers
 //! 1=ADDR,2=ADDR,3=ADDR --data DIR`, and acts as a client of it: `kv_cluster client ADDR,...

@@ -117,7 +117,8 @@ pub struct Report {
 }
 
 impl Status {
-    /// The current timeline; `None` while that is contested.
+    /// The timeline of the log that is in production. `None` if two logs both appear to be, until
+    /// [`promote`](crate::promote) chooses one.
     #[must_use]
     pub fn current(&self) -> Option<&Timeline> {
         self.timelines.iter().find(|timeline| timeline.role == Role::Current)

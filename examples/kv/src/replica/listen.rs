@@ -61,7 +61,11 @@ pub async fn run<M: Pairs>(
     let host = options.transport(port).start(log.clone(), peers).await?;
     let mut replicas = BTreeMap::new();
     for &group in sharding.groups {
-        let replica = if args.members.contains(&args.id) {
+        // The crash tests restart a node with the same arguments even after wiping it, so the log
+        // decides which start this is. A service lets its operator say so, as `examples/jobs` does.
+        let replica = if log.group(group).is_some() {
+            host.open(group, machine(group)).await?
+        } else if args.members.contains(&args.id) {
             host.create(group, args.members.iter().copied(), machine(group)).await?
         } else {
             host.join(group, machine(group)).await?
