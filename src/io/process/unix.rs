@@ -179,8 +179,9 @@ impl NotInherited {
     /// contender therefore takes a shared lock and then checks whether anyone else holds one. Two
     /// simultaneous contenders may both fail, but cannot both succeed.
     pub(crate) fn lock_byte(&self, at: i32) -> io::Result<bool> {
-        self.record_lock(libc::F_OFD_SETLK, libc::F_RDLCK, at)?;
-        let is_alone = self.record_lock(libc::F_OFD_GETLK, libc::F_WRLCK, at)? == kind_of(libc::F_UNLCK);
+        let (set, get) = OFD_COMMANDS.ok_or_else(no_byte_locks)?;
+        self.record_lock(set, libc::F_RDLCK, at)?;
+        let is_alone = self.record_lock(get, libc::F_WRLCK, at)? == kind_of(libc::F_UNLCK);
         if !is_alone {
             self.unlock_byte(at)?;
         }
@@ -188,7 +189,8 @@ impl NotInherited {
     }
 
     pub(crate) fn unlock_byte(&self, at: i32) -> io::Result<()> {
-        self.record_lock(libc::F_OFD_SETLK, libc::F_UNLCK, at).map(|_| ())
+        let (set, _) = OFD_COMMANDS.ok_or_else(no_byte_locks)?;
+        self.record_lock(set, libc::F_UNLCK, at).map(|_| ())
     }
 
     /// Calls `fcntl` with an open file description lock command, and returns the resulting lock
@@ -203,6 +205,19 @@ impl NotInherited {
             _ => Ok(lock.l_type),
         }
     }
+}
+
+/// The `fcntl` commands that set and query an open file description lock.
+#[cfg(not(target_os = "freebsd"))]
+const OFD_COMMANDS: Option<(i32, i32)> = Some((libc::F_OFD_SETLK, libc::F_OFD_GETLK));
+
+/// FreeBSD has only byte locks that belong to the process. They are no substitute, because closing
+/// any descriptor of the directory releases them.
+#[cfg(target_os = "freebsd")]
+const OFD_COMMANDS: Option<(i32, i32)> = None;
+
+fn no_byte_locks() -> io::Error {
+    io::Error::from_raw_os_error(libc::ENOTSUP)
 }
 
 /// Converts a lock type constant to the type of `l_type`. On some platforms the two types are the

@@ -7,6 +7,9 @@
 //! **Sharing violations are retried.** Virus scanners and indexers open freshly written files, and
 //! Windows then refuses to rename, remove or open them. Such calls are retried for a short time.
 //!
+//! **Reads have their own handle.** Windows serializes all I/O on a synchronous handle, so a read
+//! through the writer's handle would wait for the running flush.
+//!
 //! **Files are not mapped.** A mapped file can be neither shortened nor replaced, so records are
 //! read with [`File::read_at`].
 
@@ -80,6 +83,16 @@ impl RealDisk {
             }
             Ok(_) | Err(_) => options.open(&path),
         }
+    }
+
+    /// Adds a handle for reads to `file`, which was just opened for writing as `name`. The second
+    /// handle only lowers latency, so the file works without it if the name cannot be opened again
+    /// or now leads to another file.
+    fn with_reader(&self, name: &str, file: fs::File) -> RealFile {
+        let reader = self.open_file(name, OpenOptions::new().read(true)).ok();
+        let is_same =
+            |reader: &fs::File| matches!((index_of(reader), index_of(&file)), (Ok(a), Ok(b)) if a == b);
+        RealFile { reader: reader.filter(is_same), file }
     }
 }
 
@@ -160,7 +173,7 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let path = self.place.join(name);
         let file = with_retries(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path))?;
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(self.with_reader(name, file)))
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
@@ -172,7 +185,10 @@ impl Disk for RealDisk {
             }
             opened => opened,
         })?;
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(match access {
+            Access::Read => RealFile { file, reader: None },
+            Access::ReadWrite => self.with_reader(name, file),
+        }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -260,33 +276,49 @@ impl Lock for RealLock {
 }
 
 #[derive(Debug)]
-struct RealFile(fs::File);
+struct RealFile {
+    file: fs::File,
+    reader: Option<fs::File>,
+}
+
+impl RealFile {
+    /// The handle for every call that does not modify the file.
+    fn reader(&self) -> &fs::File {
+        self.reader.as_ref().unwrap_or(&self.file)
+    }
+}
+
+/// The standard library exposes the file index only in an unstable method. The volume is ignored:
+/// all files of a directory are on one volume, and Wine forgets it after a rename.
+fn index_of(file: &fs::File) -> io::Result<u64> {
+    Ok(winapi_util::file::information(file)?.file_index())
+}
 
 impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.seek_read(buf, offset)
+        self.reader().seek_read(buf, offset)
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.0.seek_write(buf, offset)
+        self.file.seek_write(buf, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 
     /// Uses a seek, because every read calls this and `metadata` takes several system calls to also
     /// identify the volume. Moving the file position is harmless: all I/O is positional.
     fn len(&self) -> io::Result<u64> {
-        (&self.0).seek(SeekFrom::End(0))
+        self.reader().seek(SeekFrom::End(0))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     /// NTFS allocates space when the size is set, which detects a full disk. In a compressed
@@ -302,17 +334,51 @@ impl File for RealFile {
         None
     }
 
-    /// The standard library exposes the file index only in an unstable method. The volume is
-    /// ignored: all files of a directory are on one volume, and Wine forgets it after a rename.
     fn identity(&self) -> io::Result<Option<u64>> {
-        Ok(Some(winapi_util::file::information(&self.0)?.file_index()))
+        index_of(self.reader()).map(Some)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::write_all_at;
+    use crate::io::{read_exact_at, write_all_at};
+
+    /// On Windows every read and every seek moves its handle's position, which shows the handle.
+    #[test]
+    fn reads_do_not_use_the_writers_handle() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(dir.path()).unwrap();
+        let file = disk.with_reader("new", disk.open_file("new", &creating()).unwrap());
+        file.set_len(100).unwrap();
+        write_all_at(&file, b"not synced", 0).unwrap();
+        disk.rename("new", "renamed").unwrap();
+        let mut read = [0; 3];
+        read_exact_at(&file, &mut read, 0).unwrap();
+        assert_eq!((&read, file.len().unwrap()), (b"not", 100));
+        assert_eq!((&file.file).stream_position().unwrap(), 10);
+        for file in [disk.create("created"), disk.open("renamed", Access::ReadWrite)] {
+            assert!(format!("{:?}", file.unwrap()).contains("reader: Some"));
+        }
+    }
+
+    #[test]
+    fn a_file_whose_name_was_taken_over_is_read_through_its_own_handle() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(dir.path()).unwrap();
+        fs::write(dir.path().join("other"), b"other").unwrap();
+        for name in ["other", "missing"] {
+            let file = disk.with_reader(name, disk.open_file("own", &creating()).unwrap());
+            write_all_at(&file, b"own", 0).unwrap();
+            let mut read = [0; 3];
+            read_exact_at(&file, &mut read, 0).unwrap();
+            assert_eq!(&read, b"own");
+        }
+    }
+
+    fn creating() -> OpenOptions {
+        OpenOptions::new().read(true).write(true).create(true).truncate(true).clone()
+    }
 
     #[test]
     fn a_file_that_another_program_has_open_is_waited_for() {

@@ -11,6 +11,8 @@
 //! `flock` on the directory would conflict with services that are started with
 //! `flock DIRECTORY COMMAND`.
 //!
+//! FreeBSD has no suitable byte locks, so only the file is locked there.
+//!
 //! The OS releases both locks when the last descriptor closes, so a killed process leaves no stale
 //! lock. A running process releases them explicitly, because a child that has not yet called `exec`
 //! may share the descriptors.

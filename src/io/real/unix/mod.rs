@@ -79,8 +79,8 @@ impl RealDisk {
         let file = match open_at(&self.handle, name, flags | CAREFUL, NEW_FILE) {
             Ok(fd) => fs::File::from(fd),
             // A symbolic link, a FIFO without a reader, or a socket, which macOS does not support
-            // opening.
-            Err(Errno::LOOP | Errno::NXIO | Errno::OPNOTSUPP) => return Err(not_a_file()),
+            // opening. FreeBSD reports a link as `EMLINK`.
+            Err(Errno::LOOP | Errno::MLINK | Errno::NXIO | Errno::OPNOTSUPP) => return Err(not_a_file()),
             Err(e) => return Err(e.into()),
         };
         match file.metadata()?.file_type() {
