@@ -93,7 +93,7 @@ fn golden_files_never_change() {
 }
 
 /// Run by hand, once per format version: `cargo test -p seawall-openraft --test store golden_ --
-/// --ignored`.
+/// --ignored --test-threads 1`.
 #[tokio::test]
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 async fn write_golden_logs() {

@@ -9,6 +9,7 @@ mod contract;
 mod copy;
 mod crashes;
 mod disk;
+mod encodings;
 mod golden_files;
 mod migrate;
 mod removed_leader;
