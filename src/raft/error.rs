@@ -38,6 +38,16 @@ pub enum Error {
         dir: PathBuf,
     },
 
+    /// A migration into this log was interrupted, so its groups may be incomplete.
+    #[error(
+        "{dir}: a migration into this log was interrupted, so its groups may be incomplete. Open it with \
+         `RaftOptions::migrate`, which finishes the migration", dir = dir.display()
+    )]
+    MigrationUnfinished {
+        /// The directory.
+        dir: PathBuf,
+    },
+
     /// The log has no such group, or it was removed.
     #[error("{}", Below::NoSuchGroup { group: *group })]
     NoSuchGroup {

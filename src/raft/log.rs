@@ -10,6 +10,7 @@ use super::batch::WriteBatch;
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::inner::{RaftShared, references};
+use super::migration::mark;
 use super::options::RaftOptions;
 use super::snapshot;
 use super::state::{Fixed, Forgotten, SnapshotPolicy, SnapshotRef};
@@ -386,7 +387,7 @@ impl RaftOptions {
     /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `Undecodable` if the
     /// log's codec is not configured or has a different key. [`Error::Incomplete`] when a group is
     /// incomplete; [`Error::Content`] for a record in a newer format version; [`Error::NotGroups`]
-    /// for a log that does not hold groups.
+    /// for a log that does not hold groups; [`Error::MigrationUnfinished`].
     ///
     /// A missing or corrupt snapshot does not fail the open. It is reported by the call that reads
     /// it, such as [`GroupStorage::snapshot_data`], and does not affect other groups.
@@ -400,6 +401,14 @@ impl RaftOptions {
     /// # Errors
     /// As [`RaftOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
+        let log = self.open_even_if_migrating(disk)?;
+        if mark::is_set(&**log.wal().disk())? {
+            return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
+        }
+        Ok(log)
+    }
+
+    pub(super) fn open_even_if_migrating(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
         let shared =
             RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))?;
         RaftLog::opened(shared)

@@ -66,6 +66,7 @@
 //! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
 //! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
 //! | `view`, `verify`, `repair`, `lost_quorum` | offline inspection and repair |
+//! | `migration` | copying a node from another store, exactly once |
 //! | `node` | [`Node`], which drives raft |
 
 mod async_fetch;
@@ -74,6 +75,7 @@ mod codec;
 mod error;
 mod log;
 pub mod lost_quorum;
+pub mod migration;
 pub mod node;
 mod options;
 mod validate_batch;

@@ -23,6 +23,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     snapshots_to_save,
     groups_and_batches,
     wrong_directory,
+    interrupted_migration,
     corrupt_snapshot,
     newer_snapshot_format,
     missing_snapshot,
@@ -289,6 +290,17 @@ fn groups_and_batches() -> Vec<Met> {
         "group 7 does not exist in this log, or was removed; create it with `create_group`",
     ));
     all
+}
+
+fn interrupted_migration() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("migrating"), b"").unwrap();
+    vec![met_in(
+        dir.path(),
+        RaftOptions::new().open(dir.path()).unwrap_err(),
+        "DIR: a migration into this log was interrupted, so its groups may be incomplete. Open it with \
+         `RaftOptions::migrate`, which finishes the migration",
+    )]
 }
 
 fn wrong_directory() -> Vec<Met> {

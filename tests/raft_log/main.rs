@@ -10,6 +10,7 @@ mod crashes;
 mod error_messages;
 mod full_disk;
 mod golden_files;
+mod migration;
 mod model;
 mod on_demand_crashes;
 mod raw_node_loop;

@@ -50,6 +50,9 @@ pub(crate) struct Args {
     /// application's next open would
     #[arg(long)]
     pub(super) accept_recovery: bool,
+    /// Convert a log that was converted before. Safe only if no application ran on that result
+    #[arg(long)]
+    pub(super) again: bool,
     /// Only list the groups, and what would happen to them
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -1,7 +1,7 @@
 //! `seawall import-raft-engine`: converts a Raft log of raft-engine to one of Seawall.
 //!
 //! ```text
-//!   Source                Plan                           NewLog
+//!   Source                Plan                           Migration
 //!   raft-engine's files,  every group read and checked:  INTO.importing: written, synced,
 //!   which do not change   imported, or why it cannot be  read back, compared; then renamed
 //! ```
@@ -27,7 +27,8 @@ pub(crate) use args::Args;
 
 use crate::exit::Health;
 use crate::failure::Failure;
-use crate::new_log::{NewLog, groups};
+use crate::new_log::groups;
+use crate::new_log::migration::{Migration, warn_if_converted};
 use crate::output::say;
 use plan::Plan;
 use source::Source;
@@ -45,13 +46,14 @@ fn open(args: &Args) -> Result<Source, Failure> {
 
 fn look(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let source = open(args)?;
+    warn_if_converted(&args.dir)?;
     let rows = print::rows(&source)?;
     let plan = match args.hard_state_key {
         Some(_) => Some(Plan::of(&source, args)?),
         None => None,
     };
     if as_json {
-        say!("{:#}", print::document(&rows, plan.as_ref(), &source, None));
+        say!("{:#}", print::document(&rows, plan.as_ref(), &source, None, false));
     } else {
         print::lost(&source);
         print::listing(&rows, plan.as_ref());
@@ -67,15 +69,15 @@ fn look(args: &Args, as_json: bool) -> Result<Health, Failure> {
 
 fn import(args: &Args, into: &Path, as_json: bool) -> Result<Health, Failure> {
     let source = open(args)?;
-    let target = NewLog::beside(into, &args.dir, ".importing")?;
+    let target = Migration::begin(into, &args.dir, ".importing", args.again)?;
     let plan = Plan::of(&source, args)?;
     check_complete(args, &plan)?;
     let options = groups::options(args.node_id, plan.largest);
     groups::write(target.at(), &options, &source, &plan.groups)?;
     groups::compare(target.at(), &options, &source, &plan.groups)?;
-    target.place()?;
+    let recorded = target.finish(&plan.groups)?;
     if as_json {
-        say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(into)));
+        say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(into), recorded));
     } else {
         print::lost(&source);
         print::done(&plan, into);

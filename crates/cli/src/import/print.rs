@@ -92,11 +92,18 @@ pub(super) fn done(plan: &Plan, into: &Path) {
 }
 
 /// The JSON output.
-pub(super) fn document(rows: &[Row], plan: Option<&Plan>, source: &Source, into: Option<&Path>) -> Value {
+pub(super) fn document(
+    rows: &[Row],
+    plan: Option<&Plan>,
+    source: &Source,
+    into: Option<&Path>,
+    recorded: bool,
+) -> Value {
     let groups: Vec<Value> = rows.iter().map(|row| group(row, plan)).collect();
     json!({
         "done": into.is_some(),
         "into": into.map(|into| into.display().to_string()),
+        "recorded": recorded,
         "largest_entry_bytes": plan.map(|plan| plan.largest),
         "left_out": source.lost().iter().map(Lost::to_string).collect::<Vec<_>>(),
         "groups": groups,

@@ -13,6 +13,8 @@
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod groups;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+pub(crate) mod migration;
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod print;
 
 use std::ffi::{OsStr, OsString};
@@ -33,7 +35,7 @@ pub(crate) struct NewLog {
     place: Destination,
     at: PathBuf,
     source: PathBuf,
-    placed: bool,
+    keep: bool,
 }
 
 /// The destination of the log.
@@ -54,6 +56,17 @@ impl NewLog {
     /// Creates the staging directory beside or inside `into`, which must be empty or missing.
     /// `unfinished` is the suffix of its name, and is specific to the calling command.
     pub(crate) fn beside(into: &Path, source: &Path, unfinished: &str) -> Result<NewLog, Failure> {
+        NewLog::beside_if(into, source, unfinished, |_| Ok(()))
+    }
+
+    /// Like [`NewLog::beside`]. `allow` gets the path of the staging directory before anything is
+    /// changed, and may refuse the run.
+    fn beside_if(
+        into: &Path,
+        source: &Path,
+        unfinished: &str,
+        allow: impl FnOnce(&Path) -> Result<(), Failure>,
+    ) -> Result<NewLog, Failure> {
         let refuse = |why: &dyn std::fmt::Display| Failure::Undone(format!("{}: {why}", into.display()));
         let missing = !into.try_exists().map_err(|e| refuse(&e))?;
         let path = if missing { std::path::absolute(into) } else { fs::canonicalize(into) };
@@ -65,13 +78,17 @@ impl NewLog {
         if fs::canonicalize(source).is_ok_and(|source| above.starts_with(source)) {
             return Err(refuse(&"it is inside the directory that the log is to be made from"));
         }
+        if !missing {
+            check_empty(&path, &at, &refuse)?;
+        }
+        allow(&at)?;
         let place =
             if missing { Destination::Missing(path) } else { Destination::locked(path, &at, &refuse)? };
         remove_interrupted(&at)?;
         create_private(&at).map_err(|e| Failure::Undone(format!("cannot create {}: {e}", at.display())))?;
         // Best effort: without permission, the directory stays owned by root.
         drop(give_to_owner_of(source, &at));
-        let made = NewLog { place, at, source: source.to_owned(), placed: false };
+        let made = NewLog { place, at, source: source.to_owned(), keep: false };
         // Create the lock file, by which the next run recognizes a leftover staging directory.
         drop(OfflineLog::lock(&open_directory(&made.at)?)?);
         Ok(made)
@@ -80,6 +97,12 @@ impl NewLog {
     /// The path of the staging directory.
     pub(crate) fn at(&self) -> &Path {
         &self.at
+    }
+
+    /// Leaves the staging directory to the next run if this one fails.
+    #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+    fn keep_on_failure(&mut self) {
+        self.keep = true;
     }
 
     /// Moves the log into place, durably.
@@ -94,12 +117,12 @@ impl NewLog {
             Destination::Empty(into, _lock) => {
                 // From here on, do not remove the staging directory on failure: it may hold part of
                 // the finished log.
-                self.placed = true;
+                self.keep = true;
                 move_up(&self.at, into).map_err(|e| refuse(into, &e))?;
                 (into, into.as_path())
             }
         };
-        self.placed = true;
+        self.keep = true;
         let synced = RealDisk::open(above).and_then(|dir| dir.sync());
         synced.map_err(|e| {
             Failure::Undone(format!(
@@ -113,7 +136,7 @@ impl NewLog {
 
 impl Drop for NewLog {
     fn drop(&mut self) {
-        if self.placed {
+        if self.keep {
             return;
         }
         if let Err(e) = remove_unfinished(&self.at) {
@@ -129,17 +152,23 @@ impl Destination {
         at: &Path,
         refuse: &dyn Fn(&dyn std::fmt::Display) -> Failure,
     ) -> Result<Destination, Failure> {
-        let check = || match holds_something(&path, at) {
-            Ok(false) => Ok(()),
-            Ok(true) => Err(refuse(&"it is not empty; a new log needs a missing or an empty directory")),
-            Err(e) => Err(refuse(&e)),
-        };
-        check()?;
         let lock = OfflineLog::lock(&open_directory(&path)?)?;
         // Check again: a log may have been created there before the lock was taken.
-        check()?;
+        check_empty(&path, at, refuse)?;
         remove_moved_up(&path, at).map_err(|e| refuse(&e))?;
         Ok(Destination::Empty(path, lock))
+    }
+}
+
+fn check_empty(
+    path: &Path,
+    at: &Path,
+    refuse: &dyn Fn(&dyn std::fmt::Display) -> Failure,
+) -> Result<(), Failure> {
+    match holds_something(path, at) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(refuse(&"it is not empty; a new log needs a missing or an empty directory")),
+        Err(e) => Err(refuse(&e)),
     }
 }
 
@@ -289,8 +318,11 @@ fn copy_permissions(source: &Path, made: &Path) -> io::Result<()> {
 
         let mut files = 0o666;
         for entry in fs::read_dir(source)? {
-            let entry = entry?.metadata()?;
-            files &= if entry.is_file() { entry.permissions().mode() } else { files };
+            let entry = entry?;
+            // The migration record has this process's umask, not the application's.
+            let is_record = entry.file_name().to_string_lossy().starts_with("seawall-migrated");
+            let entry = entry.metadata()?;
+            files &= if entry.is_file() && !is_record { entry.permissions().mode() } else { files };
         }
         let directories = fs::metadata(source)?.permissions().mode() & 0o777;
         permit(made, &Permissions::from_mode(files | 0o600), &Permissions::from_mode(directories | 0o700))?;

@@ -6,8 +6,8 @@
 //!   in the current format         Raft groups     replayed, rewritten and compared
 //! ```
 //!
-//! The whole old log is read and checked before anything is written. It is locked, and never
-//! modified.
+//! The whole old log is read and checked before anything is written. It is locked, and its
+//! directory only gains the migration record.
 
 mod copy;
 mod groups;
@@ -24,8 +24,8 @@ use seawall::io::Disk;
 
 use crate::exit::Health;
 use crate::failure::Failure;
-use crate::new_log::NewLog;
 use crate::new_log::groups::{compare, write};
+use crate::new_log::migration::{Migration, warn_if_converted};
 use crate::style;
 use crate::view::decoding;
 use groups::{Groups, Plan};
@@ -38,6 +38,9 @@ pub(crate) struct Args {
     /// The directory of the new log: missing or empty
     #[arg(required_unless_present = "dry_run")]
     new: Option<PathBuf>,
+    /// Convert a log that was converted before. Safe only if no application ran on that result
+    #[arg(long)]
+    again: bool,
     /// Only check the old log, and show what is in it
     #[arg(long)]
     dry_run: bool,
@@ -52,19 +55,23 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         return Err(Failure::Undone(format!("{}: {why}", args.old.display())));
     }
     let into = args.new.as_deref().filter(|_| !args.dry_run);
-    let new = into.map(|into| NewLog::beside(into, &args.old, ".upgrading")).transpose()?;
+    let new = into.map(|into| Migration::begin(into, &args.old, ".upgrading", args.again)).transpose()?;
     check_intact(&disk)?;
     let log = decoding(LogView::open_on(&disk)?);
     let groups = Groups::of(&log, &disk)?;
     let plan = groups.as_ref().map(Groups::plan).transpose()?;
-    if let Some(new) = new {
+    let planned = plan.as_ref().map(|plan| &plan.groups[..]);
+    let recorded = if let Some(new) = new {
         match (&groups, &plan) {
             (Some(groups), Some(plan)) => rewrite_groups(new.at(), log.owner(), groups, plan)?,
             _ => copy::segments(&log, &disk, new.at())?,
         }
-        new.place()?;
-    }
-    print::print(&log, plan.as_ref().map(|plan| &plan.groups[..]), into, as_json)?;
+        new.finish(planned.unwrap_or_default())?
+    } else {
+        warn_if_converted(&args.old)?;
+        false
+    };
+    print::print(&log, planned, into, recorded, as_json)?;
     Ok(Health::Good)
 }
 

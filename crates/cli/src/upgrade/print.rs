@@ -15,6 +15,7 @@ pub(super) fn print(
     log: &LogView,
     groups: Option<&[NewGroup]>,
     new: Option<&Path>,
+    recorded: bool,
     as_json: bool,
 ) -> Result<(), Failure> {
     let mut records = 0;
@@ -23,7 +24,7 @@ pub(super) fn print(
         records += of_segment;
     }
     if as_json {
-        say!("{:#}", document(log, records, groups, new));
+        say!("{:#}", document(log, records, groups, new, recorded));
         return Ok(());
     }
     let owner = log.owner().map_or(String::new(), |owner| format!(", of owner {owner}"));
@@ -38,17 +39,24 @@ pub(super) fn print(
         Some(new) => {
             say!("all of it is in {}: durable, read back and verified", new.display());
             say!(
-                "the old log was not changed; once the application runs on the new one, the old one must not be used again"
+                "the old log's files were not changed; once the application runs on the new one, the old one must not be used again"
             );
         }
     }
     Ok(())
 }
 
-fn document(log: &LogView, records: u64, groups: Option<&[NewGroup]>, new: Option<&Path>) -> Value {
+fn document(
+    log: &LogView,
+    records: u64,
+    groups: Option<&[NewGroup]>,
+    new: Option<&Path>,
+    recorded: bool,
+) -> Value {
     json!({
         "done": new.is_some(),
         "into": new.map(|new| new.display().to_string()),
+        "recorded": recorded,
         "owner": log.owner(),
         "segments": log.segments().len(),
         "records": records,

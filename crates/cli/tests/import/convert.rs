@@ -39,7 +39,7 @@ fn groups_are_imported_with_entries_states_and_members() {
         let before = contents(&source.old());
 
         let log = source.imported(&KEYS);
-        assert!(contents(&source.old()) == before, "the source changed");
+        assert!(source.old_files() == before, "the source changed");
         assert_eq!(log.groups(), [7, 9, 1 << 40]);
         let mut want = [entries(1..=4499, 1), entries(4500..=4799, 2)].concat();
         want.extend([special, large, empty]);
@@ -208,12 +208,12 @@ fn a_non_empty_destination_is_left_alone() {
     assert!(text(&again).contains("it is not empty"), "{}", text(&again));
     assert!(contents(&source.made().join("snapshots")) == before);
     // The leftovers of an interrupted import, and an unrelated directory with the same name.
-    std::fs::remove_dir_all(source.made()).unwrap();
+    source.undo_import();
     let remains = source.dir.path().join("new.importing");
     std::fs::create_dir(&remains).unwrap();
     drop(source.imported(&KEYS));
     assert!(!remains.exists());
-    std::fs::remove_dir_all(source.made()).unwrap();
+    source.undo_import();
     std::fs::create_dir(&remains).unwrap();
     std::fs::write(remains.join("notes"), b"").unwrap();
     let refused = source.import(&KEYS);
@@ -228,6 +228,21 @@ fn a_non_empty_destination_is_left_alone() {
     );
     assert_eq!(output.status.code(), Some(2));
     assert!(text(&output).contains("it is inside the directory"), "{}", text(&output));
+}
+
+#[test]
+fn an_unmounted_volume_is_not_taken_for_a_first_import() {
+    let mut source = Source::new();
+    source.group(7, &entries(1..=9, 1), &hard(1, 1, 8));
+    source.close();
+    drop(source.imported(&KEYS));
+    std::fs::remove_dir_all(source.made()).unwrap();
+    source.refused(&KEYS, 2, &["already converted", "check that its volume is mounted", "--again"]);
+    // The record does not keep raft-engine from opening its directory.
+    source.reopen();
+    source.append(7, &[entry(10, 1)]);
+    source.close();
+    assert_eq!(read(&source.imported(&[&KEYS[..], &["--again"]].concat()), 7), entries(1..=10, 1));
 }
 
 #[test]
@@ -257,7 +272,7 @@ fn a_torn_tail_is_refused_until_it_is_accepted() {
     let log = source.imported(&KEYS);
     assert_eq!(read(&log, 7), entries(1..=10, 1));
     drop(log);
-    std::fs::remove_dir_all(source.made()).unwrap();
+    source.undo_import();
     let torn = [
         ("cut short", whole[..whole.len() - 1].to_vec()),
         ("a bit", {
@@ -274,7 +289,7 @@ fn a_torn_tail_is_refused_until_it_is_accepted() {
         assert_eq!(read(&log, 7), entries(1..=9, 1), "{what}");
         assert!(std::fs::read(file(&source, 1)).unwrap() == bytes, "{what}: the source changed");
         drop(log);
-        std::fs::remove_dir_all(source.made()).unwrap();
+        source.undo_import();
     }
 }
 
@@ -414,7 +429,7 @@ fn the_new_log_has_the_owner_of_the_old_one() {
     chown(source.old(), Some(user), None).unwrap();
     for into_an_empty_directory in [false, true] {
         if into_an_empty_directory {
-            std::fs::remove_dir_all(source.made()).unwrap();
+            source.undo_import();
             std::fs::create_dir(source.made()).unwrap();
             chown(source.made(), Some(user), None).unwrap();
         }

@@ -23,6 +23,8 @@ impl MessageExt for Entries {
     }
 }
 
+const RECORD: &str = "seawall-migrated";
+
 pub const KEYS: [&str; 6] =
     ["--hard-state-key", "hs", "--truncated-state-key", "meta", "--conf-state-key", "0x636f"];
 
@@ -119,6 +121,19 @@ impl Source {
         let (from, into) = (self.old(), self.made());
         let line = ["import-raft-engine", from.to_str().unwrap(), into.to_str().unwrap()];
         seawall(&[&line, more].concat())
+    }
+
+    /// The source's files, without the record of an import.
+    pub fn old_files(&self) -> BTreeMap<String, Vec<u8>> {
+        let mut files = contents(&self.old());
+        files.remove(RECORD);
+        files
+    }
+
+    /// Removes the imported log and the record of it.
+    pub fn undo_import(&self) {
+        std::fs::remove_dir_all(self.made()).unwrap();
+        std::fs::remove_file(self.old().join(RECORD)).unwrap();
     }
 
     /// Imports, and opens the result.

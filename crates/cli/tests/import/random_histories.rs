@@ -118,7 +118,7 @@ proptest! {
         source.close();
         let before = contents(&source.old());
         let log = source.imported(&[&KEYS[..4], &["--voters", "1,2,3"]].concat());
-        prop_assert!(contents(&source.old()) == before, "the source changed");
+        prop_assert!(source.old_files() == before, "the source changed");
         prop_assert_eq!(log.groups(), groups.keys().copied().collect::<Vec<_>>());
         for (id, model) in &groups {
             let group = log.group(*id).unwrap();

@@ -9,11 +9,14 @@ use crate::tool_support::{edit, seawall, text};
 use raft::eraftpb::ConfState;
 use raft::{GetEntriesContext, Storage as _};
 use seawall::format::crc32;
-use seawall::raft::{RaftLog, RaftOptions};
+use seawall::raft::migration::MigrationError;
+use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 use seawall::{Batch, Error, Label, Options, Wal};
 use seawall_test_support::codec;
 use seawall_test_support::golden::{self as golden, files_in, quote};
 use tempfile::TempDir;
+
+const RECORD: &str = "seawall-migrated";
 
 fn options() -> Options {
     codec::all().into_iter().fold(Options::new().segment_size(32 << 10), Options::decode_with)
@@ -115,7 +118,8 @@ fn a_legacy_log_is_converted_completely() {
         let look = seawall(&["upgrade", at(old.path()), "--dry-run"]);
         assert!(look.status.success() && !new.exists(), "{name}: {}", text(&look));
         upgrade(old.path(), &new);
-        assert!(files_in(old.path()) == before, "{name}: the old log was changed");
+        let mut after = files_in(old.path());
+        assert!(after.remove(RECORD).is_some() && after == before, "{name}: the old log was changed");
         assert_eq!(
             std::fs::read_dir(above.path()).unwrap().count(),
             1,
@@ -186,6 +190,32 @@ fn a_failed_conversion_leaves_nothing() {
     refused(running.path(), &new, 2, "not empty");
 }
 
+#[test]
+fn an_unmounted_volume_is_not_taken_for_a_first_run() {
+    for name in ["v0-log-closed", "v0-raft-closed"] {
+        let (old, above) = (golden::copy_of(name), TempDir::new().unwrap());
+        let new = above.path().join("new");
+        upgrade(old.path(), &new);
+        refused(old.path(), &new, 2, "not empty");
+        std::fs::remove_dir_all(&new).unwrap();
+        refused(old.path(), &new, 2, "already converted");
+        std::fs::create_dir(&new).unwrap();
+        refused(old.path(), &new, 2, "check that its volume is mounted");
+        let look = seawall(&["upgrade", at(old.path()), "--dry-run"]);
+        assert!(look.status.success() && text(&look).contains("already converted"), "{}", text(&look));
+
+        // An application that opens the log as a migrated one is protected too.
+        let migrate = || RaftOptions::new().wal(options()).migrate::<GroupStorage>(&new, old.path(), &[]);
+        assert!(matches!(migrate(), Err(MigrationError::AlreadyMigrated { .. })));
+        let again = seawall(&["upgrade", at(old.path()), at(&new), "--again"]);
+        assert!(again.status.success(), "{}", text(&again));
+        if name.contains("-raft-") {
+            migrate().unwrap().close().unwrap();
+        }
+        golden::check(name, &see(name, &new));
+    }
+}
+
 /// Wherever a run was killed, the next run completes the conversion.
 #[test]
 fn leftovers_of_an_interrupted_run_are_cleaned_up() {
@@ -195,8 +225,14 @@ fn leftovers_of_an_interrupted_run_are_cleaned_up() {
         upgrade(old.path(), &new);
         let whole = files_in(&new);
 
-        // Killed while it wrote beside a missing directory: at once, and later.
+        let record = std::fs::read(old.path().join(RECORD)).unwrap();
+
+        // Killed while it wrote beside a missing directory: at once, later, and after the record.
         for left in [0, 1, whole.len()] {
+            std::fs::remove_file(old.path().join(RECORD)).unwrap();
+            if left == whole.len() {
+                std::fs::write(old.path().join(RECORD), &record).unwrap();
+            }
             std::fs::remove_dir_all(&new).unwrap();
             std::fs::create_dir(&beside).unwrap();
             golden::put(&beside, &whole.clone().into_iter().take(left).collect());
@@ -212,6 +248,7 @@ fn leftovers_of_an_interrupted_run_are_cleaned_up() {
         // up.
         let inside = new.join(".upgrading");
         for moved in 0..whole.len() {
+            std::fs::write(old.path().join(RECORD), &record).unwrap();
             std::fs::remove_dir_all(&new).unwrap();
             let (up, down) = whole.clone().into_iter().partition(|(file, _)| {
                 let before = whole.keys().filter(|file| *file != "superblock").take(moved);
@@ -226,6 +263,7 @@ fn leftovers_of_an_interrupted_run_are_cleaned_up() {
         }
 
         // Files that are not leftovers of a run are kept.
+        std::fs::remove_file(old.path().join(RECORD)).unwrap();
         std::fs::remove_dir_all(&new).unwrap();
         std::fs::create_dir(&beside).unwrap();
         std::fs::write(beside.join("notes"), b"").unwrap();

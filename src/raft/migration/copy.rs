@@ -1,0 +1,97 @@
+//! Copies one group from any `raft::Storage`.
+
+use std::sync::Arc;
+
+use ::raft::eraftpb::{Entry, SnapshotMetadata};
+use ::raft::{GetEntriesContext, Storage};
+
+use super::{MigrationError, Progress, Result};
+use crate::raft::{Error, GroupStorage, RaftLog};
+
+/// The maximum bytes of entries that are read at once.
+const CHUNK: u64 = 1 << 20;
+
+/// A generous bound on the log's overhead per entry.
+const OVERHEAD: u64 = 128;
+
+/// A group in the store that a node migrates from.
+#[derive(Debug)]
+pub struct OldGroup<'a, S> {
+    /// The group's id in the new log.
+    pub id: u64,
+    /// The group's storage. Its `initial_state` must give the members as of `applied`.
+    pub storage: &'a S,
+    /// The index that the group's state machine has durably applied.
+    pub applied: u64,
+}
+
+impl<S: Storage> OldGroup<'_, S> {
+    fn read<T>(&self, call: impl FnOnce(&S) -> ::raft::Result<T>) -> Result<T> {
+        call(self.storage).map_err(|e| MigrationError::OldStore { group: self.id, source: Arc::new(e) })
+    }
+
+    pub(super) fn progress(&self) -> Result<Progress> {
+        let hard = self.read(S::initial_state)?.hard_state;
+        let (first, last) = (self.read(S::first_index)?, self.read(S::last_index)?);
+        // An empty log's last index may follow the snapshot of a state machine that still runs.
+        Ok(Progress { term: hard.term, vote: hard.vote, last: if first <= last { last } else { 0 } })
+    }
+
+    /// The group is durable when this returns.
+    pub(super) fn copy_to(&self, log: &RaftLog) -> Result<()> {
+        let (group, applied, mut state) = (self.id, self.applied, self.read(S::initial_state)?);
+        let (compacted, last) = (self.read(S::first_index)?.saturating_sub(1), self.read(S::last_index)?);
+        if !(compacted..=last).contains(&applied) {
+            return Err(
+                Error::AppliedOutOfRange { group, index: applied, lowest: compacted, highest: last }.into()
+            );
+        }
+        let new = if compacted == 0 {
+            log.create_group(group, state.conf_state.clone())?
+        } else {
+            let mut before = SnapshotMetadata::default();
+            (before.index, before.term) = (compacted, self.read(|old| old.term(compacted))?);
+            before.set_conf_state(state.conf_state.clone());
+            log.create_group_behind(group, &before)?
+        };
+        let mut copied = compacted;
+        while copied < last {
+            copied += self.copy_chunk(&new, copied + 1, last)?;
+        }
+        // The HardState comes last, because entries at or below the commit index are refused.
+        state.hard_state.commit = state.hard_state.commit.max(applied);
+        let mut batch = log.batch();
+        batch.set_hard_state(group, &state.hard_state)?;
+        if applied > compacted {
+            batch.set_conf_state(group, applied, &state.conf_state)?;
+            batch.set_applied(group, applied, self.read(|old| old.term(applied))?)?;
+        }
+        log.commit(batch)?;
+        Ok(())
+    }
+
+    /// Copies and compares some of the entries from `first` to `last`, and returns their number.
+    fn copy_chunk(&self, new: &GroupStorage, first: u64, last: u64) -> Result<u64> {
+        let (log, blocking) = (new.log(), || GetEntriesContext::empty(false));
+        let bytes = CHUNK.min(log.wal().max_batch_size() / 4);
+        let end = last.min(first.saturating_add(bytes / OVERHEAD)).saturating_add(1);
+        let entries = self.read(|old| old.entries(first, end, bytes, blocking()))?;
+        let differs = MigrationError::Differs { group: self.id, index: first };
+        if entries.first().is_none_or(|entry| entry.index != first) {
+            return Err(differs);
+        }
+        let mut batch = log.batch();
+        batch.append(self.id, &entries)?;
+        log.commit(batch)?;
+        let count = entries.len() as u64;
+        match new.entries(first, first + count, None, blocking()) {
+            Ok(copy) if copy.iter().map(stored_fields).eq(entries.iter().map(stored_fields)) => Ok(count),
+            _ => Err(differs),
+        }
+    }
+}
+
+/// Every field but the deprecated `sync_log`.
+fn stored_fields(entry: &Entry) -> impl PartialEq + '_ {
+    (entry.index, entry.term, entry.entry_type, &entry.data, &entry.context)
+}

@@ -1,0 +1,79 @@
+//! Errors of a migration from another store.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::LogUuid;
+use crate::raft::Error;
+
+/// An error of [`RaftOptions::migrate`](crate::raft::RaftOptions::migrate). `Debug` prints the same
+/// message as `Display`.
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum MigrationError {
+    /// The log rejected the old store's data, or a system call failed.
+    #[error(transparent)]
+    Storage(#[from] Error),
+
+    /// The old store was migrated to a log that is not in this directory. Nothing was copied.
+    #[error(
+        "{record} records that the old store was migrated to the log {log} in {log_dir}, but {dir} does not hold that log. \
+         Check the path, and that its volume is mounted. The old store is stale, so it is not copied again: if the log is \
+         lost, replace this member", record = record.display(), log_dir = log_dir.display(), dir = dir.display()
+    )]
+    AlreadyMigrated {
+        /// The directory that was to be opened.
+        dir: PathBuf,
+        /// The log that received the copy.
+        log: LogUuid,
+        /// That log's directory at the time.
+        log_dir: PathBuf,
+        /// The migration record.
+        record: PathBuf,
+    },
+
+    /// The old store has a group, a vote or entries that the log did not receive.
+    #[error(
+        "group {group}: the old store has state that the migrated log did not receive, so the node may have run on both. \
+         Neither is known to hold all that it acknowledged: replace this member"
+    )]
+    SourceChanged {
+        /// The group.
+        group: u64,
+    },
+
+    /// The old store could not be read.
+    #[error("group {group}: reading the old store failed: {source}. Fix the cause and migrate again")]
+    OldStore {
+        /// The group.
+        group: u64,
+        /// The old store's error.
+        #[source]
+        source: Arc<::raft::Error>,
+    },
+
+    /// The old store returned other entries than it was asked for, or the copy differs from them.
+    #[error(
+        "group {group}: the copy differs from the old store from entry {index} on. Stop all writers of the old store, and \
+         migrate again"
+    )]
+    Differs {
+        /// The group.
+        group: u64,
+        /// The first index of the chunk that differs.
+        index: u64,
+    },
+}
+
+impl fmt::Debug for MigrationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl From<crate::Error> for MigrationError {
+    fn from(e: crate::Error) -> Self {
+        MigrationError::Storage(e.into())
+    }
+}

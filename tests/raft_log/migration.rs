@@ -1,0 +1,219 @@
+//! A migration from another `raft::Storage` happens once, and a stale old store is never copied
+//! again.
+
+use std::sync::Arc;
+
+use raft::eraftpb::{ConfState, Entry, HardState};
+use raft::storage::MemStorage;
+use raft::{GetEntriesContext, Storage};
+use seawall::Options;
+use seawall::io::Disk as _;
+use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
+use seawall::raft::migration::{MigrationError, OldGroup, Record};
+use seawall::raft::{Error, RaftLog, RaftOptions};
+use seawall_test_support::raft::{conf, entry, hard, snapshot};
+
+/// A whole group, a compacted one, and one that waits for its first snapshot.
+struct Old {
+    stores: [MemStorage; 3],
+    applied: [u64; 3],
+}
+
+impl Old {
+    fn new() -> Old {
+        let stores =
+            [MemStorage::new_with_conf_state(conf(&[1, 2, 3])), MemStorage::new(), MemStorage::new()];
+        stores[0]
+            .wl()
+            .append(&(1..=300).map(|index| entry(index, 1 + index / 200)).collect::<Vec<_>>())
+            .unwrap();
+        stores[0].wl().set_hardstate(hard(3, 0, 250));
+        stores[1].wl().apply_snapshot(snapshot(40, 2, &[1, 2])).unwrap();
+        stores[1].wl().append(&[entry(41, 2), entry(42, 3)]).unwrap();
+        stores[1].wl().set_hardstate(hard(3, 2, 41));
+        stores[2].wl().set_hardstate(hard(2, 0, 0));
+        Old { stores, applied: [220, 40, 0] }
+    }
+
+    fn groups(&self) -> Vec<OldGroup<'_, MemStorage>> {
+        let group = |(id, (storage, applied))| OldGroup { id, storage, applied };
+        (7..).zip(self.stores.iter().zip(self.applied)).map(group).collect()
+    }
+
+    fn migrate(&self, new: &SimDisk, old: &SimDisk) -> Result<RaftLog, MigrationError> {
+        options().migrate_on(Arc::new(new.clone()), old, &self.groups())
+    }
+
+    #[track_caller]
+    fn assert_is_in(&self, log: &RaftLog) {
+        assert_eq!(log.groups(), [7, 8, 9]);
+        for old in self.groups() {
+            let new = log.group(old.id).unwrap();
+            assert!(contents(&new) == contents(old.storage), "group {} differs", old.id);
+            assert_eq!(new.applied().0, old.applied);
+        }
+    }
+}
+
+fn contents(store: &impl Storage) -> (u64, u64, Option<Vec<Entry>>, HardState, ConfState) {
+    let (first, end) = (store.first_index().unwrap(), store.last_index().unwrap() + 1);
+    let entries =
+        (first < end).then(|| store.entries(first, end, None, GetEntriesContext::empty(false)).unwrap());
+    let state = store.initial_state().unwrap();
+    (first, store.term(first - 1).unwrap(), entries, state.hard_state, state.conf_state)
+}
+
+fn options() -> RaftOptions {
+    RaftOptions::new().node_id(1).wal(Options::new().segment_size(64 << 10).threads(false).mmap(false))
+}
+
+fn append(log: &RaftLog, index: u64) {
+    let mut batch = log.batch();
+    batch.append(7, &[entry(index, 3)]).unwrap();
+    log.commit(batch).unwrap();
+}
+
+#[test]
+fn an_unmounted_volume_is_not_taken_for_a_first_start() {
+    let (old, old_dir, above) = (Old::new(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, volume) = (above.path().join("log"), above.path().join("volume"));
+    let migrate = || options().migrate(&dir, old_dir.path(), &old.groups());
+    let log = migrate().unwrap();
+    old.assert_is_in(&log);
+    append(&log, 301);
+    drop(log);
+
+    std::fs::rename(&dir, &volume).unwrap();
+    let refuse = || {
+        let refused = migrate().unwrap_err();
+        assert!(matches!(refused, MigrationError::AlreadyMigrated { .. }), "{refused}");
+    };
+    refuse();
+    assert!(!dir.exists());
+    std::fs::create_dir(&dir).unwrap();
+    refuse();
+    assert!(!dir.join("superblock").exists());
+    options().open(&dir).unwrap().create_group(7, conf(&[1])).unwrap();
+    refuse();
+
+    std::fs::remove_dir_all(&dir).unwrap();
+    std::fs::rename(&volume, &dir).unwrap();
+    assert_eq!(migrate().unwrap().group(7).unwrap().last_index().unwrap(), 301);
+    // A missing directory says nothing about the record.
+    options().migrate(&dir, old_dir.path().join("missing"), &old.groups()).unwrap_err();
+}
+
+#[test]
+fn a_crash_of_either_disk_leaves_no_usable_partial_copy() {
+    let (old, whole) = (Old::new(), [SimDisk::new(), SimDisk::new()]);
+    whole.iter().for_each(SimDisk::keep_history);
+    let _log = old.migrate(&whole[0], &whole[1]).unwrap();
+    let mut unfinished = 0;
+    for failing in [0, 1] {
+        for (n, call) in whole[failing].history().into_iter().enumerate() {
+            let disks = [SimDisk::new(), SimDisk::new()];
+            disks[failing].plan(FaultPlan::power_off_at(call));
+            let _interrupted = old.migrate(&disks[0], &disks[1]);
+            let style = [CrashStyle::LoseAll, CrashStyle::KeepAll][n % 2];
+            let [new, old_dir] = disks.each_ref().map(|disk| disk.crash(style));
+            match options().open_on(Arc::new(new.clone())) {
+                Err(Error::MigrationUnfinished { .. }) => unfinished += 1,
+                Ok(log) if log.groups().is_empty() => {}
+                usable => {
+                    old.assert_is_in(&usable.unwrap());
+                    assert!(
+                        Record::read(&old_dir).unwrap().is_some(),
+                        "call {call}: usable, but not recorded"
+                    );
+                }
+            }
+            old.assert_is_in(&old.migrate(&new, &old_dir).unwrap());
+        }
+    }
+    assert!(unfinished > 8, "{unfinished}");
+}
+
+#[test]
+fn a_power_loss_after_the_call_keeps_the_log_and_the_record() {
+    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let _log = old.migrate(&new, &old_dir).unwrap();
+    old.assert_is_in(&options().open_on(Arc::new(new.crash(CrashStyle::LoseAll))).unwrap());
+    assert!(Record::read(&old_dir.crash(CrashStyle::LoseAll)).unwrap().is_some());
+}
+
+#[test]
+fn an_old_store_that_was_used_again_is_refused() {
+    let uses: [fn(&MemStorage); 3] = [
+        |store| store.wl().set_hardstate(hard(4, 0, 250)),
+        |store| store.wl().set_hardstate(hard(3, 2, 250)),
+        |store| store.wl().append(&[entry(301, 3)]).unwrap(),
+    ];
+    for (use_again, recorded) in uses.into_iter().flat_map(|f| [(f, true), (f, false)]) {
+        let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+        drop(old.migrate(&new, &old_dir).unwrap());
+        use_again(&old.stores[0]);
+        let refused = old.migrate(&new, &if recorded { old_dir } else { SimDisk::new() }).unwrap_err();
+        assert!(matches!(refused, MigrationError::SourceChanged { group: 7 }), "{refused}");
+    }
+}
+
+#[test]
+fn the_old_store_may_be_compacted_or_deleted() {
+    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    drop(old.migrate(&new, &old_dir).unwrap());
+    old.stores[0].wl().compact(200).unwrap();
+    old.stores[1].wl().apply_snapshot(snapshot(90, 3, &[1, 2])).unwrap();
+    Old::new().assert_is_in(&old.migrate(&new, &old_dir).unwrap());
+    Old::new().assert_is_in(&options().migrate_on::<MemStorage>(Arc::new(new), &old_dir, &[]).unwrap());
+}
+
+#[test]
+fn a_log_that_was_filled_without_a_record_is_kept_and_gets_one() {
+    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    append(&old.migrate(&new, &SimDisk::new()).unwrap(), 301);
+    assert_eq!(old.migrate(&new, &old_dir).unwrap().group(7).unwrap().last_index().unwrap(), 301);
+    assert!(matches!(old.migrate(&SimDisk::new(), &old_dir), Err(MigrationError::AlreadyMigrated { .. })));
+
+    old.migrate(&new, &old_dir).unwrap().remove_group(9).unwrap();
+    old.migrate(&new, &old_dir).unwrap();
+    let refused = old.migrate(&new, &SimDisk::new()).unwrap_err();
+    assert!(matches!(refused, MigrationError::SourceChanged { group: 9 }), "{refused}");
+}
+
+#[test]
+fn a_failed_copy_is_not_recorded() {
+    let (mut old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    old.applied[1] = 39;
+    let refused = old.migrate(&new, &old_dir).unwrap_err();
+    assert!(
+        matches!(refused, MigrationError::Storage(Error::AppliedOutOfRange { group: 8, .. })),
+        "{refused}"
+    );
+    // After a compaction, `MemStorage` no longer knows the term before its first entry.
+    old.stores[0].wl().compact(100).unwrap();
+    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::OldStore { group: 7, .. })));
+    assert!(old_dir.list().unwrap().is_empty());
+}
+
+#[test]
+fn the_records_format_is_stable_and_an_unusable_record_stops_the_migration() {
+    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let log = old.migrate(&new, &old_dir).unwrap().wal().uuid();
+    let record = format!(
+        "seawall migration 1\nlog {log}\npath {}\ngroup 7 term 3 vote 0 last 300\ngroup 8 term 3 vote 2 last 42\n\
+         group 9 term 2 vote 0 last 0\nend\n",
+        new.path().display()
+    );
+    assert_eq!(old_dir.contents("seawall-migrated").unwrap(), record.as_bytes());
+    let refusal = |content: &str| {
+        let (empty, old_dir) = (SimDisk::new(), SimDisk::new());
+        old_dir.put("seawall-migrated", content);
+        let refused = old.migrate(&empty, &old_dir).unwrap_err();
+        assert!(empty.files().is_empty());
+        refused.to_string()
+    };
+    for len in 0..record.len() - 1 {
+        assert!(refusal(&record[..len]).contains("malformed"), "{len}");
+    }
+    assert!(refusal("seawall migration 2\n").contains("newer release"));
+}
