@@ -104,6 +104,20 @@ fn packages_include_no_foreign_sources() {
     }
 }
 
+/// `cargo install` drops the dev-dependencies, and then fails on a feature that names one.
+#[test]
+fn features_of_the_cli_name_no_dev_dependency() {
+    let manifest = std::fs::read_to_string(root().join("crates/cli/Cargo.toml")).unwrap();
+    let (installed, _) = manifest.split_once("\n[dev-dependencies]").unwrap();
+    let features = installed.split("\n[").find(|table| table.starts_with("features]")).unwrap();
+    let named: Vec<_> =
+        features.split('"').skip(1).step_by(2).filter_map(|item| item.split_once('/')).collect();
+    assert!(!named.is_empty());
+    for (package, _) in named {
+        assert!(installed.contains(&format!("\n{} = ", package.trim_end_matches('?'))), "{package}");
+    }
+}
+
 /// People copy examples, so examples handle errors as applications should.
 #[test]
 fn examples_propagate_errors() {
