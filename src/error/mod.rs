@@ -118,7 +118,7 @@ pub enum Error {
         found: LogUuid,
     },
 
-    /// The directory is pinned to an owner other than the one in the options.
+    /// The superblock records another owner (such as a node id) than the one in the options.
     #[error(
         "{dir} belongs to owner {found}, but was opened as owner {expected}. \
          Check the directory and the identity that the program was started with", dir = dir.display()

@@ -20,13 +20,13 @@ pub enum RepairProblem {
     /// The undo directory is not empty.
     #[error("the undo directory is not empty; choose another one")]
     UndoDirInUse,
-    /// The undo directory holds no complete copy.
+    /// The undo directory has no manifest, which is written once all files are saved there.
     #[error(
         "there is no manifest of a complete copy: either that repair was already undone, or it ended before it \
          changed anything. There is nothing to undo"
     )]
     NoManifest,
-    /// The manifest is corrupt.
+    /// The undo directory's manifest is corrupt.
     #[error(
         "the manifest fails its checksum, so it cannot be used to restore anything; the copies beside it can be restored by hand"
     )]
@@ -34,7 +34,7 @@ pub enum RepairProblem {
     /// A saved copy of a file is missing or corrupt.
     #[error("the copy is missing or differs from the manifest; recover it, or restore the others by hand")]
     CopyDamaged,
-    /// A file that was not copied has changed.
+    /// A file that the repair did not save in the undo directory has changed since.
     #[error(
         "the repair did not copy this file, and it was changed or released since: the log cannot be restored as it was. \
          The copies can be restored by hand"

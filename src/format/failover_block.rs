@@ -1,4 +1,5 @@
-//! The file in which a failover saves the last durable block of the segment that it leaves.
+//! The file in which a failover to the other disk saves a copy of the last durable block of the
+//! segment that it abandons.
 //!
 //! ```text
 //!  0  [4]  magic, whose last byte is the version of this file

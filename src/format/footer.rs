@@ -24,8 +24,8 @@
 //! corrupt entry from the data that it points to. The body is synced before the fixed part is
 //! written, so a crash never leaves a valid footer with a partial body.
 //!
-//! A footer is written only after the successor's header and first block are durable. So the newest
-//! segment has none, and a torn footer is never taken for a torn block.
+//! A footer is written only after the next segment's header and first block are durable. So the
+//! newest segment has no footer, and a torn footer is never taken for a torn block.
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 

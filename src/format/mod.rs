@@ -61,7 +61,8 @@ pub const PAGE: usize = 4096;
 /// behind.
 pub const TEMPORARY: &str = ".tmp";
 
-/// The infix, before that suffix, of the files that an interrupted undo of a repair leaves behind.
+/// The infix, before [`TEMPORARY`], of the files that an interrupted undo of a repair leaves
+/// behind.
 pub const UNDO: &str = ".undo";
 
 /// The reason why decoding failed.
@@ -87,7 +88,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The identity of the generation with this salt of a file of this log.
+    /// The identity of one generation (one use) of a segment file, from the log's UUID and that
+    /// generation's salt.
     #[must_use]
     pub fn new(uuid: LogUuid, salt: u64) -> Self {
         let raw = u128::from_le_bytes(uuid.0);

@@ -56,7 +56,8 @@ pub struct RecordHeader {
     pub label: Option<Label>,
     /// The codec that encoded the payload, if any.
     pub codec: Option<NonZeroU16>,
-    /// Whether the stored payload ends with a date.
+    /// Whether the stored payload ends with the original write time of a relocated record: see
+    /// [`DATE`].
     pub dated: bool,
     /// The stored payload's length in bytes.
     pub payload_len: u32,
@@ -168,7 +169,8 @@ pub fn encode_unmasked(
     encode(out, label.map(|label| (LABELLED, label)), codec, parts, payload_len);
 }
 
-/// Like [`encode_unmasked`], for a payload whose last part is its date.
+/// Like [`encode_unmasked`], for a relocated record: the last of `parts` is its original write time
+/// (see [`DATE`]).
 pub fn encode_dated(
     out: &mut Vec<u8>,
     label: Label,

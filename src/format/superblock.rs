@@ -79,7 +79,7 @@ pub struct Superblock {
     pub newest: Option<SegmentId>,
     /// All data below this LSN is durable.
     pub durable: Lsn,
-    /// The owner that the directory is pinned to.
+    /// The id of the owner, such as a Raft node, that the directory belongs to.
     pub owner: Option<u64>,
     /// The id and first LSN of the most recently preallocated segment, which may be in use by now.
     /// When this field was written, that file was synced and lacked only its header page and

@@ -71,22 +71,22 @@ pub(crate) enum Outcome<T, F> {
     Intact(T),
     /// The last pass and its certain faults, of which there is at least one.
     Faulty(T, Vec<F>),
-    /// Each pass found a different fault.
+    /// Retrying ended without a fault being confirmed by two consecutive passes.
     Unsettled,
 }
 
-/// The retry policy. Retrying stops when both minimums are reached.
+/// The retry policy. Passes are repeated until both `passes` and `time` are reached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryPolicy {
     /// The minimum number of passes.
     passes: usize,
-    /// Minimum time.
+    /// The minimum time to keep retrying.
     time: Duration,
     /// The pause between passes, which lets the writer finish its current operation.
     pause: Duration,
 }
 
-/// The default.
+/// The default retry policy.
 pub(crate) const DEFAULT_RETRY: RetryPolicy =
     RetryPolicy { passes: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
 
@@ -246,7 +246,8 @@ mod tests {
 
     #[test]
     fn faults_in_released_segments_are_void() {
-        // The same place twice: half read while it was new, overwritten after it was released.
+        // Two passes find a fault at the same offset: the segment was half read while it was new,
+        // and overwritten after it was released.
         let finds = |n| if n > 2 { vec![] } else { vec![(8192, Some(7))] };
         assert_eq!(seen(|n| if n < 2 { 7 } else { 8 }, finds), (Some(vec![]), 3));
         assert_eq!(seen(|_| 7, finds), (Some(vec![(8192, Some(7))]), 2));

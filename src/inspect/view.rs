@@ -146,7 +146,8 @@ impl LogView {
         })
     }
 
-    /// Builds a view of a log with a broken chain, file by file.
+    /// Builds a view from each segment file on its own, for a log whose chain of segments is
+    /// broken.
     fn file_by_file(disk: &Arc<dyn Disk>, sb: &Superblock, damage: Corruption) -> Result<Self> {
         let mut segments = Vec::new();
         for unchained in Unchained::read(disk, sb)?.segments {
@@ -200,7 +201,7 @@ impl LogView {
         self.standby.as_deref()
     }
 
-    /// The owner that the directory is pinned to.
+    /// The id of the owner, such as a Raft node, that the directory belongs to.
     #[must_use]
     pub fn owner(&self) -> Option<u64> {
         self.owner
@@ -238,7 +239,8 @@ impl LogView {
     /// # Errors
     /// [`Error::Io`], [`Error::Corruption`] when the superblock cannot be read any more.
     pub fn has_released(&self, segment: SegmentId) -> Result<bool> {
-        // Check in this order: the segment that shows the move is released only after this one.
+        // Check for a move first. Only the header of a later segment shows the move, and if that
+        // segment has been released, so has this one, which the second check then sees.
         Ok(self.shortened()?.contains(&segment) || SuperblockFile::read(&self.disk)?.oldest > segment)
     }
 

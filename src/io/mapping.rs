@@ -33,7 +33,8 @@ pub(crate) struct Mapping {
     bytes: Bytes,
 }
 
-/// Counts the users of one generation of a file: the readers that may map it, and its mappings.
+/// Counts the users of one generation of a file (one use of it, until it is recycled): the readers
+/// that may map it, and its mappings.
 #[derive(Debug, Default)]
 pub(crate) struct UseCount(Arc<()>);
 
@@ -83,7 +84,8 @@ impl Drop for Counted {
     }
 }
 
-/// Three quarters of the OS limit per process. Only Linux has one.
+/// The most mappings to create: three quarters of the OS limit per process. Only Linux has such a
+/// limit.
 fn most() -> usize {
     const USUAL: usize = if cfg!(target_os = "linux") { 65_530 } else { usize::MAX };
     static MOST: OnceLock<usize> = OnceLock::new();

@@ -17,7 +17,7 @@ use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 pub struct Loss {
     /// The range from the first corruption to the highest LSN that was written.
     pub lsns: Range<Lsn>,
-    /// Records in it with valid headers. There may have been more.
+    /// The number of records in `lsns` that have valid headers. There may have been more.
     pub records: u64,
     /// Total size of their payloads in bytes.
     pub bytes: u64,
@@ -30,7 +30,8 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// The contents of `last` after its end, and of `beyond`.
+    /// Counts the records that truncation discards: those in the last retained segment after
+    /// `last.end`, and those in the later files, `beyond`.
     pub(super) fn after(last: &KeptSegment, beyond: &[Beyond], sb: &Superblock) -> Result<Loss> {
         let mut counter = LossCounter {
             from: last.end,

@@ -61,8 +61,9 @@ pub enum Choice {
     /// Rebuild the superblock from the segments; nothing else. [`Plan::superblock`] shows the
     /// result. Segments that the log had released but not yet removed come back.
     RebuildSuperblock {
-        /// The owner to pin the directory to ([`Options::owner`](crate::Options::owner)). The
-        /// segments do not record it: without it the log has no owner until it is opened with one.
+        /// The id of the owner that the directory belongs to
+        /// ([`Options::owner`](crate::Options::owner)). The segments do not record it: without it
+        /// the log has no owner until it is opened with one.
         owner: Option<u64>,
         /// The first segment of the log, if the segments do not determine it. All older segments
         /// are discarded.
@@ -84,7 +85,7 @@ pub struct NewSuperblock {
     pub newest: Option<SegmentId>,
     /// All data below this LSN is durable.
     pub durable: Lsn,
-    /// The owner that the directory is pinned to.
+    /// The id of the owner, such as a Raft node, that the directory belongs to.
     pub owner: Option<u64>,
 }
 
@@ -152,9 +153,10 @@ impl Plan {
         })
     }
 
-    /// Also copies files in this subdirectory of the log's directory. A higher layer keeps them
-    /// there and may remove them once the log has lost the references to them. Only names with this
-    /// ending are copied, or with this ending followed by `.tmp`; other files are left alone.
+    /// Makes the repair also save the files of the log's subdirectory `name` for an undo. A higher
+    /// layer keeps files there, and may remove them once the log has lost the references to them.
+    /// Only names that end in `ending`, or in `ending` followed by `.tmp`, are copied; other files
+    /// are left alone.
     #[must_use]
     pub fn with_directory(mut self, name: impl Into<String>, ending: impl Into<String>) -> Self {
         self.directories.push(Layer { directory: name.into(), ending: ending.into() });
@@ -213,7 +215,8 @@ impl Plan {
         self.footers().map(|k| k.member.segment.name.clone()).collect()
     }
 
-    /// The files that would leave the log. One of them would first be copied up to the corruption.
+    /// The files that would be removed from the log. The first is the last retained segment, whose
+    /// data before the corruption would be copied to a new file beforehand.
     #[must_use]
     pub fn files_to_remove(&self) -> Vec<String> {
         match (&self.loss, self.prefix.kept.last()) {
@@ -243,7 +246,8 @@ impl Plan {
         }
         SuperblockFile::write_to_primary(&self.dirs)?;
         if self.dirs.pair().is_some() {
-            // The plan was made with these blocks in place.
+            // Write back the blocks that a failover saved on the other disk: the plan was made as
+            // if they were in their segments.
             crate::wal::recovery::restore_blocks(self.dirs.disk(), &self.superblock)?;
         }
         let (removed, footers) = (again.files_to_remove(), again.footers_to_rebuild());
@@ -265,7 +269,7 @@ impl Plan {
     /// The retained segments that have a corrupt footer and are not rewritten.
     fn footers(&self) -> impl Iterator<Item = &KeptSegment> {
         let wanted = !matches!(self.choice, Choice::RebuildSuperblock { .. });
-        // The last one is rewritten without a footer.
+        // If the log is truncated, its last retained segment is rewritten without a footer.
         let rewritten = self.loss.as_ref().and(self.prefix.kept.len().checked_sub(1));
         let kept = self.prefix.kept.iter().enumerate().filter(move |(n, _)| Some(*n) != rewritten);
         kept.map(|(_, k)| k).filter(move |k| wanted && k.footer_state == FooterState::Damaged)
@@ -317,9 +321,10 @@ impl Plan {
         }
     }
 
-    /// Truncates the log. Until the superblock is updated, it and the files after the corruption
-    /// are evidence that data is missing. The new segment has the highest id, so a crash leaves the
-    /// log either refused or fully truncated, in whatever order the files are removed.
+    /// Truncates the log. Until the superblock is updated, the old superblock and the files after
+    /// the corruption prove that data is missing, so opening refuses the log. The new segment has
+    /// the highest id, so a crash leaves the log either refused or fully truncated, in whatever
+    /// order the files are removed.
     fn cut(&self, last: &KeptSegment) -> Result<Arc<Segment>> {
         let disk = self.dirs.disk();
         let segment = &last.member.segment;

@@ -72,7 +72,8 @@ impl OfflineLog {
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Wal, E> {
         let capacity = view.segments().iter().map(SegmentReader::capacity).max();
-        // As large as the largest existing file, because some may have been made from the reserve.
+        // Use the size of the largest segment, because a segment that was made from the reserve
+        // (the space set aside for a full disk) may be smaller than the configured size.
         let size = capacity.map_or(0, |capacity| capacity.saturating_add(DATA_START));
         let align = view.segments().last().map(SegmentReader::block_align);
         options.as_found(size, align).open_locked(self.dirs, self.lock, summarizer, accept)

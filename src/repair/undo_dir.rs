@@ -193,7 +193,8 @@ fn copy_all(
 ) -> Result<()> {
     let unfinished = undo_dir.create(&unfinished_manifest());
     let unfinished = unfinished.map_err(Error::at("create", undo_dir.path().join(MANIFEST)))?;
-    // Sync first, so that any crash leaves the temporary manifest as a marker.
+    // Sync the temporary manifest's directory entry first, so that after any crash it shows that
+    // the copy was interrupted.
     sync_names(&**undo_dir)?;
     let inner = manifest.directories.clone();
     for layer in std::iter::once(None).chain(inner.into_iter().map(Some)) {
@@ -208,7 +209,7 @@ fn copy_all(
             }
             let copied = directory.is_some() || !untouched.contains(&name.as_str());
             if copied {
-                // Noted before it exists, so that half a copy is removed too.
+                // Record the name before copying, so that a partial copy is removed on failure too.
                 begun.push((directory.clone(), name.clone()));
             }
             let fingerprint =

@@ -62,8 +62,8 @@ fn chosen() -> Option<&'static String> {
     CHOSEN.get_or_init(|| std::env::var("SEAWALL_MUTATION").ok()).as_ref()
 }
 
-/// The bytes covered by a header's checksum; one field is left out if `SEAWALL_MUTATION` is
-/// `codec:from..to`.
+/// The bytes covered by the checksum of the header named `codec`. If `SEAWALL_MUTATION` is
+/// `<codec>:<from>..<to>`, that byte range is zeroed, so the checksum does not cover it.
 #[cfg(mutation)]
 pub(crate) fn covered(codec: &str, bytes: &[u8]) -> Vec<u8> {
     let mut covered = bytes.to_vec();

@@ -32,7 +32,8 @@ use std::time::Instant;
 
 use atomic::{AtomicU32, Ordering};
 
-/// Whether `deadline` has passed. The model has no clock, so there it may pass at any step.
+/// Whether `deadline` has passed. The model checker has no clock, so under it a deadline may pass
+/// at any step.
 pub(crate) fn has_passed(deadline: Instant) -> bool {
     #[cfg(shuttle)]
     return deadline <= Instant::now() || shuttle::rand::Rng::gen_bool(&mut shuttle::rand::thread_rng(), 0.5);
@@ -84,7 +85,7 @@ impl Futex {
     }
 }
 
-/// Other operating systems and the model use a wait queue in user space.
+/// Other operating systems and the model checker use a wait queue in user space.
 #[cfg(any(shuttle, not(target_os = "linux")))]
 mod queue {
     use super::{Condvar, Futex, Mutex};
@@ -105,8 +106,8 @@ mod queue {
         }
 
         pub(crate) fn wake_one(&self) {
-            // After taking the lock, every waiter is either in the queue or has yet to read the
-            // value.
+            // Taking the lock prevents a lost wake-up: afterwards, every waiter is either in the
+            // queue or has yet to read the value.
             drop(self.queue.lock.lock());
             self.queue.changed.notify_one();
         }
@@ -216,7 +217,8 @@ mod modelled {
             }
         }
 
-        /// The model has no clock: the wait either times out at once or lasts until a notification.
+        /// The model checker has no clock: the wait either times out at once or lasts until a
+        /// notification.
         pub(crate) fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, _: Duration) -> WaitTimeoutResult {
             let times_out = shuttle::rand::thread_rng().gen_bool(0.5);
             if times_out {

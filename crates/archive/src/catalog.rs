@@ -1,8 +1,8 @@
 //! The catalog: a validated listing of an archive's restore points.
 //!
 //! Some servers answer with an empty or truncated listing while they start or stop. Each prefix
-//! therefore has a sentinel that sorts last. A listing that lacks its sentinel, although the object
-//! can be read, is never used.
+//! therefore has a *sentinel*: an object whose name sorts last. A listing that lacks its sentinel,
+//! although the sentinel can be read, is incomplete and is never used.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,16 +20,19 @@ use crate::store::Client;
 /// Attempts to get a usable listing.
 const ATTEMPTS: usize = 3;
 
-/// The number of corrupt manifests at the end of a timeline that are skipped to find its lineage.
+/// The most corrupt manifests at the end of a timeline that are skipped in the search for a
+/// readable one, which gives the timeline's [`Lineage`].
 const MAX_SKIPPED: usize = 64;
 
 pub(crate) struct Catalog<'a> {
     client: Client<'a>,
-    /// `None` for an empty archive, for layout 1, and if the object is missing or corrupt.
+    /// `None` for an empty archive, for layout 1 (the previous archive format), and if the identity
+    /// object is missing or corrupt.
     identity: Option<Identity>,
     /// Sorted by id.
     points: Vec<Point>,
-    /// Manifests that a later heartbeat for the same restore point has replaced.
+    /// Manifests that a later heartbeat has replaced. A heartbeat rewrites the manifest of an idle
+    /// log's restore point with a later time.
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
@@ -102,7 +105,8 @@ impl<'a> Catalog<'a> {
         Ok(Catalog { client, identity, points, superseded, heads, claims, promotion, has_sentinels })
     }
 
-    /// Returns `false` if a listed manifest has disappeared.
+    /// Reads the newest readable manifest of each timeline into `heads`. Returns `false` if a
+    /// listed manifest has disappeared.
     fn read_heads(&mut self) -> Result<bool> {
         let (mut heads, mut all_exist) = (BTreeMap::new(), true);
         for timeline in self.timelines() {
@@ -152,7 +156,7 @@ impl<'a> Catalog<'a> {
         &self.superseded
     }
 
-    /// The epochs of the listed claims, ascending.
+    /// The epochs of the listed [`Claim`]s, ascending.
     pub(crate) fn claims(&self) -> &[u64] {
         &self.claims
     }
@@ -221,7 +225,8 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// Reads a layout-1 manifest, and works out its link from the manifest before it.
+    /// Reads a layout-1 manifest. That layout does not record the [`Link`], so it is derived from
+    /// the previous manifest.
     fn legacy_manifest(&self, point: &Point, key: legacy::Key) -> Result<Manifest> {
         let mut contents = key.read(self.client)?;
         let previous = self.previous(point).and_then(|previous| previous.legacy);
@@ -242,9 +247,9 @@ impl<'a> Catalog<'a> {
         })
     }
 
-    /// Reads the manifests of `points` in parallel, and calls `visit` for each restore point, or
-    /// for each stretch of them that shares a file set, with the manifest of the last one. With
-    /// `every`, all manifests are read.
+    /// Reads the manifests of `points` in parallel. Consecutive restore points with the same
+    /// [`Point::file_set`] share one call to `visit`, which gets the manifest of the last of them.
+    /// With `every`, each restore point gets its own call, so all manifests are read.
     pub(crate) fn visit(
         &self,
         points: &[Point],

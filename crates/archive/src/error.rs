@@ -59,7 +59,7 @@ pub enum Error {
         until: SystemTime,
     },
 
-    /// The log released records between two runs, before they were archived.
+    /// The log released records between two runs of the archiver, before they were archived.
     #[error(
         "the log released records before they were archived, so nothing between the restore points at LSN \
          {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps"

@@ -7,7 +7,7 @@
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// Accept a listing that lacks its sentinel.
+    /// Accept a listing that lacks the sentinel object, which proves a listing complete.
     TrustListing,
     /// Do not check that the store still holds the same archive.
     SkipIdentity,
@@ -19,19 +19,20 @@ pub enum Mutant {
     SkipFence,
     /// Treat the newest timeline as the current one.
     NewestTimelineWins,
-    /// Do not mark a restored log.
+    /// Do not mark a restored log as restored, so that its Raft members vote at once.
     SkipRestoredMark,
     /// Treat a panic in `Store::put` as success.
     SwallowPanic,
     /// Restore the latest point for a time past the end of the archive.
     RoundDownPastEnd,
-    /// Treat a gap as a complete link.
+    /// Treat a gap between two restore points as if all its records were archived.
     IgnoreGaps,
     /// Drop the whole block that contains a requested LSN.
     RoundToBlock,
     /// Report ranges without checking that their parts exist.
     StatusIgnoresParts,
-    /// Resolve a second that two clock readings claim, instead of refusing it.
+    /// If a second occurs twice because the clock stepped back, restore its later occurrence
+    /// instead of refusing it. Also take jumps of the clock for elapsed time.
     TrustClock,
     /// Count clock jumps toward the age of restore points.
     AgeByClock,

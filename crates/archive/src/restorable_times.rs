@@ -6,17 +6,22 @@
 //!   ─────────────┤ still quiet ├──── link, cut ────┤──── this point ────┤
 //! ```
 //!
+//! In the diagram, the *link* is the log's history between two restore points. A second within it
+//! is restored by cutting off (truncating) the later restore point's newer blocks.
+//!
 //! Timestamps come from the log's clock, which may be wrong. The order of restore points never
-//! depends on them. Where the clock stepped back, two stretches of history can claim the same
+//! depends on them. Where the clock stepped back, two stretches of history can cover the same
 //! second; such a second is refused rather than guessed. A long interval that contains the times of
-//! other restore points was a jump of the clock, not elapsed time, and claims nothing.
+//! other restore points was a jump of the clock, not elapsed time, so its seconds are not mapped to
+//! it.
 
 use crate::catalog::Catalog;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::timelines::Succession;
 
-/// No interval between two runs that is longer than this many seconds is taken for elapsed time.
+/// The longest interval between two runs of the archiver, in seconds, that counts as elapsed time.
+/// A longer one is taken for a jump of the clock.
 pub(crate) const LONGEST_INTERVAL: u64 = 90 * 86_400;
 
 /// The seconds `from..=to`, and how to restore them.
@@ -25,7 +30,8 @@ pub(crate) struct Span<'a> {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) point: &'a Point,
-    /// Whether the seconds lie in the point's link, so that later blocks must be cut off.
+    /// Whether the seconds lie between the previous restore point and `point`, so that a restore
+    /// must truncate the blocks that are newer than the requested second.
     pub(crate) is_cut: bool,
 }
 
@@ -48,8 +54,8 @@ pub(crate) fn of_timeline<'a>(catalog: &'a Catalog<'_>, timeline: u32) -> Vec<Sp
     spans(&points_of(catalog, &[timeline]), None)
 }
 
-/// The spans of whichever timeline was current at each second. While the current timeline is
-/// contested, they end where the first rival began.
+/// The spans of whichever timeline was current (in production) at each second. If other timelines
+/// may be the current one too, the spans end where the first of these rivals began.
 pub(crate) fn of_mainline<'a>(catalog: &'a Catalog<'_>, succession: &Succession) -> Vec<Span<'a>> {
     let promoted = catalog.promotion().map(|promotion| promotion.timeline);
     let mut spans = spans(&points_of(catalog, succession.mainline()), promoted);
@@ -63,7 +69,8 @@ pub(crate) fn of_mainline<'a>(catalog: &'a Catalog<'_>, succession: &Succession)
 
 fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
     let usual = usual_interval(points);
-    // A promoted timeline ran beside the one that it replaced, which is no sign of a wrong clock.
+    // A promoted timeline ran at the same time as the one that it replaced, so an overlap of their
+    // times is no sign of a wrong clock.
     let takeover = points.iter().find(|point| Some(point.id.timeline) == promoted);
     let is_replaced = |point: &Point, time: u64| {
         takeover.is_some_and(|first| point.id < first.id && time >= first.first_write.unwrap_or(first.time))
@@ -94,7 +101,8 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
         match (previous, same_timeline) {
             (_, Some(previous)) if point.time >= previous.until() => {
                 start = start.max(previous.until());
-                // If the base is higher, restore points in between have been lost.
+                // The log was idle from the previous restore point until `start`. That is not known
+                // if `point.base` is above `previous.end`: restore points in between were lost.
                 if first_write.is_some() && point.base <= previous.end && point.legacy.is_none() {
                     push(&mut stretch, previous.until() + 1, start, previous, false);
                 }

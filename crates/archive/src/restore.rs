@@ -154,19 +154,20 @@ impl<'a> Plan<'a> {
         (self.target.latest.end, at_second(self.target.latest.until()))
     }
 
-    /// Whether the archived log is a `RaftLog`. `None` if layout 1 did not record it.
+    /// Whether the archived log is a `RaftLog`. `None` for a restore point in the previous archive
+    /// format (layout 1) that does not show it.
     #[must_use]
     pub fn is_raft(&self) -> Option<bool> {
         self.target.manifest.is_raft
     }
 
-    /// The number of segments, at most.
+    /// An upper bound on the number of segments to restore.
     #[must_use]
     pub fn segments(&self) -> usize {
         self.segments.len()
     }
 
-    /// The number of bytes to write, at most.
+    /// An upper bound on the number of bytes to write.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.segments.iter().chain(&self.side_files).fold(0, |sum, file| sum.saturating_add(file.len))
@@ -216,7 +217,8 @@ impl<'a> Plan<'a> {
             ..archived
         };
         let restored = Restored { end: superblock.durable, segments: ids().count(), bytes: total };
-        // Any kind of log gets the mark, so safety does not depend on knowing the kind.
+        // Mark the log as restored, which keeps its Raft members from voting until they have caught
+        // up. Every kind of log is marked, so safety does not depend on knowing the kind.
         if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
             copy.mark_restored()?;
         }
@@ -226,7 +228,8 @@ impl<'a> Plan<'a> {
         Ok(restored)
     }
 
-    /// Describes the restored log as a restore point, for its first archiver to link to.
+    /// Describes the restored log as a restore point. The log's first archiver uses it as the
+    /// predecessor of the new timeline's first restore point.
     fn origin(&self, log: Truncated, superblock: Superblock) -> Manifest {
         let (source, end) = (&self.target.manifest, superblock.durable);
         let time = match self.target.cut {
@@ -337,7 +340,7 @@ struct Output {
 impl Output {
     fn create(directory: &dyn Disk, file: &FileRef) -> Result<Output> {
         let (name, path) = (file.name(), directory.path_of(file.name()));
-        // An interrupted restore may have left it.
+        // An interrupted restore may have left a file of this name.
         match directory.remove(name) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(e)),
             _ => {}
@@ -350,7 +353,7 @@ impl Output {
     }
 
     fn finish(self) -> Result<()> {
-        // The last part may reach into a later restore point.
+        // The last part may extend past this restore point's length of the file.
         self.file.set_len(self.len).map_err(Error::io("truncate", &self.path))?;
         self.file.sync_all().map_err(Error::io("fsync", &self.path))
     }

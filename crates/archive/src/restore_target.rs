@@ -1,4 +1,5 @@
-//! Restore plans: resolves a time or an LSN to a manifest and a place to cut the log.
+//! Resolves the time or LSN of a restore to a manifest, and to the position at which the restored
+//! log is truncated.
 
 use std::time::SystemTime;
 
@@ -13,8 +14,8 @@ use crate::restorable_times::{self, Span};
 use crate::time::{at_second, millis, seconds};
 use crate::timelines::Succession;
 
-/// Layout 1 read the clock before it captured the log, so a restore point can contain blocks that
-/// are up to this many seconds newer than its time.
+/// Archivers of layout 1 (the previous archive format) read the clock before the log's state, so a
+/// restore point can contain blocks that are up to this many seconds newer than its time.
 const LEGACY_OVERSHOOT: u64 = 60;
 
 /// The state of the log to restore.
@@ -27,9 +28,9 @@ pub enum Moment {
     /// that was current then.
     ///
     /// If the archiver ran during that second and the records after its run cannot be restored, as
-    /// at the end of the archive, this is the state that it captured. A batch from `Wal::write`
+    /// at the end of the archive, this is the state that the run saved. A batch from `Wal::write`
     /// counts from the second of its sync. A log of format version 1 has no timestamps, and is
-    /// restored as it was at the next run.
+    /// restored as it was at the archiver's next run.
     At(SystemTime),
     /// The records whose LSN is below this one, in the history of the current timeline.
     ///
@@ -44,11 +45,12 @@ pub(crate) enum Cut {
     /// Before the first record at or above this LSN.
     Lsn(Lsn),
     /// Before the first block that is newer than `second`. Blocks below `base` belong to an earlier
-    /// restore point, so a timestamp above `ceiling` on one of them is wrong and is ignored.
+    /// restore point, and none of them was written after the time `ceiling`. A later timestamp on
+    /// one of them is therefore wrong, and is ignored.
     Time { second: u64, base: Lsn, ceiling: u64 },
 }
 
-/// The restore point to read, and where to cut it.
+/// The restore point to read, and where to truncate its log.
 pub(crate) struct Target {
     pub(crate) manifest: Manifest,
     pub(crate) cut: Option<Cut>,
@@ -137,15 +139,17 @@ fn within<'a>(catalog: &'a Catalog<'_>, span: &Span<'a>, second: u64) -> Result<
     Ok((span.point, None))
 }
 
-/// Layout 1 does not say whether the log was written again during the second of a run. This restore
-/// point would have those records, so it is used for that second if its link is complete.
+/// The layout-1 restore point after `point`, if it has a later time. Layout 1 does not say whether
+/// the log was written again during the second in which `point` was saved. The successor would have
+/// those records, so that second is restored from it if its [`Link`] is complete.
 pub(crate) fn legacy_successor<'a>(catalog: &'a Catalog<'_>, point: &Point) -> Option<&'a Point> {
     catalog
         .next(point)
         .filter(|next| next.legacy.is_some() && !next.is_fork_record() && next.time > point.time)
 }
 
-/// Walks back from `latest`, through parent timelines, to the restore point whose link has `lsn`.
+/// Walks back from `latest`, through parent timelines, to the restore point whose range
+/// `base..=end` contains `lsn`.
 fn below<'a>(catalog: &'a Catalog<'_>, latest: &'a Point, mut lsn: Lsn) -> Result<(&'a Point, Option<Cut>)> {
     if lsn > latest.end {
         return Err(beyond_end(latest));
@@ -159,7 +163,8 @@ fn below<'a>(catalog: &'a Catalog<'_>, latest: &'a Point, mut lsn: Lsn) -> Resul
             return Ok((point, Some(Cut::Lsn(lsn))));
         }
         let mut previous = catalog.previous(point);
-        // The parent cannot stand in for restore points of this timeline that have expired.
+        // Continue on the parent timeline only for an LSN up to the branch point. Above it, the
+        // parent has other records, and cannot replace this timeline's expired restore points.
         if let (None, Some(parent)) = (previous, catalog.lineage(point.id.timeline).parent)
             && parent.point.timeline < point.id.timeline
             && lsn <= parent.end

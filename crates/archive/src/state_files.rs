@@ -31,7 +31,7 @@ pub(crate) struct Record {
     /// Identifies the log's directory, to tell a copy from the original.
     pub(crate) directory: u64,
     pub(crate) timeline: u32,
-    /// The last claim made from this directory.
+    /// The epoch of the last claim on a timeline that was made from this directory.
     pub(crate) epoch: u64,
     pub(crate) outage: Outage,
 }
@@ -40,11 +40,11 @@ pub(crate) struct Record {
 /// while the store is full, even if the process restarts often.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outage {
-    /// The end of the latest restore point, which the outage follows.
+    /// When the outage began: the last time of the latest restore point, in seconds since 1970.
     pub(crate) since: u64,
-    /// The clock at the last attempt.
+    /// The clock's reading when `elapsed` was last updated.
     pub(crate) clock: u64,
-    /// The seconds that count as having passed.
+    /// The length of the outage in seconds, not counting jumps of the clock.
     pub(crate) elapsed: u64,
 }
 
@@ -113,7 +113,7 @@ impl<'a> State<'a> {
     }
 }
 
-/// Writes the origin into a restored log's [`DIRECTORY`].
+/// Writes `origin`, the restore point that a restored log came from, into its [`DIRECTORY`].
 pub(crate) fn write_origin(directory: &dyn Disk, origin: &Manifest) -> Result<()> {
     write(directory, ORIGIN, &origin.encode())
 }
@@ -126,7 +126,7 @@ fn parse_record(lines: &mut Lines<'_>) -> Option<Record> {
     Some(Record { archive, location, directory, timeline: timeline.try_into().ok()?, epoch, outage })
 }
 
-/// A file that a crash has torn counts as missing.
+/// Reads and parses one of the archiver's files. A file that a crash has torn counts as missing.
 fn read<T>(directory: &dyn Disk, name: &str, parse: fn(&mut Lines<'_>) -> Option<T>) -> Result<Option<T>> {
     let bytes = directory.open(name, Access::Read).and_then(|file| {
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];

@@ -1,7 +1,7 @@
 //! `status` and `verify`: what can be restored from an archive.
 //!
-//! Both evaluate the same spans that a restore uses. `status` checks that the parts exist; `verify`
-//! also reads them.
+//! Both use the same map from seconds to restore points as a restore does. `status` checks that the
+//! parts (the objects with file data) exist; `verify` also reads them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -55,9 +55,9 @@ pub struct Status {
     /// The number of restore points that lack an object. If the latest one does,
     /// [`Moment::Latest`](crate::Moment::Latest) fails, and [`Status::last`] is an earlier one.
     pub damaged: usize,
-    /// The stored size of all parts.
+    /// The stored size of all parts, which are the objects that hold file data.
     pub bytes: u64,
-    /// The number of parts.
+    /// The number of objects that hold file data.
     pub objects: usize,
     /// The number of Raft snapshots in the last restore point.
     pub snapshots: usize,
@@ -92,7 +92,7 @@ pub enum Role {
     Former,
     /// It began while the current one was running, as in a trial restore.
     Side,
-    /// It is one of several candidates: see [`Error::Contested`].
+    /// It is one of several timelines that may each be in production: see [`Error::Contested`].
     Contested,
 }
 
@@ -124,7 +124,7 @@ impl Status {
         self.timelines.iter().find(|timeline| timeline.role == Role::Current)
     }
 
-    /// Whether no object is missing and the current timeline is not contested.
+    /// Whether no object is missing and it is clear which timeline is in production.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.damaged == 0 && self.current().is_some()
@@ -253,13 +253,14 @@ struct Survey<'a> {
     succession: Succession,
     /// In the order of the catalog's restore points.
     health: Vec<Health>,
-    /// By object.
+    /// The errors for missing or corrupt objects, keyed by object.
     problems: BTreeMap<String, Error>,
 }
 
 impl<'a> Survey<'a> {
-    /// Repeats a survey that found problems until two in a row agree. A running archiver merges and
-    /// expires objects, which looks like damage to a reader that listed them earlier.
+    /// Runs `survey` on fresh listings until it finds no problems, or the same ones twice in a row,
+    /// but at most four times. A running archiver merges and expires objects, which looks like
+    /// corruption to a reader that listed them earlier.
     fn settled(
         client: Client<'a>,
         mut survey: impl FnMut(Catalog<'a>, &Parts) -> Result<Survey<'a>>,
@@ -312,7 +313,8 @@ impl<'a> Survey<'a> {
             let has_link_files = contents.earlier().map(&mut shortfall).max().unwrap_or(0) == 0;
             let lacking = last.map_or(0, shortfall);
             for point in points {
-                // Earlier restore points of the stretch need less of the last segment.
+                // `manifest` is that of the last of `points`. The earlier ones need a shorter
+                // prefix of the last segment.
                 let spare = manifest.point.end.distance_from(point.end);
                 let has_own_files = others.unwrap_or(0) == 0 && lacking <= spare.unwrap_or(0);
                 let link = if point.legacy.is_some() { manifest.point.link } else { point.link };
@@ -328,7 +330,8 @@ impl<'a> Survey<'a> {
         self.health.get(self.catalog.position(point)).is_some_and(test)
     }
 
-    /// The restorable points of the mainline, in order.
+    /// The restore points that can be restored, on the timelines that are or were in production, in
+    /// order.
     fn restorable(&self) -> Vec<&Point> {
         let mut points = restorable_times::points_of(&self.catalog, self.succession.mainline());
         points.retain(|point| self.has(point, |health| health.has_own_files));

@@ -12,8 +12,10 @@
 //! | is silent, but its lease may not have run out | contests it, until one of the above holds |
 //! | came back after it had stopped or been silent | contests it, until an operator promotes one |
 //!
-//! A side branch that keeps running after the current timeline has ended contests it too. Leases
-//! are measured on the new timeline's own clock, so clock skew between machines cannot end one.
+//! A writer holds its *lease* for a fixed time after each manifest that it writes
+//! ([`Point::lease`]). Two timelines *contest* each other if either may be the one in production. A
+//! side branch that keeps running after the current timeline has ended contests it too. Leases are
+//! measured on the new timeline's own clock, so clock skew between machines cannot end one.
 
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
@@ -23,7 +25,8 @@ use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
 
-/// The shortest time for which a side branch must outlive the current timeline to contest it.
+/// The shortest time, in seconds, for which a side branch must outlive the current timeline before
+/// it too may be the one in production.
 const MIN_OUTLIVED: u64 = 600;
 
 /// The succession of timelines.
@@ -31,7 +34,7 @@ const MIN_OUTLIVED: u64 = 600;
 pub(crate) struct Succession {
     /// The timelines that have been current, in order. The last one still is, unless it has rivals.
     mainline: Vec<u32>,
-    /// The timelines that contest the last one.
+    /// The timelines that may be in production instead of the last one in `mainline`.
     rivals: Vec<u32>,
 }
 

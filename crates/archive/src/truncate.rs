@@ -19,16 +19,17 @@ use crate::restore_target::Cut;
 pub(crate) struct Truncated {
     /// Prefixes of archived files.
     pub(crate) segments: Vec<FileRef>,
-    /// If the cut falls inside a block, a new segment with the records before it. Rewriting the
-    /// block in place would give an archived file two different contents.
+    /// If the log is truncated inside a block, a new segment with that block's remaining records.
+    /// Rewriting the block in place would give an archived file two different contents.
     pub(crate) split: Option<FileRef>,
-    /// The end of those records.
+    /// The LSN after the last record in `split`.
     pub(crate) fork: Option<Lsn>,
     /// The end of the log; `None` if it is empty.
     pub(crate) end: Option<Lsn>,
 }
 
-/// Applies the cut, and leaves the newest segment as an open expects it.
+/// Truncates the downloaded log at `cut`, and gives the newest segment the full file length that
+/// opening the log expects.
 pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -> Result<Truncated> {
     let (mut segments, mut split) = (Vec::new(), None);
     for file in downloaded {

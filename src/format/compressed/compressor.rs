@@ -10,9 +10,9 @@ use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
 use crate::util::size::{in_header, in_memory};
 
-/// The soft and hard size limits of a piece. Above the soft limit, a piece ends at the next stream
-/// boundary, because streams are often read separately. Larger pieces compress better, but make
-/// reading a single record slower.
+/// The soft and hard size limits of a piece, the unit that is compressed independently. Above the
+/// soft limit, a piece ends where the records' stream id changes, because streams are often read
+/// separately. Larger pieces compress better, but make reading a single record slower.
 const PIECE: (usize, usize) = (6 << 10, 12 << 10);
 
 /// Compresses records into pieces, reusing its buffers.
@@ -22,7 +22,7 @@ pub struct Compressor {
     columns: Vec<u8>,
     /// The table entry of each piece.
     entries: Vec<u8>,
-    /// The pieces, up to `len`.
+    /// The compressed pieces, back to back. Only the first `len` bytes are in use.
     pieces: Vec<u8>,
     len: usize,
 }

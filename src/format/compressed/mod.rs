@@ -36,7 +36,8 @@ use super::{Identity, align_up, checksum, crc32};
 use crate::lsn::Lsn;
 use crate::util::size::in_memory;
 
-/// The size of a table's head in bytes.
+/// The size in bytes of the head of a compressed block's table: the fixed fields before the
+/// entries.
 pub const TABLE: usize = 16;
 
 /// The size of a table entry, one per piece.
@@ -147,7 +148,8 @@ pub fn decompressed_in<'a>(
     })
 }
 
-/// The LSN after the last table head, or copy of one, in `bytes`, which begin at `lsn`.
+/// Searches `bytes`, which begin at `lsn`, for the last table head or trailing copy of one. Returns
+/// the LSN after it.
 #[must_use]
 pub fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let places = (0..bytes.len()).step_by(RECORD_ALIGN).rev();
@@ -178,8 +180,8 @@ impl Piece {
         self.lsn.plus(self.len.into())
     }
 
-    /// Decompresses the piece. Each header's checksum field holds only the mask; [`add_checksum`]
-    /// completes it. Returns `None` if `stored` is malformed.
+    /// Decompresses the piece. Each record header's checksum field then holds only the checksum
+    /// mask for its LSN; [`add_checksum`] completes it. Returns `None` if `stored` is malformed.
     #[must_use]
     pub fn decompress(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
         // The columnar form is never longer than the records. Reject a length that LZ4 could not
@@ -238,7 +240,8 @@ struct Head {
     len: u32,
     /// Form, kind and codec.
     form: u32,
-    /// Stream, sequence, extra. A record without a label has that of its predecessor.
+    /// The label's stream, sequence and extra fields. A record without a label inherits the
+    /// expected values, so that nothing is stored for them.
     label: [u64; 3],
 }
 

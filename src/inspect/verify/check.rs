@@ -79,8 +79,8 @@ fn newest_only() -> ScanOptions {
     }
 }
 
-/// The files in the directory with names that the log never uses. Only names can be checked if no
-/// segment identifies the log.
+/// The files in the directory with names that the log never uses. If no segment identifies the log,
+/// there is no UUID to compare, so only the names can show that a file is not part of it.
 fn foreign(disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
     let mut names = names(&**disk)?;
     names.retain(|name| !is_log_name(name));
@@ -96,7 +96,7 @@ fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
     }
 }
 
-/// Checks a log whose chain is intact.
+/// Checks a log whose chain of segments is intact: each one continues from its predecessor.
 fn in_order(
     catalog: &Catalog,
     sb: &Superblock,
@@ -107,8 +107,8 @@ fn in_order(
     report.foreign.clone_from(&catalog.foreign);
     report.foreign.sort();
     let ended: u64 = catalog.sealed().map(|(member, end)| extent(&member.segment, end.end)).sum();
-    // Beyond the last block of the newest segment, the rest is searched for evidence of further
-    // blocks.
+    // The newest segment counts with its full capacity, because the space after its last block is
+    // searched for signs of further blocks.
     let room = catalog.members.last().map_or(0, |m| extent(&m.segment, m.segment.limit()));
     meter.begin(ended.saturating_add(room));
     for (member, end) in catalog.sealed() {
@@ -193,7 +193,7 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
     Ok(())
 }
 
-/// Checks a log whose chain is broken, file by file.
+/// Checks each segment file on its own, for a log whose chain of segments is broken.
 fn file_by_file(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,

@@ -13,7 +13,7 @@ use crate::wal::observe::recovery_report::Cut;
 pub struct VerifyReport {
     /// The log's identity.
     pub uuid: Option<LogUuid>,
-    /// The owner that the directory is pinned to.
+    /// The id of the owner, such as a Raft node, that the directory belongs to.
     pub owner: Option<u64>,
     /// Where the log begins.
     pub first_lsn: Lsn,

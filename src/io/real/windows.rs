@@ -152,7 +152,8 @@ fn is_unsupported(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(ERROR_INVALID_FUNCTION | ERROR_NOT_SUPPORTED))
 }
 
-/// `path` is canonical, so a mapped drive has been resolved to its share.
+/// Whether `path` is on a network share. `path` is canonical, so a mapped drive has been resolved
+/// to its share.
 fn is_on_share(path: &Path) -> bool {
     use std::path::{Component, Prefix};
     matches!(
@@ -194,7 +195,8 @@ impl Disk for RealDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (from, to) = (self.place.join(from), self.place.join(to));
         with_retries(|| fs::rename(&from, &to))?;
-        // Windows promises that this makes the file's metadata durable, and the name is part of it.
+        // Sync the renamed file. Windows promises that this makes the file's metadata durable, and
+        // the name is part of it.
         with_retries(|| OpenOptions::new().write(true).open(&to))?.sync_all()
     }
 
@@ -288,8 +290,9 @@ impl RealFile {
     }
 }
 
-/// The standard library exposes the file index only in an unstable method. The volume is ignored:
-/// all files of a directory are on one volume, and Wine forgets it after a rename.
+/// The file's index, the equivalent of an inode number. The standard library exposes it only in an
+/// unstable method. The volume's serial number is ignored: all files of a directory are on one
+/// volume, and Wine forgets the number after a rename.
 fn index_of(file: &fs::File) -> io::Result<u64> {
     Ok(winapi_util::file::information(file)?.file_index())
 }
@@ -344,7 +347,8 @@ mod tests {
     use super::*;
     use crate::io::{read_exact_at, write_all_at};
 
-    /// On Windows every read and every seek moves its handle's position, which shows the handle.
+    /// On Windows every read and every seek moves its handle's position, so the position shows
+    /// which handle was used.
     #[test]
     fn reads_do_not_use_the_writers_handle() {
         let dir = tempfile::tempdir().unwrap();

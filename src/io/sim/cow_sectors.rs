@@ -1,7 +1,7 @@
 //! A file's bytes in sectors, shared between copies until one of them writes.
 //!
-//! A crash sweep copies the whole disk at every call and for every state, and nearly all of a copy
-//! never changes.
+//! A test that crashes at every call copies the whole disk for each call and each possible crash
+//! state, and nearly all of a copy never changes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -140,7 +140,7 @@ fn write_into(place: &mut Sector, within: usize, bytes: &[u8]) {
     }
 }
 
-/// Mixes a number into a sum.
+/// Mixes `n` into the running hash `sum`.
 pub(super) fn mix(sum: u64, n: u64) -> u64 {
     let z = (sum ^ n).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (z ^ (z >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(23)
@@ -160,7 +160,7 @@ fn digest(sector: &Sector) -> u64 {
 mod tests {
     use super::*;
 
-    /// Compares with a plain vector.
+    /// Applies the same random operations to `Pages` and to a plain vector, and compares them.
     #[test]
     fn clones_are_unaffected_by_later_writes() {
         let mut rng = crate::io::sim::Rng::new(1);

@@ -147,7 +147,7 @@ impl SimDisk {
 fn any_fate(unsynced: &Unsynced, rng: &mut Rng) -> Fate {
     if unsynced.older > 0 && rng.below(3) == 0 {
         return Fate::Older({
-            // A fate stores it in a byte.
+            // `Fate::Older` stores the version's index in a byte.
             let choices = unsynced.older.min(1 + usize::from(u8::MAX));
             rng.below(choices as u64).to_le_bytes()[0]
         });

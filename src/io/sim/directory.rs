@@ -53,7 +53,8 @@ impl SimDisk {
         &self.path
     }
 
-    /// The prefix of the keys of this directory's files.
+    /// This directory's path prefix. The simulator keeps all files in one map, keyed by this prefix
+    /// and the file name.
     pub(super) fn prefix(&self) -> io::Result<String> {
         self.world.lock().state.prefix(self.directory)
     }

@@ -18,8 +18,8 @@ use crate::io::{Access, Allocated, Disk, File, Lock};
 use crate::util::size::in_memory;
 
 impl World {
-    /// Records a call, and fails it if the plan says so. Returns faults that the call itself must
-    /// act on.
+    /// Records a call, and fails it if the fault plan says so. Returns a fault that the caller must
+    /// simulate itself, such as a short write.
     fn call(&mut self, call: Call, name: &Arc<str>, with: With) -> io::Result<Option<Fault>> {
         if self.off {
             return Err(error(EIO));

@@ -57,7 +57,8 @@ impl Inode {
         self.cache.len() != self.device.len() || !self.sizes.is_empty()
     }
 
-    /// Called when a sector is about to change.
+    /// Marks a sector as unsynced before it changes. If it already is, its current content is kept
+    /// as an intermediate version that a crash may leave.
     fn touch(&mut self, sector: usize) {
         let now = self.cache.sector(sector);
         let device = &self.device;
@@ -124,8 +125,8 @@ impl Inode {
             }
             !p.dropped
         });
-        // A page beyond the end of the device's file comes back whole, and the cache's file may be
-        // shorter.
+        // Eviction restores whole sectors, but the cached file may end inside one. Growing and
+        // shrinking the file zeroes the bytes beyond its end.
         let len = self.cache.len();
         self.cache.resize(len.next_multiple_of(SECTOR));
         self.cache.resize(len);

@@ -88,7 +88,7 @@ fn a_size_is_lost_unless_synced_and_may_be_one_in_between() {
         .map(|size| disk.crash_as(&[Fate::Kept, size]).contents("f").unwrap().len() / SECTOR)
         .into();
     assert_eq!(sizes, [4, 5, 6]);
-    // The size without the bytes: zeros.
+    // If the new size survives but the write does not, the new sectors read as zeros.
     assert_eq!(firsts(&disk.crash_as(&[Fate::Lost, Fate::Kept])), [1, 1, 1, 1, 0, 0]);
     file.sync_all().unwrap();
     assert_eq!(firsts(&disk.crash(CrashStyle::LoseAll)), [1, 1, 1, 1, 0, 8]);

@@ -4,8 +4,8 @@
 //! on which. New segments are created in the *active* directory, which is the primary while that is
 //! healthy and the standby otherwise.
 //!
-//! The superblock, the lock file and the reserve exist in both. [`Pair::at`] gives access to a
-//! specific directory.
+//! The superblock, the lock file and the reserve (a file that holds space for use on a full disk)
+//! exist in both directories. [`Pair::at`] gives access to a specific directory.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -428,7 +428,8 @@ impl Disk for Pair {
     /// `Pair::lock_standby` after confirming that the superblock still records it.
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         let lock = PairLock { primary: self.primary.disk.lock(name)?, standby: Arc::clone(&self.standby) };
-        // Reset only with the lock held: until then the log may still be open.
+        // Reset the failover state only with the lock held: until then another handle may still
+        // have the log open.
         self.reset();
         if !self.is_from_superblock {
             self.lock_standby(name)?;

@@ -9,8 +9,8 @@
 //!                                \─ times out ────────> TimedOut; new calls fail until it returns
 //! ```
 //!
-//! The committer saves the thread switches by making its own calls, under a
-//! [watchdog](super::watchdog) that replaces it if a call stalls.
+//! The committer (the log's background commit thread) saves the thread switches by making its own
+//! calls, under a [watchdog](super::watchdog) that replaces it if a call stalls.
 //!
 //! Some calls have no timeout. Subdirectories belong to higher layers, not to the log. Reads of
 //! open files run on the caller's thread, because page cache hits cannot stall and no other disk
@@ -78,8 +78,8 @@ impl Drop for Urgent {
     }
 }
 
-/// Doubles this thread's timeouts after both disks have timed out. Two slow disks are better than
-/// none.
+/// Doubles this thread's timeouts after both disks have timed out. Otherwise every call would be
+/// abandoned, and the log could make no progress on disks that are merely slow.
 pub(crate) fn extend_timeouts() {
     EXTENSION.with(|factor| factor.set((2 * factor.get()).min(MAX_EXTENSION)));
 }
@@ -369,7 +369,8 @@ impl TimedCalls {
 
 impl Abandon for TimedCalls {
     fn abandon(&self) -> Result<(), Duration> {
-        // Timeouts are disabled now, but a standby may have been attached again by the next check.
+        // `try_abandon` fails if timeouts are disabled because the standby was detached. Have the
+        // watchdog ask again after one timeout: a standby may be attached by then.
         self.try_abandon().then_some(()).ok_or(self.timeout)
     }
 }
@@ -533,7 +534,8 @@ impl File for TimedFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        // At most the existing content has to be copied.
+        // Allow time to copy the existing content, which allocation does for extents that are
+        // shared with a reflink copy.
         let copied = self.file.len()?.min(len);
         self.call(copied, move |file| file.allocate(len))
     }

@@ -7,7 +7,8 @@
 //!  watchdog ── waits ───────── times out ────────> takes over; the thread exits after its call
 //! ```
 //!
-//! **Invariant.** An abandoned call returns an error, and its thread has lost its role before that.
+//! **Invariant.** An abandoned call returns an error, and by then the watchdog has already taken
+//! over the role of the thread that made it.
 
 use std::cell::RefCell;
 use std::fmt;

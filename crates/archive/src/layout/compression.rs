@@ -1,4 +1,5 @@
-//! The encoding of a part: padding is dropped, and the rest is compressed.
+//! The encoding of a part (an object that holds a byte range of an archived file): padding is
+//! dropped, and the rest is compressed.
 //!
 //! A small commit fills a few bytes of a 4 KiB page, and a third of those are block and record
 //! headers. So each page loses its trailing zeros, and the first bytes of all pages are stored

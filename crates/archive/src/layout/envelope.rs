@@ -6,7 +6,7 @@ use seawall::format::crc32;
 
 use crate::error::{CORRUPT, Error, Result};
 
-/// The layout that this release writes.
+/// The version of the archive format (the *layout*) that this release writes.
 pub(crate) const LAYOUT: u32 = 2;
 
 const MAGIC: &str = "seawall archive ";

@@ -4,7 +4,7 @@ use super::envelope::{self, LAYOUT};
 use crate::error::Result;
 use crate::store::{Client, random};
 
-/// The prefix of everything except parts and layout-1 manifests.
+/// The prefix of all objects except parts (file data) and layout-1 manifests.
 pub(crate) const CATALOG: &str = "catalog/";
 
 /// The identity object. It sorts last in [`CATALOG`], so an empty or truncated listing lacks it.
@@ -44,8 +44,9 @@ impl Identity {
     }
 }
 
-/// An archiver's right to write to a timeline. Claims are numbered by *epoch* and created with a
-/// conditional put, so each epoch has one owner, and one read shows whether anyone has come since.
+/// An archiver's right to write to a timeline. Claims are numbered consecutively by *epoch* and
+/// created with a conditional put. So each epoch has one owner, and reading the next epoch's claim
+/// shows whether another archiver has made a claim since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) timeline: u32,
@@ -62,7 +63,7 @@ impl Claim {
         name.strip_prefix(CLAIMS)?.parse().ok().filter(|epoch| *epoch < MAX_NUMBER)
     }
 
-    /// Returns whether the epoch was free.
+    /// Stores this claim under `epoch`. Returns `false` if another archiver already has that epoch.
     pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
         let body = format!("timeline {}\nnewest {}\nnonce {:016x}\n", self.timeline, self.newest, random());
         client.put_if_absent(&Claim::name(epoch), &envelope::encode(&body))
@@ -79,12 +80,13 @@ impl Claim {
     }
 }
 
-/// An operator's decision that a timeline is the one in production. The name says everything.
+/// An operator's decision that a timeline is the one in production. All fields are stored in the
+/// object's name; its body is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Promotion {
     /// Only the promotion with the highest serial number counts.
     pub(crate) serial: u32,
-    /// The decision covers all timelines up to this one.
+    /// The highest timeline that existed at the time. The decision does not cover later ones.
     pub(crate) newest: u32,
     pub(crate) timeline: u32,
 }

@@ -1,4 +1,5 @@
-//! Reads the manifests of layout 1, and presents them as the beginning of timeline 1.
+//! Reads the manifests of layout 1, the previous archive format, and presents them as the beginning
+//! of timeline 1.
 //!
 //! Layout 1 had no timelines. A restored log first wrote a *fork record*: a manifest whose name
 //! gives the number of the manifest that it branched from.
@@ -60,8 +61,8 @@ impl Key {
     }
 }
 
-/// Converts the names to restore points. Links are assumed to be complete until the manifests are
-/// read.
+/// Converts the names of manifests to restore points. A name does not show a gap, so each [`Link`]
+/// to a predecessor is assumed to be complete until the manifests are read.
 pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
     keys.sort_unstable();
     let mut previous = None::<Key>;

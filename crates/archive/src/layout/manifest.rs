@@ -37,7 +37,8 @@ pub(crate) struct Tail {
     pub(crate) start: Lsn,
     pub(crate) end: Lsn,
     pub(crate) fingerprint: u32,
-    /// The digest of the restore point's very last block, which may be a marker after this one.
+    /// The digest of the restore point's very last block, which may be an empty marker block after
+    /// this one.
     pub(crate) last_digest: u32,
 }
 
@@ -55,14 +56,16 @@ pub(crate) struct Parent {
 /// repeats this, so it outlives the expiry of older objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
-    /// The second in which the timeline began.
+    /// The time at which the timeline began, in seconds since 1970.
     pub(crate) started: u64,
     pub(crate) parent: Option<Parent>,
     /// The writer found another copy of the log writing to its previous timeline.
     pub(crate) is_split: bool,
-    /// The highest timeline that appeared while this one's writer held its lease.
+    /// The highest timeline that appeared while this timeline's writer held its lease (see
+    /// [`Point::lease`]).
     pub(crate) seen_while_alive: u32,
-    /// The highest timeline that appeared while this one's writer was stopped or silent.
+    /// The highest timeline that appeared while this timeline's writer was stopped, or had let its
+    /// lease run out.
     pub(crate) seen_on_return: u32,
 }
 
@@ -84,7 +87,8 @@ impl Contents {
         self.segments.iter().chain(&self.side_files)
     }
 
-    /// The additional files that states before the restore point need.
+    /// The additional files that are needed to restore a state between the previous restore point
+    /// and this one.
     pub(crate) fn earlier(&self) -> impl Iterator<Item = &FileRef> + Clone {
         self.released.iter().chain(&self.replaced)
     }
@@ -105,7 +109,8 @@ impl Contents {
         let before = previous.map_or(&[][..], |previous| &previous.segments);
         let mut released: Vec<FileRef> =
             before.iter().filter(|segment| segment.first_lsn() < first.first_lsn()).cloned().collect();
-        // Crash recovery may have replaced the file, but then at the same LSN.
+        // Compare by first LSN, not by key: crash recovery may have replaced the segment's file,
+        // but the replacement begins at the same LSN.
         let is_known = before.iter().any(|segment| segment.first_lsn() == first.first_lsn());
         if !is_known && first.first_lsn() > Lsn::ZERO {
             let (Some(last), Some(expected)) = (released.last_mut(), predecessor_in(&first_pages(first)?))

@@ -20,7 +20,7 @@ const LISTED_SINGLY: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Encoding {
-    /// The file's bytes, as layout 1 wrote them.
+    /// The file's bytes, uncompressed. Only layout 1, the previous archive format, wrote these.
     Raw,
     Compressed,
     /// Compressed, and the result of a merge. It is never merged again.
@@ -203,8 +203,9 @@ pub(crate) fn incomplete(key: &str) -> Error {
     Error::damaged(key, "not complete")
 }
 
-/// Parts overlap after a merge, or when an upload whose response was lost is repeated with more
-/// data. Where they overlap, they hold the same bytes.
+/// Chooses the fewest parts that cover the longest prefix of a file. Parts overlap after a merge,
+/// or when an upload whose response was lost is repeated with more data. Where they overlap, they
+/// hold the same bytes.
 fn chain(mut parts: Vec<Part>) -> Vec<Part> {
     parts.sort_unstable();
     let (mut chosen, mut end, mut longest) = (Vec::new(), 0, None::<Part>);

@@ -17,13 +17,14 @@ pub(crate) const POINTS: &str = "catalog/points/";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PointId {
     pub(crate) timeline: u32,
-    /// The writer's claim; 0 in layout 1.
+    /// The epoch of the writer's claim on the timeline; 0 in layout 1.
     pub(crate) epoch: u64,
-    /// Counts the writer's runs.
+    /// Counts the restore points that the writer has created in this epoch.
     pub(crate) run: u64,
 }
 
-/// Whether the states between a restore point and its predecessor can be restored.
+/// Whether the states between a restore point and its predecessor can be restored. That part of the
+/// log's history is called the restore point's *link*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
     Complete,
@@ -37,20 +38,23 @@ pub(crate) enum Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Point {
     pub(crate) id: PointId,
-    /// The link covers the LSNs from here to `end`.
+    /// The LSN at which the [`Link`] from the previous restore point begins. It extends to `end`.
     pub(crate) base: Lsn,
     pub(crate) end: Lsn,
     pub(crate) link: Link,
-    /// The second of the link's first record. `None` if the link cannot be cut by time, because the
-    /// timestamps of its blocks contradict each other or the restore points around them, or jump.
+    /// The time of the first record after `base`, in seconds since 1970. `None` if the records
+    /// after `base` cannot be restored by time, because the timestamps of their blocks contradict
+    /// each other or the restore points around them, or jump.
     pub(crate) first_write: Option<u64>,
-    /// The second in which the log was captured.
+    /// The time at which the archiver recorded this state of the log, in seconds since 1970.
     pub(crate) time: u64,
     /// The last time at which the log was seen to still end at `end`, in milliseconds.
     pub(crate) until_ms: u64,
-    /// For how many seconds the writer may stay silent and still be alive; 0 once it has stopped.
+    /// For how many seconds after `until_ms` the archiver counts as alive without writing another
+    /// manifest; 0 once it has stopped cleanly.
     pub(crate) lease: u64,
-    /// Equal for manifests that differ only in the length of their last segment.
+    /// A checksum of the manifest's file lists. It is equal for manifests that differ only in the
+    /// length of their last segment.
     pub(crate) file_set: u32,
     pub(crate) legacy: Option<legacy::Key>,
 }

@@ -20,7 +20,7 @@ use super::{Store, get_then_put};
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     prefix: String,
-    /// The error is reported by every call. `None` only during drop.
+    /// If the runtime failed to start, every call reports that error. `None` only during drop.
     runtime: Option<io::Result<Runtime>>,
 }
 

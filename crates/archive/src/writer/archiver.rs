@@ -22,7 +22,8 @@ use crate::state_files::State;
 use crate::store::{Client, Store};
 use crate::time::{millis, seconds};
 
-/// The bounds of the lease, in seconds, when the application calls [`Archiver::save`] itself.
+/// The minimum and maximum lease, in seconds, when the application calls [`Archiver::save`] itself.
+/// The lease is how long the archiver counts as alive after a run.
 const MANUAL_LEASE: (u64, u64) = (600, 86_400);
 
 /// Archives a log in a [`Store`], one run at a time.
@@ -30,8 +31,8 @@ const MANUAL_LEASE: (u64, u64) = (600, 86_400);
 /// Each run saves what is durable, as a restore point of the whole log. Use one archiver per log
 /// and store. The archiver keeps a few small files in the subdirectory `archiver` of the log.
 ///
-/// Dropping an archiver whose last run succeeded writes one more object, which tells a restored log
-/// that it may take over at once.
+/// Dropping an archiver whose last run succeeded writes one more object, which records that the
+/// archiver has stopped. A restored log's timeline can then become the current one at once.
 pub struct Archiver {
     log: Arc<dyn Source>,
     store: Arc<dyn Store>,
@@ -53,7 +54,7 @@ pub struct Archiver {
 pub struct Saved {
     /// Everything below this LSN is in the store.
     pub end: Lsn,
-    /// The stored size of the parts that this run uploaded.
+    /// The stored size of the file data that this run uploaded.
     pub bytes: u64,
     /// The timeline that this log is archived on.
     pub timeline: u32,
@@ -204,11 +205,12 @@ impl Archiver {
         let (client, wal) = (Client::new(&*store), log.wal());
         let is_attached =
             self.session.as_mut().map_or(Ok(false), |s| s.is_valid(client, seconds(wal.now())))?;
-        // Listed before the capture, so that no listed restore point of this log is ahead of it.
+        // List the archive before capturing the log's state, so that no listed restore point of
+        // this log is newer than that state.
         let catalog = (!is_attached).then(|| Catalog::load(client)).transpose()?;
 
         let (capture, side_files) = log.moment()?;
-        // Read after the capture, so that no captured block is newer.
+        // Read the clock after capturing the log's state, so that no block in it is newer.
         let now_ms = millis(wal.precise_time());
         let (now, has_side_files) = (now_ms / 1000, side_files.is_some());
         let (is_raft, has_snapshots) = if has_side_files { (true, false) } else { look_for_snapshots(wal)? };
@@ -254,7 +256,8 @@ impl Archiver {
     }
 }
 
-/// Checks and completes the captured files in the store. Returns the number of bytes stored.
+/// Checks the store's copies of the files in `captured`, and uploads what is missing or corrupt.
+/// Returns the number of bytes stored.
 fn upload(
     uploader: &mut Uploader,
     client: Client<'_>,

@@ -1,4 +1,5 @@
-//! Attaches an archiver to an archive: checks both identities, chooses a timeline, and claims it.
+//! Attaches an archiver to an archive: checks the identities of the archive and the log, chooses a
+//! timeline, and claims it.
 
 use std::io;
 
@@ -36,7 +37,8 @@ struct Candidates {
     is_split: bool,
 }
 
-/// `now` is the second of the capture in `holds`, which must be newer than `catalog`.
+/// Starts a session on a newly claimed timeline. `holds` has the [`Capture`] (the log's state) that
+/// this run archives. It must have been taken after `catalog` was listed, in the second `now`.
 pub(super) fn attach(
     catalog: &Catalog<'_>,
     wal: &Wal,
@@ -78,7 +80,7 @@ pub(super) fn attach(
     Ok(session)
 }
 
-/// Returns the archive's id. Creates the identity and the guard where they are missing.
+/// Returns the archive's id. Creates the identity object and [`legacy::GUARD`] if they are missing.
 fn establish_identity(
     catalog: &Catalog<'_>,
     wal: &Wal,
@@ -145,7 +147,8 @@ impl Candidates {
         let has_legacy = catalog.points().first().is_some_and(|point| point.legacy.is_some());
         let origin =
             state.origin()?.filter(|origin| origin.archive == archive || (origin.archive == 0 && has_legacy));
-        // Layout 1 kept no records, so the first log to continue such an archive inherits it.
+        // Layout 1 kept no [`Record`] in the log's directory, so the first log to continue such an
+        // archive inherits its timeline.
         let inherits = has_legacy && origin.is_none() && catalog.points().iter().all(|p| p.legacy.is_some());
         let Some((timeline, epoch)) = record.map(|r| (r.timeline, r.epoch)).or(inherits.then_some((1, 0)))
         else {

@@ -1,5 +1,5 @@
-//! Relates a capture of the log to the previous restore point: whether the log continues it, and
-//! which states between the two can be restored.
+//! Relates a [`Capture`], the state of the log that a run archives, to the previous restore point:
+//! whether the log continues it, and which states between the two can be restored.
 
 use seawall::{Capture, CapturedBlock, Lsn};
 
@@ -21,7 +21,7 @@ pub(super) struct Previous {
     pub(super) base: Lsn,
 }
 
-/// The properties of the link to a new restore point.
+/// The properties of the log's history between the previous restore point and a new one.
 pub(super) struct Linked {
     pub(super) link: Link,
     pub(super) first_write: Option<u64>,
@@ -56,10 +56,12 @@ fn base_of(manifest: &Manifest, capture: &Capture) -> Result<Option<Lsn>> {
     let Some(first) = segments.first().map(FileRef::first_lsn) else { return Ok(None) };
     let Some(tail) = manifest.tail else { return Ok((first >= end).then_some(end)) };
     if tail.start >= first {
-        // Crash recovery copies the last blocks to a new segment, and may drop trailing markers.
+        // Compare by content: crash recovery copies the last blocks to a new segment, and may drop
+        // trailing marker blocks, which have no records.
         return Ok((capture.fingerprint(tail.start)? == Some(tail.fingerprint)).then_some(tail.end));
     }
-    // The records were released, so only the header of the oldest segment can tell.
+    // The restore point's last records were released, so only the predecessor in the oldest
+    // segment's header can tell whether the log continues from them.
     Ok(match predecessor_in(&first_pages(capture)?) {
         Some(before) if before.end == end => (before.digest == tail.last_digest).then_some(end),
         Some(before) if before.end < tail.end => None,
@@ -68,8 +70,9 @@ fn base_of(manifest: &Manifest, capture: &Capture) -> Result<Option<Lsn>> {
     })
 }
 
-/// Adds the link's files to `contents`, and describes the link. `now` is the second of the capture.
-/// `snapshots_since` is the LSN since which replaced snapshots have been retained.
+/// Adds to `contents` the files needed for the states since `previous`, and describes that history
+/// (the [`Link`]). `now` is the second in which `capture` was taken. `snapshots_since` is the LSN
+/// since which replaced snapshots have been retained.
 pub(super) fn link(
     capture: &Capture,
     contents: &mut Contents,
@@ -91,7 +94,8 @@ pub(super) fn link(
         Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
     let (mut last_block, mut last_with_records) = (None, None);
     capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
-        // Format version 1 has no timestamps. Its links are restored whole.
+        // Format version 1 has no timestamps. All blocks since the previous restore point get the
+        // same time, so a restore includes all of them or none.
         times.add(&block, if block.time == 0 { now.min(earliest + 1) } else { block.time.into() });
         last_block = Some(block);
         last_with_records = Some(block).filter(|block| block.has_records).or(last_with_records);
@@ -110,9 +114,10 @@ pub(super) fn link(
     Ok(Linked { link, first_write, tail })
 }
 
-/// Checks that the timestamps of a link's blocks never decrease, and that the clock did not jump
-/// ahead after the first record. A reader can find such a jump only by comparing a restore point
-/// with its predecessor, which may have expired or may never have existed.
+/// Checks that the timestamps of the blocks since the previous restore point never decrease, and
+/// that the clock did not jump ahead after the first record. A reader can find such a jump only by
+/// comparing a restore point with its predecessor, which may have expired or may never have
+/// existed.
 struct Timestamps {
     /// The timestamp of the first block with records.
     first: Option<u64>,

@@ -32,7 +32,7 @@ pub(super) struct Pass {
     pub(super) is_explicit: bool,
     /// Look for unneeded parts even if no restore point has expired.
     pub(super) always_sweep: bool,
-    /// The archiver's current claim, if it has one.
+    /// The epoch of the archiver's current [`Claim`], if it has one.
     pub(super) epoch: Option<u64>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Expiry {
     users: BTreeMap<String, BTreeMap<u32, PointId>>,
     /// For each timeline, the last restore point that `users` reflects.
     indexed: BTreeMap<u32, PointId>,
-    /// The clock at the last pass that finished.
+    /// The clock's reading at the last pass that finished, in seconds since 1970.
     finished_at: Option<u64>,
     is_unfinished: bool,
 }
@@ -204,7 +204,8 @@ fn expired<'a>(
         catalog.timelines().into_iter().filter(|timeline| is_current && !timelines.contains(timeline));
     let (old_sides, live_sides): (Vec<u32>, Vec<u32>) =
         sides.partition(|side| catalog.latest(*side).is_some_and(|latest| latest.until() < first_kept.time));
-    // A side branch is recognized by the latest manifest of the timeline that saw it begin.
+    // A timeline is known to be a side branch only from the latest manifest of the timeline that
+    // saw it begin. Keep the latest manifests while any side branch remains.
     let is_evidence =
         |point: &Point| !live_sides.is_empty() && catalog.latest(point.id.timeline) == Some(point);
     let earlier = catalog.points().iter().take(catalog.position(first_kept));

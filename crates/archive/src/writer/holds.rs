@@ -16,7 +16,8 @@ use crate::error::{Error, Result};
 /// How often the watchdog checks the limit.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The snapshot files of a capture. None is removed while this exists.
+/// The Raft snapshot files that belong to a [`Capture`] of the log. None of them is removed while
+/// this value exists.
 type SideFiles = Option<Box<dyn FilesBeside>>;
 
 pub(super) struct Holds {
@@ -36,9 +37,11 @@ struct Shared {
 struct Held {
     /// The state that the current run is archiving.
     capture: Option<(Capture, SideFiles)>,
-    /// Retains everything that is not archived. The backlog is measured from the LSN.
+    /// Keeps the log from freeing anything that is not archived. The LSN is the one from which the
+    /// size of that backlog is measured.
     backlog: Option<(Hold, Lsn)>,
-    /// Retains the snapshots that have been replaced since the restore point that ends at the LSN.
+    /// Retains the snapshots that have been replaced since a restore point. The LSN is the end of
+    /// that restore point.
     snapshots: Option<(Box<dyn FilesBeside>, Lsn)>,
 }
 
@@ -71,7 +74,8 @@ impl Holds {
         held.snapshots.as_ref().map(|(_, since)| *since)
     }
 
-    /// Reads from the capture of the current run.
+    /// Calls `read` on the log state that the current run is archiving. Fails if that state was
+    /// dropped because it retained more than the limit.
     pub(super) fn with_capture<T>(&self, read: impl FnOnce(&Capture) -> Result<T>) -> Result<T> {
         match &self.shared.held().capture {
             Some((capture, _)) => read(capture),
@@ -87,7 +91,7 @@ impl Holds {
         })
     }
 
-    /// Lets the log free that segment.
+    /// Lets the log free the oldest segment that the current run still retains.
     pub(super) fn release_segment(&self) {
         if let Some((capture, _)) = &mut self.shared.held().capture {
             capture.let_go_of_first();
@@ -143,7 +147,7 @@ impl Shared {
         if backlog.unwrap_or(0) + snapshots > self.limit {
             (held.backlog, held.snapshots) = (None, None);
         }
-        // Bytes that the log has released, and that only the capture still pins.
+        // Bytes that the log has released, and that only the current run keeps on disk.
         let pinned = held.capture.as_ref().and_then(|(capture, side_files)| {
             let (_, first) = parse_file_name(capture.segments().next()?.name())?;
             let snapshots = side_files.as_ref().map_or(0, |files| files.kept_bytes());
@@ -170,7 +174,7 @@ impl Watchdog {
 impl Drop for Watchdog {
     fn drop(&mut self) {
         drop(self.stop.take());
-        // The thread has a handle on the log, which must be gone before the log can be reopened.
+        // Join the thread: its handle on the log must be gone before the log can be reopened.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }

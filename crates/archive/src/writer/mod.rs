@@ -5,8 +5,8 @@
 //!                 (session)          (holds)                (upload)             (link, session)
 //! ```
 //!
-//! Parts go first and the manifest last, so a restore point appears only when all of its data is in
-//! the store. Expiry removes in the opposite order.
+//! Parts (the objects with file data) go first and the manifest last, so a restore point appears
+//! only when all of its data is in the store. Expiry removes in the opposite order.
 
 mod archiver;
 mod attach;

@@ -9,10 +9,11 @@ use crate::mutant::Mutant;
 use crate::restorable_times::{LONGEST_INTERVAL, usual_interval};
 use crate::state_files::Outage;
 
-/// Automatic expiry always believes a step of this many seconds.
+/// Automatic expiry always counts a clock step of up to this many seconds as elapsed time.
 pub(super) const AUTOMATIC: u64 = 3600;
 
-/// No longer step is ever believed. An explicit call believes every step up to this.
+/// Explicit expiry (`Archiver::forget_older_than`) counts every clock step of up to this many
+/// seconds as elapsed time. A longer step never counts.
 pub(super) const EXPLICIT: u64 = LONGEST_INTERVAL;
 
 /// Converts readings of the clock to elapsed time.
@@ -35,8 +36,9 @@ impl Stopwatch {
         if step <= self.usual || Mutant::AgeByClock.is_on() {
             return step;
         }
-        // A step of about the setback's size is the clock returning. Nobody knows how much of the
-        // time around the two jumps passed before the restore points between them.
+        // A forward step of at least half the setback is taken for the clock's correction. It
+        // counts as zero, because it is unknown how much of the real time around the two jumps
+        // passed before the restore points between them were saved.
         let is_return = self.setback > 0 && step >= self.setback / 2;
         if is_return {
             self.setback = self.setback.saturating_sub(step);

@@ -14,7 +14,8 @@ use crate::mutant::Mutant;
 use crate::store::Client;
 
 /// The archiver attaches again after this many seconds, which lists the catalog and all live files.
-/// A step of the clock that is longer than this is therefore never hidden inside a heartbeat.
+/// The first run of a session always writes a new restore point, so a longer step of the clock is
+/// never recorded as time in which the log was idle.
 const MAX_SESSION: u64 = 3600;
 
 pub(super) struct Session {
@@ -22,19 +23,21 @@ pub(super) struct Session {
     /// The id that was last used for a manifest.
     id: PointId,
     attached_at: u64,
-    /// The highest claim that has been examined.
+    /// The highest epoch whose [`Claim`] has been examined.
     last_claim: u64,
     lineage: Lineage,
     previous: Option<Previous>,
-    /// Whether `previous` is this session's own, and no later manifest may have reached the store.
+    /// Whether this session wrote `previous`, and has not since attempted to write a manifest that
+    /// may have reached the store.
     is_settled: bool,
     trusts_unlinked_times: bool,
-    /// Replaced heartbeats. They are removed one run later, so that a concurrent listing always
-    /// shows at least one version of the restore point.
+    /// The names of manifests that a heartbeat (see [`Session::commit`]) has replaced. They are
+    /// removed one run later, so that a concurrent listing always shows at least one version of the
+    /// restore point.
     stale: Vec<String>,
 }
 
-/// A captured state of the log whose parts are in the store.
+/// The input for a manifest: a state of the log whose file data is already in the store.
 pub(super) struct Draft {
     pub(super) contents: Contents,
     pub(super) linked: Linked,
@@ -81,7 +84,8 @@ impl Session {
         self.stale.extend(names);
     }
 
-    /// A first restore point without a predecessor will not be cut by time.
+    /// Disallows restores by time to the states before this session's first restore point, if that
+    /// has no predecessor.
     pub(super) fn distrust_unlinked_times(&mut self) {
         self.trusts_unlinked_times = false;
     }

@@ -18,8 +18,8 @@ use crate::layout::parts::{Encoding, MAX_PART, Part, Parts};
 use crate::mutant::Mutant;
 use crate::store::Client;
 
-/// Limits on the stored size of a part. It starts at the middle value, and adapts to the link: the
-/// smallest size passes a 30 s timeout at 5 kbit/s.
+/// The minimum, initial and maximum limit on the stored size of a part. The limit adapts to the
+/// network's speed: the smallest size uploads within a 30 s timeout at 5 kbit/s.
 const PART_SIZE: [u64; 3] = [16 << 10, 1 << 20, MAX_PART];
 
 /// An upload that is faster than this doubles the part size. One that fails more slowly than this
@@ -31,20 +31,23 @@ const QUICK: Duration = Duration::from_secs(5);
 const MERGE_AFTER: usize = 15;
 const SMALL_PART: u64 = 64 << 10;
 
-/// The number of files that each run lists in rotation, besides the oldest and the newest segment.
+/// The number of files whose parts each run lists, round-robin, to find missing ones. The oldest
+/// and the newest segment are listed in addition.
 const LISTED_PER_RUN: usize = 8;
 
-/// Each run reads back up to this many parts. Its budget is this many bytes, plus enough to read
-/// all live data once per period (in seconds).
+/// The limits of scrubbing (reading parts back to check them): the most parts per run, the base
+/// budget of a run in bytes, and a period in seconds. The budget is increased by enough to read all
+/// live data once per period.
 const SCRUB: (usize, u64, u64) = (4, 64 << 10, 7 * 86_400);
 
 pub(super) struct Uploader {
     /// The parts of the live files.
     parts: Parts,
-    /// The keys of snapshots by file name, which cost a read to compute.
+    /// The archive keys of snapshots, by file name. They are cached because computing one reads the
+    /// file.
     side_files: BTreeMap<String, FileRef>,
     part_size: u64,
-    /// Positions in the rotations of listing and scrubbing.
+    /// The round-robin positions of listing and of scrubbing.
     cursors: (usize, usize),
     /// Bytes that scrubbing may read; negative after a large part.
     scrub_credit: i64,
@@ -74,7 +77,8 @@ impl Uploader {
         self.parts.is_listed(key)
     }
 
-    /// Names the captured snapshots: the current ones, and those that were replaced.
+    /// Returns the archive keys and lengths of this run's snapshots: the current ones, and those
+    /// that were replaced.
     pub(super) fn side_files(&mut self, holds: &Holds) -> Result<(Vec<FileRef>, Vec<FileRef>)> {
         let (directory, current, replaced) =
             holds.with_side_files(|f| Ok((f.directory(), f.names().to_vec(), f.earlier().to_vec())))?;
@@ -98,8 +102,8 @@ impl Uploader {
         Ok((current, replaced))
     }
 
-    /// Lists the files that are new, and some or all of the others. `live` begins with the
-    /// `segments`, oldest first.
+    /// Lists the parts of the files that are new, and of some or `all` of the others. The first
+    /// `segments` entries of `live` are the segments, oldest first.
     pub(super) fn list(
         &mut self,
         client: Client<'_>,
@@ -111,7 +115,8 @@ impl Uploader {
         self.parts.retain(|key| keys.contains(key));
         let start = self.cursors.0 % live.len().max(1);
         self.cursors.0 = start + LISTED_PER_RUN;
-        // A lifecycle rule removes the oldest objects first.
+        // Always list the oldest segment: a bucket's lifecycle rule removes the oldest objects
+        // first.
         let is_due = |at: usize| {
             at == 0 || at + 1 == segments || (at + live.len() - start) % live.len() < LISTED_PER_RUN
         };
@@ -155,7 +160,7 @@ impl Uploader {
         let results = client.map(&due, |(key, part)| tolerate_damage(part.read(client, key).map(drop)))?;
         for ((key, part), result) in due.iter().zip(results) {
             if let Some(e) = result.err().filter(|e| !e.is_missing() || !Mutant::SkipPresenceCheck.is_on()) {
-                // A reader might prefer the corrupt part to its replacement.
+                // Remove a corrupt part, because a reader might prefer it to its replacement.
                 if !e.is_missing() {
                     client.remove(&part.name(key))?;
                 }
@@ -190,7 +195,8 @@ impl Uploader {
     fn mergeable(&self, file: &FileRef) -> Vec<Part> {
         let mut chain = self.parts.chain(&file.key);
         let covered = chain.last().map_or(0, |part| part.to);
-        // On a slow link, a merge must not hold up new data.
+        // Merge at most `part_size` bytes, so that a merge does not delay new data on a slow
+        // network.
         let mut size = 0;
         chain.reverse();
         let is_small = |part: &&Part| {
@@ -254,7 +260,8 @@ impl Uploader {
         raw: &[u8],
         how: Encoding,
     ) -> Result<Part> {
-        // Data that compresses is tried at up to 64 times the part size.
+        // Start with up to 64 times the part size, in case the data compresses well. The loop
+        // shortens the input until the result fits.
         let mut raw = prefix(raw, MAX_PART.min(64 * self.part_size));
         loop {
             let (part, bytes) = Part::encode(from, raw, how);

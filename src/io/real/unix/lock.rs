@@ -26,7 +26,7 @@ use crate::io::Lock;
 use crate::io::process::NotInherited;
 use crate::util::mutant::mutant;
 
-/// See the module's documentation.
+/// A lock on a directory: an `flock` on the lock file, and a lock on one byte of the directory.
 #[derive(Debug)]
 pub(super) struct DirectoryLock {
     file: NotInherited,

@@ -281,7 +281,8 @@ fn lacks_full_fsync(e: Errno) -> bool {
     [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY].contains(&e)
 }
 
-/// The standard library syncs with `F_FULLFSYNC` on macOS.
+/// Falls back to `fsync` if `synced` is the result of an `F_FULLFSYNC` (`was_full`) that the file
+/// system does not support. The standard library syncs with `F_FULLFSYNC` on macOS.
 fn or_plain_fsync(file: &fs::File, synced: io::Result<()>, was_full: bool) -> io::Result<()> {
     match synced {
         Err(e) if was_full && Errno::from_io_error(&e).is_some_and(lacks_full_fsync) => {

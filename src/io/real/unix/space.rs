@@ -166,7 +166,7 @@ fn held(file: &File, len: u64) -> io::Result<Allocated> {
 #[cfg(target_os = "linux")]
 fn unshare(file: &File, len: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::UNSHARE_RANGE, len) {
-        // Most file systems share no blocks.
+        // Most file systems cannot share extents, and reject the call: there is nothing to unshare.
         Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
         Err(e) => Err(full(e)),
     }
