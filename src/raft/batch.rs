@@ -27,9 +27,10 @@ use crate::{Flush, Lsn, Ticket, Wait};
 /// [`RaftLog::submit`](super::RaftLog::submit) or [`RaftLog::commit`](super::RaftLog::commit); a
 /// dropped batch has no effect.
 ///
-/// Batches may be built concurrently. Each group has two conflict sets: its entries and HardState;
-/// and its applied index, ConfState and compaction point. If two batches touch the same set of the
-/// same group, the one submitted second fails with [`Error::BatchConflict`].
+/// Batches may be built concurrently. Conflicts are detected on two sets of each group's data: its
+/// entries and HardState; and its applied index, ConfState and compaction point. If two batches
+/// touch the same set of the same group, the one submitted second fails with
+/// [`Error::BatchConflict`].
 #[derive(Debug)]
 pub struct WriteBatch {
     shared: RaftShared,
@@ -195,7 +196,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Lets the batch use the disk reserve, because snapshots and compaction depend on it.
+    /// Lets the batch use the disk space that is reserved for a full disk. For batches that must be
+    /// durable before a snapshot or compaction can free space.
     pub(crate) fn allow_reserve(&mut self) {
         self.groups.allow_reserve();
     }
@@ -336,7 +338,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Stages the position that the replica must reach before it votes again. `None` clears it.
+    /// Stages the position that a replica that has lost acknowledged data must reach before it
+    /// votes again. `None` clears it.
     pub(crate) fn set_forgotten(&mut self, group: u64, forgotten: Option<Forgotten>) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         view.set_forgotten(forgotten);
@@ -418,7 +421,8 @@ impl WriteBatch {
         if let Some(view) = self.cached_view(nth) {
             return Ok((nth, view));
         }
-        // Read the state first: `look` may rebuild the draft, which changes the extent.
+        // Read the state first: if the group has changed, `look` refreshes the batch's copy of its
+        // log bounds, which `extent` reads.
         let fixed = self.groups.look(nth, |group| fields::fixed_of(group.state()))?;
         let view = View::new(self.extent(group, nth)?, fixed);
         self.store_view(nth, view);

@@ -48,7 +48,7 @@ pub(crate) struct SnapshotRef {
 /// A group's snapshot policy, with the state that limits its compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Snapshots {
-    /// Files beside the log; the newest, if there is one.
+    /// Snapshots are files beside the log. Holds the newest one, if any.
     Kept(Option<SnapshotRef>),
     /// Created on demand by a durable state machine.
     OnDemand(Durable),
@@ -70,7 +70,7 @@ impl Default for Snapshots {
 }
 
 /// The position that a replica must reach before it votes again, after it has lost acknowledged
-/// data (W16).
+/// data (guarantee W16 in `docs/guide/durability.md`).
 ///
 /// The restriction ends when the log is committed and durable up to `index`, or holds a committed
 /// entry of a term above `term`. The leader of such a term was elected without this replica, so its
@@ -153,13 +153,13 @@ impl SnapshotPolicy {
 pub struct ForcedConf {
     /// The last entry of the recovery; the configuration holds from here on.
     pub index: u64,
-    /// The term of its entries.
+    /// The term of the recovery's entries.
     pub term: u64,
-    /// When it was done: seconds since 1970-01-01 UTC by this machine's clock.
+    /// The time of the recovery: seconds since 1970-01-01 UTC by this machine's clock.
     pub unix_time: u64,
-    /// The configuration before it.
+    /// The configuration before the recovery.
     pub before: ConfState,
-    /// The configuration after it.
+    /// The configuration after the recovery.
     pub after: ConfState,
 }
 

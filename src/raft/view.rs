@@ -35,8 +35,8 @@ impl RaftView {
     }
 
     /// Like [`RaftView::of`], for a log that may have gaps, such as one truncated by a repair.
-    /// Returns the complete groups, and an error for each incomplete one. An open rejects a log
-    /// with an incomplete group.
+    /// Returns the complete groups, and an error for each incomplete one. Opening for writing
+    /// rejects a log with an incomplete group.
     ///
     /// # Errors
     /// As [`RaftView::of`], except for [`Error::Incomplete`].

@@ -11,10 +11,10 @@ pub(crate) enum Operation {
     Promote = 2,
     Remove = 3,
     TransferLeader = 4,
-    /// Stores the member's address in the group. Protocol 2.
+    /// Stores the member's address in the group's replicated metadata. Requires protocol 2.
     SetAddress = 5,
     /// Appends an empty entry. A member that has lost its data learns from the next append how far
-    /// it must catch up, and an idle leader sends none. Protocol 2.
+    /// it must catch up, and an idle leader sends none. Requires protocol 2.
     AppendEmpty = 6,
 }
 
@@ -22,7 +22,7 @@ pub(crate) enum Operation {
 pub(crate) struct Request {
     pub(crate) operation: Operation,
     pub(crate) member: u64,
-    /// Skips the check for a live majority.
+    /// Skips the check that a majority of the resulting voters is up.
     pub(crate) is_forced: bool,
     /// The member's address as the caller knows it.
     pub(crate) address: Option<String>,
@@ -32,7 +32,7 @@ pub(crate) struct Request {
 pub(crate) enum Reply {
     /// The group is in the requested state.
     Done,
-    /// Not yet, for this reason; ask again.
+    /// The group is not in the requested state yet, for this reason. The caller should ask again.
     Retry(String),
     /// The leader refuses, for this reason.
     Refused(String),

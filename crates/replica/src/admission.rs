@@ -1,5 +1,6 @@
-//! Admission control (W23): refuses a new command, before it has any effect, when accepting it
-//! would exceed the memory limit or the group could not apply it soon.
+//! Admission control (guarantee W23 in `docs/guide/durability.md`): refuses a new command, before
+//! it has any effect, when accepting it would exceed the memory limit or the group could not apply
+//! it soon.
 //!
 //! The backlog is measured in time: unapplied entries times the state machine's cost per entry. The
 //! cost is known only while the state machine is continuously busy, so a burst into an idle group
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use crate::telemetry::Gauge;
 
-/// Batches from which the cost is estimated.
+/// The number of recently applied batches from which the apply cost per entry is estimated.
 const MAX_SAMPLES: usize = 16;
 
 /// An estimate needs this many batches and this much time, not counting the slowest batch: a single
@@ -73,7 +74,7 @@ pub(crate) struct Load {
 /// The queue lengths of one member of a group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backlog {
-    /// This member's commands without an outcome.
+    /// The number of commands that this member has proposed and that are still pending.
     pub(crate) own: u64,
     /// All entries that a new command would wait for.
     pub(crate) total: u64,
@@ -88,7 +89,7 @@ pub(crate) struct Admission {
     cost: Option<Duration>,
     /// The latest estimate, which outlives an idle period.
     last_cost: Duration,
-    /// A peer that this member waits for, with its lag.
+    /// The id and apply lag of a peer for whose sake this member refuses new commands.
     lagging_peer: Option<(u64, Duration)>,
 }
 
@@ -120,7 +121,8 @@ impl Admission {
 
     /// Takes the peers' current reports. Under sustained load a peer that is slightly slower would
     /// fall behind without limit and starve its own clients, so this member slows down for it. A
-    /// peer that is more than 25 % slower, or catching up from far behind, must not hold the group.
+    /// peer that is more than 25 % slower, or catching up from far behind, is ignored, so that it
+    /// does not throttle the whole group.
     pub(crate) fn set_peers(&mut self, peers: impl Iterator<Item = (u64, Load)>, limit: Duration) {
         let is_comparable = |load: &Load| !load.cost.is_zero() && load.cost <= times(self.last_cost, 5) / 4;
         let is_lagging = |load: &Load| load.lag > times(limit / 4, 3) && load.lag < times(limit, 2);
@@ -130,8 +132,9 @@ impl Admission {
 
     /// Refuses with a reason if the backlog is too long.
     ///
-    /// Up to half of `limit`, every command is admitted. Between half and all of it, a member is
-    /// admitted only up to its share of the other half, so that a busy member cannot starve others.
+    /// While applying the backlog takes at most half of `limit`, every command is admitted. Between
+    /// half and all of `limit`, a command is admitted only if this member's own backlog is within
+    /// an equal share (`limit / 2 / members`), so that a busy member cannot starve others.
     pub(crate) fn check(&self, backlog: Backlog, limit: Duration) -> Result<(), String> {
         let cost = self.cost.unwrap_or_default();
         let (own, total) = (times(cost, backlog.own), times(cost, backlog.total.max(backlog.own)));
@@ -161,7 +164,7 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// Busy at 2 ms per entry.
+    /// The admission state of a member whose state machine is busy and takes 2 ms per entry.
     fn busy() -> Admission {
         let mut admission = Admission::default();
         (0..5).for_each(|_| admission.record_batch(ms(20), 10));

@@ -17,7 +17,8 @@ impl Timestamp {
         Timestamp { monotonic: Instant::now(), wall: SystemTime::now() }
     }
 
-    /// [`Duration::MAX`] if the wall clock was set back to before this point.
+    /// The time since this point, or [`Duration::MAX`] if the wall clock was set back to before
+    /// this point.
     pub(crate) fn age(self) -> Duration {
         self.wall.elapsed().unwrap_or(Duration::MAX).max(self.monotonic.elapsed())
     }

@@ -2,18 +2,19 @@
 //! applied twice.
 //!
 //! A command may be in the log more than once, because its proposer resends it when it cannot know
-//! whether it arrived. All copies have the same session and number. The table changes entry by
-//! entry with the state machine and is part of every snapshot, so all members reach the same
-//! verdict at the same index. The retention of answers decides only whether a late copy gets its
-//! answer, so releases may differ in that.
+//! whether it arrived. All copies have the same session (a random id that the proposing replica
+//! draws at its start, and again if the table evicts it) and sequence number. The table changes
+//! entry by entry with the state machine and is part of every snapshot, so all members reach the
+//! same verdict at the same index. How long answers are cached affects only whether a late copy
+//! gets its answer, not whether it is applied, so versions of this crate may differ in that.
 //!
 //! The table is bounded, and evicts by rules that depend only on the log:
 //!
 //! * Each command says below which number its session will not resend. Those numbers are dropped.
 //! * Beyond [`MAX_SESSIONS`], the least recently used session is evicted, and `floor` rises to the
 //!   index of its last command.
-//! * Beyond [`MAX_ANSWER_BYTES`] in one session, the oldest answers are dropped. Their numbers
-//!   stay.
+//! * Beyond [`MAX_ANSWER_BYTES`] in one session, the oldest answers are dropped. Their command
+//!   numbers stay in the table, so duplicates are still detected.
 //! * When a new session appears, sessions that have been idle for [`IDLE_ENTRIES`] lose all their
 //!   answers. Their processes have most likely exited, and a durable state machine writes the whole
 //!   table in every transaction.
@@ -26,7 +27,8 @@ use std::collections::BTreeMap;
 
 use crate::cursor::{Cursor, put_u64};
 
-/// Each run of a replica that proposes anything is one session.
+/// The number of sessions that the table holds. A replica that proposes anything uses a new session
+/// after each restart.
 const MAX_SESSIONS: usize = 64;
 
 /// Bytes of cached answers per session.
@@ -35,13 +37,13 @@ const MAX_ANSWER_BYTES: usize = 1 << 20;
 /// Log entries after which an idle session is unlikely to need its answers.
 const IDLE_ENTRIES: u64 = 1_000_000;
 
-/// The range of command numbers that a session may have pending.
+/// The maximum span of a session's pending command numbers, from the lowest to the highest.
 pub(crate) const WINDOW: u64 = 16_384;
 
 /// Identifies a command for deduplication. Every copy of a command has the same session and number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommandHeader {
-    /// The session: one run of one replica.
+    /// The id of the proposer's session. A replica draws a new one at each start.
     pub(crate) session: u128,
     /// An index that was applied before the session sent its first command.
     pub(crate) opened: u64,
@@ -145,7 +147,8 @@ impl Dedup {
         }
     }
 
-    /// Encodes the table for a snapshot or a position.
+    /// Encodes the table for a snapshot, or for the position that a durable state machine stores
+    /// with its data.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = Vec::new();
         put_u64(&mut to, self.floor);

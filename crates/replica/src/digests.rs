@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-/// Comparisons that stay open for slow members.
+/// The number of recent comparisons that are kept, so that slow members can still report.
 const MAX_ROUNDS: usize = 8;
 
-/// Ticks to wait for a majority before blaming every member that reported.
+/// Ticks to wait for a majority when digests differ. After that, every member that reported counts
+/// as diverged.
 const TIE_TICKS: u64 = 50;
 
 #[derive(Debug, Default)]
@@ -33,7 +34,8 @@ impl Digests {
     }
 
     /// Updates the results. A member differs if its digest is not that of the majority. If digests
-    /// differ and there is no majority, nothing says who is right, and all of them count.
+    /// differ and there is no majority, it is unknown which is right, so all members that reported
+    /// count as diverged.
     pub(crate) fn evaluate(&mut self, members: &[u64], now: u64) {
         self.results.retain(|member, _| members.contains(member));
         for (index, round) in &self.rounds {

@@ -1,5 +1,5 @@
-//! A task that drives the Raft nodes of many groups. All their writes of one turn go into one batch
-//! with one sync.
+//! A task that drives the Raft nodes of many groups. All their writes in one turn (one iteration of
+//! the loop below) go into one batch with one sync.
 //!
 //! ```text
 //!   loop:  wakeup, event or tick ──> prepare the woken groups ──> drive_all ──> act on the outputs
@@ -23,7 +23,7 @@ use crate::wakeups::{Wakeup, Wakeups};
 /// The capacity of a driver's inbox. Senders wait when it is full.
 const INBOX: usize = 4096;
 
-/// Events that are handled before the nodes are driven.
+/// The maximum number of events that are handled before the nodes are driven.
 const EVENTS_PER_TURN: usize = 512;
 
 enum Control {
@@ -43,7 +43,8 @@ struct Driver {
     wakeups: Arc<Wakeups>,
     inbox: mpsc::Receiver<Event>,
     control: mpsc::UnboundedReceiver<Control>,
-    /// A slot is never reused, so a late event cannot reach another group.
+    /// This host's member of each group, indexed by slot. A slot is never reused, so a late event
+    /// cannot reach another group.
     slots: Vec<Option<Box<Member>>>,
     /// Ticks since the start.
     now: u64,
@@ -67,7 +68,8 @@ impl DriverHandle {
         DriverHandle { wakeups, events, control: sender }
     }
 
-    /// The two ways to reach the group that will be added at `slot`.
+    /// The route for events to the group that will be added at `slot`, and the handle that wakes
+    /// the driver for that group.
     pub(crate) fn address(&self, slot: usize) -> (Route, Arc<Wakeup>) {
         (Route::new(self.events.clone(), slot), Wakeup::new(slot, &self.wakeups))
     }
@@ -88,7 +90,8 @@ impl DriverHandle {
 impl Driver {
     async fn run(mut self, tick: Duration) {
         let mut clock = interval(tick);
-        // A pause of this process does not mean that the peers were silent.
+        // Do not make up for missed ticks: after a pause of this process, a burst of ticks would
+        // make the peers look silent.
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut events = Vec::with_capacity(EVENTS_PER_TURN);
         while self.stoppers.is_empty() || !self.slots.iter().flatten().all(|member| member.can_stop()) {
@@ -105,8 +108,8 @@ impl Driver {
                     self.slots.iter_mut().flatten().for_each(|member| member.tick(self.now));
                 }
             }
-            // Clients that were just answered propose again. If they run first, one sync serves
-            // all.
+            // Clients that were just answered are likely to propose again. Let them run first, so
+            // that their proposals share one sync.
             tokio::task::yield_now().await;
             // A group is added before any event for it is sent, so control messages come first.
             while let Some(next) = control.take().or_else(|| self.control.try_recv().ok()) {
@@ -133,7 +136,8 @@ impl Driver {
             Control::Add(mut member) => {
                 let wakeup = member.mailbox().wakeup();
                 let slot = wakeup.slot();
-                // A wakeup that came while the slot was empty has been discarded.
+                // A wakeup that came while the slot was empty has been discarded, so wake the group
+                // again.
                 wakeup.clear();
                 wakeup.wake_driver();
                 member.set_clock(self.now);

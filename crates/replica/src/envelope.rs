@@ -2,7 +2,8 @@
 //! that a durable state machine stores. `docs/FORMAT.md` specifies them.
 //!
 //! Each envelope starts with its version. Version 1 is written whenever it can express the content,
-//! so members that speak only protocol 1 can read everything until the group has a cluster id.
+//! so members that speak only protocol 1 can read everything until the group has a cluster id,
+//! which is set only once all members speak protocol 2.
 
 use std::io::{self, Read};
 
@@ -10,10 +11,11 @@ use crate::cursor::{Cursor, put_u32, put_u64};
 use crate::dedup::{CommandHeader, Dedup};
 use crate::metadata::{Control, Metadata, StoredAddress};
 
-/// The longest envelope of a command.
+/// The maximum number of bytes that the envelope adds to a command.
 pub(crate) const COMMAND_OVERHEAD: usize = 46;
 
-/// Why an envelope cannot be decoded. Displays as the end of a sentence about the envelope's owner.
+/// Why an envelope cannot be decoded. The message has no subject; the caller prepends one, such as
+/// "the snapshot".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EnvelopeError {
     #[error("has format version {0}, which is newer than this seawall-replica; upgrade this member")]

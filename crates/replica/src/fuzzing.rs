@@ -5,7 +5,7 @@ use crate::envelope::{Payload, SystemState, check_snapshot};
 use crate::identity::IdentityFile;
 use crate::network::{Frame, Hello, Introduction, Verdict};
 
-/// The messages of the handshake.
+/// Fuzzes the decoders of the handshake's messages.
 pub fn handshake(input: &[u8]) {
     if let Some(hello) = Hello::decode(input) {
         assert_eq!(hello.encode(), input);
@@ -18,7 +18,8 @@ pub fn handshake(input: &[u8]) {
     }
 }
 
-/// A sequence of frames, in each protocol version. A length prefix may reach past the input's end.
+/// Decodes the input as a sequence of frames, in each protocol version. A length prefix may reach
+/// past the input's end.
 pub fn frame(mut input: &[u8]) {
     while let Some((length, rest)) = input.split_first_chunk() {
         let body;
@@ -38,7 +39,8 @@ fn frame_body(input: &[u8]) {
     }
 }
 
-/// The envelopes of entries, snapshots and positions, and the identity file.
+/// Fuzzes the decoders for the envelopes of entries, snapshots and positions, and the identity
+/// file.
 pub fn envelope(input: &[u8]) {
     if let Ok(payload) = Payload::decode(input) {
         assert_eq!(Payload::decode(&payload.encode()), Ok(payload));
@@ -51,7 +53,7 @@ pub fn envelope(input: &[u8]) {
         let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
         assert_eq!(again.ok().map(|(state, _)| state), Some(state));
     }
-    // With a valid checksum, so that the parser behind it is reached.
+    // Append a valid checksum, so that the input passes that check and reaches the parser.
     if let Ok(file) = IdentityFile::decode(&[input, &crc32fast::hash(input).to_le_bytes()].concat()) {
         assert_eq!(IdentityFile::decode(&file.encode()), Ok(file));
     }

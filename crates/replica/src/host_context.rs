@@ -16,7 +16,7 @@ pub(crate) struct Context {
     pub(crate) tasks: Tasks,
     pub(crate) identity: Identity,
     pub(crate) metrics: Metrics,
-    /// Problems of the host as a whole. Each group has its own as well.
+    /// Recent non-fatal problems of the host as a whole. Each group has such a list as well.
     pub(crate) troubles: Troubles,
     pub(crate) pending_bytes: Arc<ByteBudget>,
 }
@@ -29,8 +29,8 @@ impl Context {
         Arc::new(Context { id, settings, tasks, identity, metrics, troubles, pending_bytes })
     }
 
-    /// Makes the changes to the identity file durable. A failure is also recorded as a trouble, and
-    /// the next call tries again.
+    /// Makes the changes to the identity file durable. A failure is also recorded in `troubles`,
+    /// and the next call tries again.
     pub(crate) async fn sync_identity(self: &Arc<Self>) -> Result<(), String> {
         if self.identity.is_synced() {
             return Ok(());

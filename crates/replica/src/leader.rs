@@ -11,8 +11,9 @@ use crate::metadata_changes::{Controller, Group};
 use crate::reads::NO_TIMEOUT;
 use crate::telemetry::Metrics;
 
-/// Bytes of commands that may be appended and not yet applied here. Each session limits itself to
-/// less, so this limit is reached only with many members, abandoned commands or old followers.
+/// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
+/// its own commands to less, so this limit is reached only with many members, abandoned commands or
+/// old followers.
 const MAX_UNAPPLIED_BYTES: u64 = 64 << 20;
 
 /// A command's session and number.
@@ -29,11 +30,11 @@ pub(crate) struct Leader {
     sample: Option<(u64, Instant)>,
 }
 
-/// Why a command was not appended.
+/// The reason why the leader did not append a command.
 pub(crate) enum Rejection {
-    /// It can be sent again later.
+    /// The leader cannot accept the command now. The command can be sent again later.
     Busy,
-    /// Every leader would refuse it, for this reason.
+    /// Every leader would refuse the command, for this reason.
     Final(String),
 }
 

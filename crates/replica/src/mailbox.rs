@@ -1,4 +1,5 @@
-//! The state that the handles, the driver and the applier of one group share.
+//! The state of one group that is shared by the application's `Replica` handles, the driver (the
+//! task that runs the Raft node) and the applier (which runs the state machine).
 //!
 //! ```text
 //!   handles ──commands, reads──> Mailbox ──requests──> driver (owns the node)
@@ -6,8 +7,8 @@
 //!      └────────outcomes──────────┘   └── applier <── committed entries
 //! ```
 //!
-//! It is a briefly held lock plus a wakeup for the driver, so an idle group needs no task and no
-//! channel of its own.
+//! The mailbox is a briefly held lock plus a wakeup for the driver, so an idle group needs no task
+//! and no channel of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,13 +63,15 @@ struct Inner {
     readers: Vec<Reader>,
     /// Reads that wait for an index to be applied, with the time at which it was requested.
     waiting: BTreeMap<u64, (Timestamp, Vec<Reader>)>,
-    /// The state machine has everything that was committed at this time.
+    /// The latest time for which the state machine is known to have applied everything that was
+    /// committed by then.
     fresh_at: Option<Timestamp>,
     progress: Progress,
     /// New commands and reads are refused.
     is_closing: bool,
     ended: Option<Error>,
-    /// The last [`Activity`] is gone.
+    /// Whether the [`Activity`] has been dropped, so that neither the driver nor the applier works
+    /// on the group any more.
     is_quiescent: bool,
 }
 
@@ -195,7 +198,7 @@ impl Mailbox {
     }
 }
 
-/// For the handles.
+/// Methods that the application's `Replica` handles call.
 impl Mailbox {
     /// Admits a command, or refuses it without effect.
     pub(crate) fn submit(
@@ -220,7 +223,8 @@ impl Mailbox {
             members,
         };
         inner.admission.check(backlog, max_backlog).map_err(overloaded)?;
-        // One group gets at most half, so that a group without a leader does not block the others.
+        // One group gets at most half of the host's budget for pending bytes, so that a group
+        // without a leader does not block the others.
         let size = bytes.len() as u64 + COMMAND_OVERHEAD;
         let fits_group = inner.session.is_idle() || inner.session.bytes() + size <= max_bytes / 2;
         let reservation = fits_group.then(|| self.context.pending_bytes.reserve(size, max_bytes)).flatten();
@@ -263,9 +267,10 @@ impl Mailbox {
     }
 }
 
-/// For the driver.
+/// Methods that the driver calls.
 impl Mailbox {
-    /// Also returns the new reads, unless there is no leader to ask.
+    /// Takes the applier's progress since the last call. Also takes the new reads, unless there is
+    /// no leader to ask.
     pub(crate) fn take_progress(&self, last_index: u64, has_leader: bool) -> (Progress, Vec<Reader>) {
         let mut inner = self.inner.lock();
         inner.last_index = last_index;
@@ -303,7 +308,7 @@ impl Mailbox {
         inner.release_readers();
     }
 
-    /// A copy of a command did not reach the log, and is to be sent again.
+    /// Queues a command for resending, because the copy that was sent did not reach the log.
     pub(crate) fn reject(&self, session: u128, number: u64, pause: Pause) {
         let mut inner = self.inner.lock();
         if inner.session.id() == session {
@@ -311,7 +316,7 @@ impl Mailbox {
         }
     }
 
-    /// No leader will ever append this command.
+    /// Fails a command that no leader will ever append.
     pub(crate) fn refuse(&self, session: u128, number: u64, why: String) {
         let mut inner = self.inner.lock();
         if inner.session.id() == session {
@@ -333,7 +338,7 @@ impl Mailbox {
         }
     }
 
-    /// There is a new leader, or the same one in a new term.
+    /// Resends all pending commands, because there is a new leader, or the same one in a new term.
     pub(crate) fn leader_changed(&self) {
         let mut inner = self.inner.lock();
         if !inner.session.is_idle() {
@@ -343,8 +348,8 @@ impl Mailbox {
         }
     }
 
-    /// Takes the age of the oldest unapplied entry and the peers' loads. Returns this member's
-    /// load.
+    /// Advances the resend timers and updates admission control. `oldest` is the age of the oldest
+    /// unapplied entry. Returns this member's load.
     pub(crate) fn tick(&self, now: u64, oldest: Duration, peers: impl Iterator<Item = (u64, Load)>) -> Load {
         let mut inner = self.inner.lock();
         inner.readers.retain(|reader| !reader.is_closed());
@@ -356,7 +361,7 @@ impl Mailbox {
     }
 }
 
-/// For the applier.
+/// Methods that the applier calls.
 impl Mailbox {
     pub(crate) fn session_id(&self) -> u128 {
         self.inner.lock().session.id()
@@ -372,7 +377,8 @@ impl Mailbox {
         for (number, outcome) in effects.outcomes {
             inner.session.complete(number, outcome);
         }
-        // After the outcomes, because a new session resends every command that has none.
+        // Renew the session only after delivering the outcomes, because a new session resends every
+        // command that has no outcome.
         if effects.is_session_evicted {
             inner.session.renew(index);
         }

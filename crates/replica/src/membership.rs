@@ -5,8 +5,9 @@
 //! * **No stale answers.** Requests are served in order. Each waits for a read barrier, which
 //!   proves that this member still led after the request arrived, and for all earlier changes to be
 //!   applied.
-//! * **No change strands the group.** Unless it is forced, a change of the voters is proposed only
-//!   after a majority of the resulting voters has been heard from since the request arrived.
+//! * **No change costs the group its quorum.** Unless it is forced, a change of the voters is
+//!   proposed only after a majority of the resulting voters has been heard from since the request
+//!   arrived.
 
 use std::collections::VecDeque;
 
@@ -31,7 +32,8 @@ const MAX_PROMOTION_LAG: u64 = 1000;
 /// Ticks that a caller waits for a reply before it repeats its request.
 pub(crate) const REPLY_TICKS: u64 = 20;
 
-/// Ticks until a queued request is sent back, so that no copy outlives the caller's wait.
+/// Ticks until a queued request is answered with `Retry`. This is less than [`REPLY_TICKS`], so
+/// that the request has left the queue before the caller repeats it.
 const EXPIRY_TICKS: u64 = REPLY_TICKS - 2;
 
 const MAX_QUEUED: usize = 64;
@@ -47,10 +49,11 @@ struct Queued {
     barrier: Option<oneshot::Receiver<Result<(), Error>>>,
 }
 
-/// The result of looking at the first request.
+/// The result of evaluating the request at the front of the queue.
 enum Step {
     Reply(Reply),
-    /// Look again later. The reason is sent to the caller if the request expires.
+    /// The request stays queued and is evaluated again later. The reason is sent to the caller if
+    /// the request expires.
     Wait(&'static str),
 }
 
@@ -180,8 +183,8 @@ impl Queued {
                 "member {own}, which leads, has no address of member {id}: give it one first"
             ));
         };
-        // The address precedes the change in the log, so every member that has the one has the
-        // other.
+        // The address precedes the change in the log, so every member that knows the new learner
+        // also knows its address.
         if group.metadata.cluster_id != 0
             && let Err(e) = controller
                 .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
@@ -231,7 +234,8 @@ impl Queued {
     fn set_address(&self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
         let Some(address) = self.request.address.clone() else { return refuse("the address is empty") };
         let (id, address) = (self.request.member, StoredAddress { address, is_update: true });
-        // The moved member may be needed to commit the entry.
+        // Use the new address at once, because the member that moved may be needed to commit the
+        // entry.
         group.network.set_address(id, address.address.clone(), Source::Replicated);
         match group.metadata.addresses.get(&id) {
             _ if group.metadata.cluster_id == 0 => {

@@ -9,8 +9,8 @@ use crate::cursor::{Cursor, put_text, put_u32, put_u64};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
-    /// Drawn by a leader and never changed; 0 before that. A group that has one requires
-    /// protocol 2.
+    /// A random id that a leader sets once for the group; 0 until then. A group that has one
+    /// requires protocol 2.
     pub(crate) cluster_id: u64,
     /// The lowest application version among the members.
     pub(crate) lowest_version: u32,
@@ -22,7 +22,8 @@ pub(crate) struct Metadata {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredAddress {
     pub(crate) address: String,
-    /// The address was set on a running host, so it may be newer than the configured ones.
+    /// Whether the address was set at run time (`set_address`), so that it may be newer than the
+    /// addresses that the hosts were started with.
     pub(crate) is_update: bool,
 }
 

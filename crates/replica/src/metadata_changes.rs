@@ -29,7 +29,8 @@ pub(crate) struct Controller {
     /// The last index that may hold a change: the last one proposed here, or at first the end of
     /// the log, which may have changes of earlier leaders.
     last_change: u64,
-    /// The network's generation when the metadata was last found up to date.
+    /// The value of `Network::generation`, which counts changes of addresses and versions, when the
+    /// metadata was last found up to date.
     reviewed: Option<u64>,
     /// The tick and index of the last digest comparison.
     last_comparison: (u64, u64),

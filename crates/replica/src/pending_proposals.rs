@@ -1,9 +1,10 @@
 //! The commands that this replica has proposed and that have no outcome yet.
 //!
 //! Every replica applies every command, its own included, so the answer comes from the local state
-//! machine and cannot be lost on the network. The session only has to get each command into the
-//! log: it sends the command to the leader, and resends it whenever it may not have arrived.
-//! [Deduplication](crate::dedup) makes sure that only one copy takes effect.
+//! machine and cannot be lost on the network. The [`Session`], which numbers and tracks these
+//! commands, only has to get each command into the log: it sends the command to the leader, and
+//! resends it whenever it may not have arrived. [Deduplication](crate::dedup) makes sure that only
+//! one copy takes effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,7 @@ const RESEND_TICKS: u64 = 10;
 /// member cannot fill the leader's memory and starve the others.
 const MAX_SENT_BYTES: u64 = 16 << 20;
 
-/// Bytes of commands that one call of [`Session::take_queued`] copies.
+/// The approximate limit on the bytes of commands that one call of [`Session::take_queued`] copies.
 const BATCH_BYTES: u64 = 256 << 10;
 
 /// An encoded answer, or why there is none.
@@ -50,20 +51,21 @@ pub(crate) struct Session {
     pause: Option<Pause>,
 }
 
-/// Why nothing is sent for now. Retrying on every turn would copy the same commands again and
-/// again, and starve Raft's ticks.
+/// The reason why sending is paused. Retrying on every iteration of the driver's loop would copy
+/// the same commands again and again, and starve Raft's ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pause {
     /// The leader, or the queue to it, is full. Retry at the next tick.
     Remote,
-    /// This member leads and its log is full. Retry at the next tick or when an entry is applied.
+    /// This member leads and cannot append more entries for now. Retry at the next tick or when an
+    /// entry is applied.
     Local,
 }
 
 #[derive(Debug)]
 struct Pending {
     command: Command,
-    /// Copies that may have reached the log.
+    /// The number of times the command was sent and may have reached the log.
     copies: u32,
     /// The tick at which to resend; `None` if queued, or known to be in the leader's log.
     resend_at: Option<u64>,
@@ -161,7 +163,8 @@ impl Session {
             && let Some(number) = self.queued.pop_first()
             && let Some(pending) = self.pending.get_mut(&number)
         {
-            // The leader's own commands cannot be lost in transit, and a leader change resends all.
+            // The leader's own commands cannot be lost in transit, and a leader change resends all
+            // commands anyway, so they need no resend timer.
             pending.resend_at = (!is_leader).then(|| now + (RESEND_TICKS << pending.copies.min(6)));
             pending.copies += 1;
             let Command { bytes, required_version, reservation } = &pending.command;
@@ -175,7 +178,7 @@ impl Session {
         entries
     }
 
-    /// One copy of the command certainly did not reach the log.
+    /// Requeues a command and pauses sending, because one copy certainly did not reach the log.
     pub(crate) fn reject(&mut self, number: u64, pause: Pause) {
         if let Some(pending) = self.pending.get_mut(&number) {
             pending.copies = pending.copies.saturating_sub(1);
@@ -184,8 +187,8 @@ impl Session {
         }
     }
 
-    /// The command is in the current leader's log, so it needs no resending until the leader
-    /// changes.
+    /// Records that the command is in the current leader's log, so it needs no resending until the
+    /// leader changes.
     pub(crate) fn confirm(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
             pending.resend_at = None;
@@ -218,8 +221,9 @@ impl Session {
         }
     }
 
-    /// The group has evicted this session and ignores its commands. No pending command was applied,
-    /// or this replica would have seen it, so all of them move to a new session.
+    /// Starts a new session, because the group has evicted this one from its deduplication table
+    /// and ignores its commands. No pending command was applied, or this replica would have seen
+    /// it, so all of them are resent in the new session.
     pub(crate) fn renew(&mut self, applied: u64) {
         (self.id, self.opened) = (new_id(), applied);
         self.pending.values_mut().for_each(|pending| pending.copies = 0);

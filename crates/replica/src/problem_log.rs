@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::telemetry::event;
 
-/// Distinct messages that are kept.
+/// The number of distinct messages that are kept.
 const CAPACITY: usize = 8;
 
 /// Characters kept of a message, part of which may come from the network.

@@ -1,4 +1,5 @@
-//! Read index requests of one group. All reads that arrive in one turn share a request.
+//! Read index requests of one group. All reads that arrive in one iteration of the driver's loop
+//! share a request.
 
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use seawall::raft::{Node, ReadId};
 use crate::clock::Timestamp;
 use crate::mailbox::{Mailbox, Reader};
 
-/// The node's timeout for reads and proposals. The handles enforce the real one, in the runtime's
-/// time.
+/// The node's timeout for reads and proposals. It is long enough not to matter: the `Replica`
+/// handles enforce the real timeout, on tokio's clock.
 pub(crate) const NO_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Ticks until an unanswered request is repeated.
@@ -36,7 +37,8 @@ impl Reads {
         if readers.is_empty() {
             return;
         }
-        // Taken first: the read index need not cover what is committed from here on.
+        // Take the timestamp before the request: the read index is only guaranteed to cover entries
+        // that were committed before it was requested.
         let at = Timestamp::now();
         match node.read_index(NO_TIMEOUT) {
             Ok(id) => self.0.push(Batch { requests: vec![(id, at)], readers, retry_at: now + RETRY_TICKS }),

@@ -102,8 +102,8 @@ impl<M: StateMachine> Replica<M> {
         if self.check_version(version).is_err()
             && version <= self.runtime.context().settings.application_version
         {
-            // A group learns its members' versions shortly after it starts. `submit` reports a
-            // timeout.
+            // A group learns its members' versions shortly after it starts, so wait for that. If
+            // the wait times out, `submit` below returns the error.
             let mut view = self.watch();
             let is_supported = |view: &View| view.lowest_version >= version || self.mailbox.has_ended();
             drop(timeout_at(deadline, view.wait_for(is_supported)).await);
@@ -207,9 +207,10 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Reads a state that is at most `age` out of date. If an earlier read proves that, no other
-    /// member is contacted; otherwise this is [`Replica::read`]. With [`Duration::MAX`] it reads
-    /// the local state, however stale. Time during which the machine was suspended counts.
+    /// Reads a state that is at most `age` out of date. If a recent linearizable read proves that
+    /// the local state is fresh enough, no other member is contacted; otherwise this is
+    /// [`Replica::read`]. With [`Duration::MAX`] it reads the local state, however stale. Time
+    /// during which the machine was suspended counts.
     ///
     /// # Errors
     /// As [`Replica::read`].
@@ -267,7 +268,8 @@ impl<M: StateMachine> Replica<M> {
             return Err(Error::invalid(format!("an address must have 1 to {MAX_TEXT} bytes")));
         }
         if self.mailbox.view().borrow().members().any(|member| member == id) {
-            // The member that has moved may be the leader, or needed to elect one.
+            // Use the new address at once, because the member that has moved may be the leader, or
+            // needed to elect one.
             self.runtime.network().set_address(id, address.clone(), Source::Replicated);
         }
         self.administer(Request { address: Some(address), ..Request::new(Operation::SetAddress, id) }).await
@@ -397,7 +399,7 @@ impl<M: StateMachine> Replica<M> {
 }
 
 /// A pending command, from [`Replica::submit`]. If it is dropped without an answer, the command may
-/// still be applied, until a later command of this replica is.
+/// still be applied, but not after a command that this replica submits later has been applied.
 #[must_use = "nobody learns the answer unless it is awaited"]
 pub struct Proposal<M: StateMachine> {
     replica: Replica<M>,

@@ -10,7 +10,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 pub(crate) struct Tasks {
     /// `None` after a shutdown.
     running: Mutex<Option<JoinSet<()>>>,
-    /// Each blocking function holds a receiver. It cannot be aborted, so a shutdown waits for it.
+    /// Each blocking function holds a receiver. Such a function cannot be aborted, so a shutdown
+    /// waits until all receivers are dropped.
     blocking: watch::Sender<()>,
 }
 

@@ -69,7 +69,8 @@ mod backend {
     pub(super) use self::{counter as gauge, counter as histogram};
 }
 
-/// The metrics of one host. All are registered at the start, so that alerts see their zeros.
+/// The metrics of one host. All are registered at the start, so that alerts see a value of 0 rather
+/// than a missing series.
 pub(crate) struct Metrics {
     member: u64,
     labeled_groups: Mutex<BTreeSet<u64>>,
@@ -152,7 +153,7 @@ impl Metrics {
         }
     }
 
-    /// 1 while this host shares a group with the peer and cannot reach it.
+    /// A gauge that is 1 while this host shares a group with the peer and cannot reach it.
     pub(crate) fn peer_unreachable(&self, peer: u64) -> Gauge {
         let labels = vec![("member", self.member.to_string()), ("peer", peer.to_string())];
         backend::gauge("seawall_replica_peer_unreachable", &labels)

@@ -73,8 +73,8 @@ impl Tls {
         let own = chain.first().cloned().ok_or_else(|| invalid("certificate", "the PEM data has none"))?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|e| invalid("key", e))?;
 
-        // Deprecated for lacking post-quantum key exchange. The alternative, aws-lc, takes minutes
-        // to build.
+        // The `ring` provider is deprecated for lacking post-quantum key exchange. The alternative,
+        // aws-lc, takes minutes to build.
         #[allow(deprecated)]
         let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));

@@ -50,8 +50,8 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
-/// Plain TCP. Without `HostOptions::tls` nothing is encrypted or authenticated, so only members may
-/// be able to reach the port.
+/// Plain TCP. Without `HostOptions::tls` nothing is encrypted or authenticated, so the port must be
+/// reachable only by members.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,

@@ -62,7 +62,8 @@ impl Prefetcher {
         }
     }
 
-    /// Scans `earlier` at most once per batch, whatever the order of the batch.
+    /// Returns the group that came [`AHEAD`] places after `id` in the previous batch. All calls
+    /// together scan `earlier` at most once per batch, whatever the order of the batch.
     #[inline]
     fn later_than(&mut self, id: u64) -> Option<&GroupAddresses> {
         let rest = self.earlier.get(self.expected..)?;

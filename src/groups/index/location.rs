@@ -10,14 +10,15 @@ pub(in crate::groups) struct Stored {
 }
 
 impl Stored {
-    /// The record that was added last to this batch, at `at`.
+    /// The location of the record that was added last to `batch`, at offset `at`.
     pub(in crate::groups) fn last_of(batch: &Batch, at: RecordOffset) -> Stored {
         // The log's limits keep a record below 4 GiB; a batch with a longer one is refused.
         let bytes = u32::try_from(batch.size_in_log() - at.get()).unwrap_or(u32::MAX);
         Stored { lsn: Lsn::new(at.get()), bytes }
     }
 
-    /// The same record when its batch begins at `start`.
+    /// Converts the offset in the batch to an LSN, once the batch has been assigned the LSN
+    /// `start`.
     pub(in crate::groups) fn placed(self, start: Lsn) -> Stored {
         Stored { lsn: start.plus(self.lsn.get()), ..self }
     }

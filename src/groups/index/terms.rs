@@ -3,11 +3,12 @@
 
 use thin_vec::ThinVec;
 
-/// The first index and the term of each run of entries. The owner tracks the range of valid indexes
-/// and queries only within it.
+/// The first index and the term of each run of consecutive entries with the same term. The owner
+/// tracks the range of valid indexes and queries only within it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// Usually the only run. It is stored inline because every append reads it.
+    /// The newest run, which is usually the only one. It is stored inline because every append
+    /// reads it.
     last: Option<(u64, u64)>,
     earlier: ThinVec<(u64, u64)>,
 }

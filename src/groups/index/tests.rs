@@ -136,7 +136,8 @@ fn an_array_that_is_too_short_is_not_taken() {
     assert_eq!(p.in_memory().1, 100);
 }
 
-/// A run ends when it has 1,024 positions, or when one is 4 GiB away from its first.
+/// A `Run` (the LSNs of consecutive entries) ends when it has 1,024 entries, or when an LSN is 4
+/// GiB away from its first.
 #[test]
 fn large_append_spills_into_the_next_run() {
     for (size, count, runs) in [(48, 3000, 3), (1 << 30, 10, 3)] {
@@ -173,8 +174,9 @@ fn an_array_replaces_an_earlier_copy_of_itself() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Entries are appended, cut, compacted and relocated; segments end every `span` bytes, and
-    /// each is adopted at some later point with what it held when it ended.
+    /// Entries are appended, truncated, compacted and relocated. A segment is sealed every `span`
+    /// bytes, and at some later point the index adopts the positions that the segment held when it
+    /// was sealed.
     #[test]
     fn positions_are_those_of_a_plain_list(
         ops in proptest::collection::vec((0u8..9, 0u64..40), 1..120),
@@ -207,7 +209,7 @@ proptest! {
                     list.retain(|index, _| *index > compacted);
                 }
                 5 | 6 => {
-                    // Some entries of the lowest segment that has any.
+                    // Relocate some entries of the oldest segment that has any.
                     let Some(oldest) = list.values().map(|l| l / span).min() else { continue };
                     let lsns = Lsn::new(oldest * span)..Lsn::new((oldest + 1) * span);
                     lsn = lsn.max(lsns.end.get());
@@ -304,7 +306,7 @@ fn only_the_trimmed_prefix_of_a_long_run_is_measured() {
     assert_eq!(asked(&mut p, &[]), (vec![], sum(0..900)));
     p.drop_below(105);
     assert_eq!(asked(&mut p, &[]), ((0..5).collect(), sum(5..900)));
-    // More is removed while these are counted.
+    // More entries are trimmed while the sizes of the previously trimmed ones are being read.
     p.drop_below(107);
     let mut counted = Counted::default();
     let some = p.measure(&[], &counted, Accuracy::Exact).unwrap_err().remove(0);
@@ -312,14 +314,14 @@ fn only_the_trimmed_prefix_of_a_long_run_is_measured() {
     p.drop_below(110);
     assert_eq!(p.measure(&[], &counted, Accuracy::Exact).unwrap_err()[0].part.len(), 3);
     assert_eq!(asked(&mut p, &[]), ((7..10).collect(), sum(10..900)));
-    // The trimmed prefix is corrupt.
+    // The trimmed prefix is corrupt, so the remaining entries are measured instead.
     p.drop_below(120);
     let some = p.measure(&[], &Counted::default(), Accuracy::Exact).unwrap_err().remove(0);
     counted.add(some, |_| Err(())).unwrap();
     let rest = p.measure(&[], &counted, Accuracy::Exact).unwrap_err().remove(0).part;
     assert_eq!((rest.first, rest.end()), (120, 1000));
     assert_eq!(asked(&mut p, &[]), ((20..900).collect(), sum(20..900)));
-    // Fewer entries remain than were trimmed.
+    // Fewer entries remain than were trimmed, so the remaining ones are measured.
     p.drop_below(990);
     assert_eq!(asked(&mut p, &[]), ((890..900).collect(), sum(890..900)));
 }
@@ -338,7 +340,7 @@ fn trimmed_runs_are_estimated_without_reads() {
         // The sizes in these tests rise within a run: the worst case.
         assert!(about.abs_diff(exact) <= exact / 4, "{about} of {exact}");
     };
-    // In memory, over the end of a segment, and compacted.
+    // Positions that are in memory: first spanning segment boundaries, then after a compaction.
     let mut p = filled(95..305);
     is_near(&mut p, &[Lsn::new(1000), Lsn::new(2000)]);
     p.drop_below(130);

@@ -1,8 +1,8 @@
 //! Recounts live bytes record by record, as a cross-check of the space accounting.
 //!
-//! [`account`](super::space) relies on the groups' positions and on sizes cached in runs and
-//! summaries. This module uses no cached size: it reads every record header and tests it for
-//! liveness. Only the definition of liveness is shared.
+//! [`account`](super::space) relies on the groups' positions and on sizes cached in the in-memory
+//! index and in segment summaries. This module uses no cached size: it reads every record header
+//! and tests it for liveness. Only the definition of liveness is shared.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::groups::index::contents::{Contents, SharedGroup};
 use crate::groups::inner::Store;
 use crate::{Batch, Lsn, SubmitOptions};
 
-/// A snapshot of a group.
+/// A point-in-time copy of a group's in-memory contents.
 struct Copied {
     group: Arc<SharedGroup>,
     contents: Contents,

@@ -17,7 +17,8 @@ use crate::groups::summary::SegmentSummary;
 use crate::io::Disk;
 use crate::{LogView, SegmentReader};
 
-/// Returns the log and its corrupt segments. Fails unless each of them has a valid footer.
+/// Returns a view of the log, and its corrupt segments. Fails unless each of them has a valid
+/// footer.
 pub(super) fn damaged_segments(
     disk: &Arc<dyn Disk>,
     view: LogResult<LogView>,

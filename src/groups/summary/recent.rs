@@ -1,4 +1,5 @@
-//! A cache of the changes in segments that have no summary yet.
+//! A cache of the changes to groups in each segment that has no footer yet, so that the footer's
+//! summary can be built without reading the segment back.
 
 use std::collections::BTreeMap;
 

@@ -10,14 +10,16 @@ use crate::groups::{ContentProblem, Field, Position, State};
 use crate::raft::state::{Durable, Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 
 pub(crate) const HARD: Field = Field::ALL[0];
-/// The data-loss state. It is in the same conflict set as the vote that it restricts.
+/// The position that a replica must reach after a data loss before it votes again. A batch that
+/// writes this field conflicts with a concurrent one that writes [`HARD`], which holds the vote.
 pub(crate) const FORGOTTEN: Field = Field::ALL[1];
 pub(crate) const APPLIED: Field = Field::ALL[4];
 pub(crate) const CONF: Field = Field::ALL[5];
 pub(crate) const SNAPSHOT: Field = Field::ALL[8];
 pub(crate) const FORCED: Field = Field::ALL[10];
 
-/// The snapshot announced to a durable state machine. Index 0 means none.
+/// The snapshot that a durable state machine is about to install, ahead of the log. Index 0 means
+/// none.
 pub(crate) const ANNOUNCED: Field = Field::ALL[3];
 /// The durably applied position of a durable state machine. Not set under `SnapshotPolicy::Kept`.
 pub(crate) const DURABLE: Field = Field::ALL[7];
@@ -41,7 +43,8 @@ pub(crate) fn snapshot(file: SnapshotRef) -> Value<8> {
     Value { at: file.at, bytes: file.serial.to_le_bytes() }
 }
 
-/// One byte says whether the index is final. No bytes means that no data was lost.
+/// Encodes the [`FORGOTTEN`] field. Its one byte says whether the index to reach is final or only a
+/// lower bound. No bytes means that no data was lost.
 pub(crate) fn forgotten(forgotten: Option<Forgotten>) -> (Position, &'static [u8]) {
     match forgotten {
         None => (Position::default(), &[]),

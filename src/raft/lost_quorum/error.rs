@@ -58,7 +58,7 @@ pub enum RecoverError {
     NotMembers {
         /// The group.
         group: u64,
-        /// Those that are not members.
+        /// The requested voters that are not members.
         ids: Vec<u64>,
         /// The group's voters and learners.
         members: Vec<u64>,
@@ -71,7 +71,7 @@ pub enum RecoverError {
     NotLearners {
         /// The group.
         group: u64,
-        /// Those that cannot be dropped.
+        /// The requested ids that cannot be dropped.
         ids: Vec<u64>,
         /// The group's learners.
         learners: Vec<u64>,

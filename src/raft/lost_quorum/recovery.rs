@@ -123,37 +123,37 @@ impl Recovery {
         self.replica.group
     }
 
-    /// The replica that it is planned for.
+    /// The replica that the recovery is planned for.
     #[must_use]
     pub fn replica(&self) -> &Replica {
         &self.replica
     }
 
-    /// The node that it is planned for.
+    /// The id of the node that the recovery is planned for.
     #[must_use]
     pub fn node(&self) -> u64 {
         self.node
     }
 
-    /// The term of its entries.
+    /// The term of the entries that the recovery appends.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// The configuration changes that it appends and commits.
+    /// The configuration changes that the recovery appends and commits.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// The configuration before and after.
+    /// The configuration before and after the recovery.
     #[must_use]
     pub fn forced(&self) -> &ForcedConf {
         &self.forced
     }
 
-    /// The members afterwards.
+    /// The members after the recovery.
     #[must_use]
     pub fn after(&self) -> &ConfState {
         &self.forced.after

@@ -21,12 +21,12 @@ pub struct Replica {
     pub group: u64,
     /// The node that the directory is pinned to, or else the node in the options.
     pub node: Option<u64>,
-    /// Its state.
+    /// The replica's stored Raft state.
     pub state: Recovered,
     /// The configuration at the end of its log: the stored one, and the changes in the log after
     /// it, committed or not.
     pub members: ConfState,
-    /// The indexes of those changes.
+    /// The indexes of the configuration changes in the log that follow the stored configuration.
     pub changes: Vec<u64>,
     /// The configuration at the commit index. Elections use it, because later changes take effect
     /// only once applied.
@@ -48,7 +48,8 @@ impl Replica {
         {
             return Err(Error::UnusableConfState { group, index: state.conf_state_index, why }.into());
         }
-        // As in `start_from`: changes up to the applied index are already in the stored ConfState.
+        // As in `GroupStorage::start_from`: changes up to the applied index are already in the
+        // stored ConfState.
         let first = state.conf_state_index.max(state.applied).saturating_add(1).max(state.first_index);
         let mut members = Members::of(&state.conf_state).map_err(|_| Error::UnusableConfState {
             group,

@@ -33,11 +33,12 @@ impl<S: Storage> OldGroup<'_, S> {
     pub(super) fn progress(&self) -> Result<Progress> {
         let hard = self.read(S::initial_state)?.hard_state;
         let (first, last) = (self.read(S::first_index)?, self.read(S::last_index)?);
-        // An empty log's last index may follow the snapshot of a state machine that still runs.
+        // Report 0 for an empty log. Its last index may be that of the state machine's snapshot,
+        // which can advance although the old store has not changed.
         Ok(Progress { term: hard.term, vote: hard.vote, last: if first <= last { last } else { 0 } })
     }
 
-    /// The group is durable when this returns.
+    /// Copies the group into `log`. The copy is durable when this returns.
     pub(super) fn copy_to(&self, log: &RaftLog) -> Result<()> {
         let (group, applied, mut state) = (self.id, self.applied, self.read(S::initial_state)?);
         let (compacted, last) = (self.read(S::first_index)?.saturating_sub(1), self.read(S::last_index)?);

@@ -73,7 +73,8 @@ impl Record {
         &self.log_dir
     }
 
-    /// Zeros for a group that the store did not have.
+    /// The group's progress at the time of the migration; zeros for a group that the store did not
+    /// have.
     pub(super) fn progress_of(&self, group: u64) -> Progress {
         self.groups.get(&group).copied().unwrap_or_default()
     }

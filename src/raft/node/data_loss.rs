@@ -1,4 +1,5 @@
-//! Detects that this member has lost acknowledged data, and keeps it out of elections (W16).
+//! Detects that this member has lost acknowledged data, and keeps it out of elections (guarantee
+//! W16 in `docs/guide/durability.md`).
 //!
 //! Raft's safety depends on every acknowledgement and vote being durable. A member whose directory
 //! was wiped, swapped or restored from a backup has lost some of them, and could help elect a
@@ -239,7 +240,7 @@ impl Node {
             MessageType::MsgTimeoutNow if !may_vote => Err(self.must_not_vote()),
             MessageType::MsgAppend => {
                 // Raft ignores an entire append that starts below the commit index, and this
-                // leader's probes may never start above it. Strip the committed prefix.
+                // leader's probes might all start there. Strip the committed prefix.
                 let committed = self.raft.raft_log.committed;
                 let entries = m.take_entries().into_iter();
                 let (known, new): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.index <= committed);
@@ -272,7 +273,8 @@ impl Node {
     }
 
     /// After a message from the leader: sends the rejections that make it probe for the end of the
-    /// local log, and records a vote for it.
+    /// local log, and records a vote for it. `began` is the message's previous index if it had
+    /// entries; `counted` is an index beyond the local log that the leader believes this node has.
     pub(super) fn help_leader_probe(
         &mut self,
         from: u64,

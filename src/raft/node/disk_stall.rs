@@ -1,4 +1,5 @@
-//! Makes a leader hand over leadership when its disk stalls (W15).
+//! Makes a leader hand over leadership when its disk stalls (guarantee W15 in
+//! `docs/guide/durability.md`).
 //!
 //! A stalled disk returns no error, and heartbeats need no disk. The leader would keep leading and
 //! accepting proposals without completing any, although another member could. A node therefore
@@ -51,7 +52,8 @@ impl Node {
     ///
     /// A write that is not this node's counts only if an I/O call has been running for
     /// `Options::slow_sync`. Otherwise it could be a write that is merely waiting for the next
-    /// flush, or the log's own marker block, which no caller waits for.
+    /// flush, or the empty marker block that the log writes when it becomes idle, which no caller
+    /// waits for.
     pub(super) fn is_stuck(&self) -> bool {
         let limit = self.config.ticks_until_stuck();
         limit > 0

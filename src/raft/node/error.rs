@@ -157,7 +157,7 @@ pub enum NodeError {
     LostTerm {
         /// The group.
         group: u64,
-        /// The node with the proof.
+        /// The node whose message proves the loss.
         from: u64,
         /// The term in which this node took part.
         told: u64,
@@ -176,7 +176,7 @@ pub enum NodeError {
         group: u64,
         /// The index that must be reached, as far as known.
         index: u64,
-        /// The term of the proof.
+        /// The term in which the loss was detected or declared.
         term: u64,
         /// The last index in its log.
         last: u64,

@@ -81,7 +81,7 @@ impl SharedTicket {
     /// The outcome, if known. Does not block.
     fn outcome(self: &Arc<Self>) -> Option<Result<()>> {
         // The lock is held only by a thread that polls or waits, and that notifies once it has the
-        // outcome. So `None` is a correct answer.
+        // outcome. So returning `None` when the lock is taken loses no wakeup.
         let mut state = self.state.try_lock()?;
         let done = match &mut *state {
             TicketState::Done(outcome) => return Some(outcome.clone()),
@@ -125,15 +125,15 @@ pub(super) struct InFlight {
     pub(super) messages: Vec<Message>,
     /// The installed snapshot.
     pub(super) snapshot: Option<Installed>,
-    /// Whether the write is a snapshot announcement.
+    /// Whether the write only records that a durable state machine is about to install a snapshot.
     pub(super) is_announcement: bool,
-    /// Whether it holds entries or a snapshot.
+    /// Whether the write holds entries or a snapshot.
     pub(super) changes_log: bool,
-    /// Whether it changes term or vote.
+    /// Whether the write changes term or vote.
     pub(super) changes_vote: bool,
     /// Bytes of entries and snapshot.
     pub(super) bytes: u64,
-    /// When it was submitted.
+    /// When the write was submitted.
     pub(super) since: Instant,
     /// `None` if nothing had to be written. The item then completes with its predecessor in the
     /// queue.
@@ -196,11 +196,11 @@ pub(super) fn dedup_heartbeat_responses(messages: &mut Vec<Message>) {
 #[derive(Debug)]
 pub(super) struct Installed {
     pub(super) index: u64,
-    /// For the state machine to restore; `None` if it has the snapshot already.
+    /// The snapshot that the state machine must restore; `None` if it has done so already.
     pub(super) for_state_machine: Option<IncomingSnapshot>,
 }
 
-/// The queue, oldest first.
+/// A node's writes that are submitted but not yet known to be durable, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Persists {
     queue: VecDeque<InFlight>,

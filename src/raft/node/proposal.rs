@@ -96,7 +96,8 @@ pub enum ProposalError {
         /// Raft's reason.
         why: String,
     },
-    /// A snapshot replaced its index. Whether it took effect is unknown here.
+    /// A snapshot replaced the entry at the proposal's index. Whether the proposal took effect is
+    /// unknown here.
     #[error(
         "group {group}: a snapshot replaced index {index}, so whether the proposal took effect is unknown here: check \
          the state machine before proposing it again"
@@ -107,7 +108,7 @@ pub enum ProposalError {
         /// The proposal's index.
         index: u64,
     },
-    /// The deadline passed. Whether it takes effect is unknown: it still may.
+    /// The deadline passed. Whether the proposal takes effect is unknown: it still may.
     #[error(
         "group {group}: no outcome within the deadline, but the proposal may still take effect: check the state machine \
          before proposing it again"
@@ -116,13 +117,13 @@ pub enum ProposalError {
         /// The group.
         group: u64,
     },
-    /// The node failed. Whether it takes effect is unknown: it still may.
+    /// The node failed. Whether the proposal takes effect is unknown: it still may.
     #[error(
         "the proposal's node failed, but the proposal may still take effect: check the state machine before \
          proposing it again. {0}"
     )]
     Failed(NodeError),
-    /// The node was dropped. Whether it takes effect is unknown: it still may.
+    /// The node was dropped. Whether the proposal takes effect is unknown: it still may.
     #[error(
         "group {group}: the node was dropped, but the proposal may still take effect: check the state machine before \
          proposing it again"
@@ -357,6 +358,7 @@ impl Proposals {
     }
 
     /// Fails the proposals in `(handed_out, index]`, whose entries a snapshot has replaced.
+    /// `handed_out` is the last index that was given to the state machine.
     pub(super) fn passed(&mut self, handed_out: u64, index: u64) {
         if index <= handed_out {
             return;

@@ -124,7 +124,8 @@ impl Node {
         self.reads.asked(context, timeout);
         let request_ctx = context.as_bytes().to_vec();
         let is_alone = self.raft.state == StateRole::Leader && self.is_only_voter();
-        // In a joint configuration raft would wait for other voters even if there are none.
+        // A sole voter answers the read itself: in a joint configuration raft would wait for other
+        // voters even if there are none.
         self.with_raft(|raft| match is_alone {
             true => raft.answer_read(request_ctx),
             false => raft.read_index(request_ctx),

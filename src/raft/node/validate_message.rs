@@ -83,7 +83,8 @@ impl Node {
             {
                 Err(NodeError::UnknownPeer { group: self.group, peer: m.from })
             }
-            // It is forwarded to the leader, and `RaftCore::send` panics if it has a term.
+            // A follower forwards this request to the leader, and `RaftCore::send` panics if it has
+            // a term.
             MessageType::MsgReadIndex if m.term != 0 => {
                 self.refuse(m, "a read index request must not have a term")
             }
@@ -129,10 +130,11 @@ impl Node {
 
     /// Raft answers an append below its commit index without comparing anything
     /// (`Raft::handle_append_entries`). If the leader's log differs there, the node would
-    /// acknowledge entries that it does not have, or wait forever without a word.
+    /// acknowledge entries that it does not have, or stall forever without reporting an error.
     fn check_committed_prefix(&self, m: &Message) -> NodeResult<()> {
         let log = &self.raft.raft_log;
-        // 0 for a compacted entry. Its term cannot exceed that of the last committed one.
+        // `term_at` returns 0 for a compacted entry. Such an entry is contradicted only if the
+        // leader gives it a higher term than that of the last entry committed here.
         let term_at = |index| log.term(index).unwrap_or(0);
         let contradicts = |&(index, term): &(u64, u64)| match term_at(index) {
             0 => (1..term).contains(&term_at(log.committed)),

@@ -1,4 +1,5 @@
-//! Pins the snapshot files of a captured point in the log while the archiver copies them.
+//! Keeps the snapshot files that the groups reference at one LSN from being removed while the
+//! archiver copies them.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -13,7 +14,8 @@ use crate::io::File;
 use crate::raft::state::SnapshotRef;
 use crate::{Error, FilesBeside, Lsn};
 
-/// The snapshot files of a capture. No file is removed while this value exists.
+/// The snapshot files that belong to a point-in-time view of the log (a `Capture`). No file is
+/// removed while this value exists.
 pub(crate) struct Captured {
     directory: Arc<SnapshotDir>,
     names: Vec<String>,
@@ -28,8 +30,8 @@ impl fmt::Debug for Captured {
 }
 
 impl SnapshotDir {
-    /// Pins the files that groups reference at LSN `end`. The caller must hold a `SweepPause`
-    /// during the call.
+    /// Pins the files that groups reference at LSN `end`. The caller must hold a `SweepPause`,
+    /// which prevents the removal of snapshot files, during the call.
     pub(crate) fn capture(
         self: &Arc<Self>,
         referred: &[(u64, SnapshotRef)],

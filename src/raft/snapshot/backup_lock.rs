@@ -1,4 +1,5 @@
-//! The lock that keeps snapshot references stable while a backup captures the log.
+//! The lock that keeps groups from switching to another snapshot file while a backup takes its
+//! point-in-time view of the log.
 //!
 //! A batch that changes a group's snapshot holds the lock in shared mode until it is assigned its
 //! LSN. A backup holds it exclusively for the duration of one fsync. Async tasks wait for it

@@ -79,7 +79,8 @@ impl Identity {
     }
 }
 
-/// The serial in a snapshot file's name, temporary or not; `None` for a name of another form.
+/// The serial number in a snapshot file's name, temporary or not; `None` for a name of another
+/// form.
 pub(super) fn parse_serial(name: &str) -> Option<u64> {
     parse_name(name.strip_suffix(TEMPORARY).unwrap_or(name)).map(|(_, _, _, serial)| serial)
 }
@@ -199,7 +200,8 @@ pub(super) fn data_at(conf: &[u8]) -> u64 {
 
 /// Encodes the trailer. `sums` is the running checksum over the chunks' checksums.
 pub(super) fn trailer(identity: &Identity, chunks: u64, sums: &Hasher) -> Vec<u8> {
-    // The number of chunks precedes their checksums in the sum, but is known only afterwards.
+    // The trailer's checksum covers the number of chunks and then their checksums. The number is
+    // known only at the end, so the two parts are hashed separately and combined.
     let mut sum = identity.hasher(chunks);
     sum.combine(sums);
     let mut out = Vec::with_capacity(TRAILER);

@@ -77,7 +77,7 @@ pub enum Provided {
         /// Its content.
         data: SnapshotData,
     },
-    /// It is not ready yet. Raft is told `SnapshotTemporarilyUnavailable` and asks again.
+    /// The snapshot is not ready yet. Raft is told `SnapshotTemporarilyUnavailable` and asks again.
     BeingMade,
 }
 

@@ -254,7 +254,7 @@ fn a_read_that_fails_can_be_tried_again() {
     let data = pieces(&[350]).concat();
     let (disk, store) = simulated();
     let file = write(&store, 5, &data);
-    // Two per chunk, and one for the trailer.
+    // Fail each read in turn: there are two for each of the four chunks, and one for the trailer.
     for n in 0..9 {
         let mut source = store.open(7, file).unwrap();
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Read, n), Fault::Os(5)));

@@ -1,8 +1,8 @@
 //! Writes a snapshot file.
 //!
 //! The header contains the length of the data, so it is written last. Its own length is known from
-//! the start, because only the ConfState has a variable length. Until then there is a hole in its
-//! place and the file has a temporary name, so it is not mistaken for a snapshot.
+//! the start, because only the ConfState has a variable length. Until the header is written there
+//! is a hole in its place and the file has a temporary name, so it is not mistaken for a snapshot.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) struct FileWriter {
     chunk: Vec<u8>,
     /// Number of chunks in the file.
     chunks: u64,
-    /// Position of the next one.
+    /// The file offset of the next chunk.
     at: u64,
     /// Checksum over the checksums of the chunks in the file.
     sums: Hasher,
@@ -94,8 +94,8 @@ impl FileWriter {
         let space = self.store.chunk - self.chunk.len();
         let (taken, _) = bytes.split_at(space.min(bytes.len()));
         if self.chunk.capacity() - self.chunk.len() < taken.len() {
-            // Grows by doubling, because a small snapshot needs less than a chunk, but never beyond
-            // one.
+            // Double the buffer, up to the size of one chunk. A small snapshot needs less than a
+            // chunk, so the whole chunk is not allocated at the start.
             self.chunk.reserve_exact(taken.len().max(self.chunk.len()).min(space));
         }
         self.chunk.extend_from_slice(taken);

@@ -15,12 +15,12 @@ const MAGIC: [u8; 8] = *b"seawallR";
 const VERSION: u8 = 1;
 const MAX_LENGTH: u64 = 256 << 20;
 
-/// This directory's known loss of a group's data.
+/// The state of a group whose data this member is known to have lost or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     /// An earlier directory of this member had the group, and this one has not caught up yet.
     Pending,
-    /// It has caught up since, so further reports of the same loss are ignored.
+    /// The member has caught up since the loss, so further reports of the same loss are ignored.
     Recovered,
     /// The application deleted the group, which had this cluster id.
     Deleted(u64),
@@ -30,7 +30,8 @@ pub(super) enum Loss {
 pub(crate) struct Contents {
     pub(super) roster: Roster,
     pub(super) losses: BTreeMap<u64, Loss>,
-    /// By group, the first and last index of the last transaction that failed.
+    /// By group, the first and last index of the durable state machine's last failed transaction.
+    /// The next start applies these entries one at a time, to find the command that fails.
     pub(super) failed_batches: BTreeMap<u64, (u64, u64)>,
 }
 

@@ -9,7 +9,8 @@ use crate::cursor::{Cursor, put_u64};
 pub(crate) struct DirectoryId {
     /// Derived from the log's UUID, which a backup preserves.
     pub(crate) log: u64,
-    /// Drawn when the identity file is created. A backup does not include that file.
+    /// A random number, drawn when the identity file is created. A backup does not include that
+    /// file.
     pub(crate) nonce: u64,
 }
 
@@ -32,7 +33,7 @@ pub(crate) fn decode_roster(from: &mut Cursor<'_>) -> Option<Roster> {
 pub(crate) struct Party<'a> {
     pub(crate) id: u64,
     pub(crate) roster: &'a Roster,
-    /// None of its groups has a log entry.
+    /// Whether none of this host's groups has a log entry.
     pub(crate) is_blank: bool,
 }
 
@@ -49,8 +50,9 @@ impl Party<'_> {
         self.is_blank || (self.roster.len() == 1 && log(self) == log(other))
     }
 
-    /// Two hosts are of different clusters if their rosters conflict and agree on nothing, unless a
-    /// new directory at either end explains the conflict. The result is symmetric.
+    /// Two hosts are of different clusters if their rosters share member ids but have a different
+    /// directory for each of them, unless a wiped or restored directory at either end explains the
+    /// conflict. The result is symmetric.
     pub(crate) fn is_same_cluster(self, other: Party<'_>) -> bool {
         let common = || self.roster.iter().filter_map(|(id, ours)| Some(ours == other.roster.get(id)?));
         if common().any(|agrees| agrees) || common().next().is_none() {

@@ -1,8 +1,10 @@
-//! A host's record of its own directory and those of the other members (W16, W22).
+//! A host's record of its own directory and those of the other members (guarantees W16 and W22 in
+//! `docs/guide/durability.md`).
 //!
 //! Raft assumes that a member id always refers to the same durable state. Operators break this by
 //! wiping or restoring a directory, or by giving a member an address in another cluster. So every
-//! directory has a random id, and hosts exchange the ids that they know in every handshake.
+//! directory has a random id, and hosts exchange the ids that they know (their roster) in every
+//! handshake.
 //!
 //! Invariants:
 //!
@@ -29,10 +31,11 @@ use self::file::{Contents, Loss};
 pub(crate) use self::known_directories::{DirectoryId, Party, Roster, decode_roster, encode_roster};
 use crate::random::random_id;
 
-/// Roster entries in one handshake. A caller of protocol 1 reads at most 4,096 bytes of the reply.
+/// The maximum number of roster entries sent in one handshake. A caller of protocol 1 reads at most
+/// 4,096 bytes of the reply.
 const MAX_SHARED: usize = 128;
 
-/// The roster size beyond which second-hand entries are ignored.
+/// The roster size beyond which a peer's entries about other members are ignored.
 const MAX_ROSTER: usize = 4096;
 
 pub(crate) struct Identity {
@@ -129,7 +132,8 @@ impl Identity {
         is_recorded
     }
 
-    /// Notes that an earlier directory of this member had these groups.
+    /// Records that this member has lost its data for these groups, which its earlier directory
+    /// had.
     pub(crate) fn mark_lost(&self, groups: &[u64]) {
         self.update(|Contents { losses, .. }| {
             let before = losses.len();
@@ -148,8 +152,8 @@ impl Identity {
         self.update(|contents| contents.losses.insert(group, Loss::Recovered) != Some(Loss::Recovered));
     }
 
-    /// Notes that the group is about to be deleted. It can be recognized later only by its cluster
-    /// id.
+    /// Notes that the group is about to be deleted. The cluster id is kept, because only it
+    /// distinguishes the deleted group from a new one with the same group id.
     pub(crate) fn mark_deleted(&self, group: u64, cluster_id: u64) {
         self.update(|contents| {
             contents.failed_batches.remove(&group);
@@ -160,8 +164,9 @@ impl Identity {
         });
     }
 
-    /// A peer's replica of the group has this cluster id. If this host deleted a group with that
-    /// id, the group has lived on, and the replica that was created here since has lost its data.
+    /// Takes the cluster id of a peer's replica of the group. If this host deleted a group with
+    /// that cluster id, the group still exists on other hosts, so the replica that was created here
+    /// since is marked as having lost its data.
     pub(crate) fn check_deleted(&self, group: u64, cluster_id: u64) {
         self.update(|Contents { losses, .. }| {
             losses.get(&group) == Some(&Loss::Deleted(cluster_id))

@@ -1,7 +1,8 @@
 //! Detects two live processes with the same member id and copies of the same directory.
 //!
-//! A run is the random number that a host draws at each start. A process that has restarted never
-//! returns to an earlier run, so an earlier run that calls again reveals two processes.
+//! A run is one lifetime of a host, identified by a random number that it draws at its start. A
+//! process that has restarted never returns to an earlier run, so an earlier run that calls again
+//! reveals two processes.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::identity::DirectoryId;
 
-/// Earlier runs that are remembered for each member.
+/// The number of runs that are remembered for each member.
 const MAX_RUNS: usize = 16;
 
 /// A run, and its directory. Protocol 1 does not carry the directory.

@@ -26,10 +26,11 @@ use crate::settings::Guard;
 use crate::telemetry::event;
 use crate::transport::Connection;
 
-/// For connecting and the handshake together. It outlasts a resolver's usual five-second failover.
+/// The timeout for connecting and the handshake together. It exceeds the five seconds that a DNS
+/// resolver usually takes to fail over to its next server.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The limit for all messages but the caller's introduction.
+/// The maximum length in bytes of all handshake messages but the caller's introduction.
 const MAX_GREETING: u32 = 4096;
 
 async fn send(stream: &mut Connection, body: &[u8]) -> Result<(), String> {
@@ -141,7 +142,8 @@ async fn call(
     {
         ours.lost_groups = network.groups_with(peer);
     }
-    // Sent even to a host that is refused, so that its status shows the problem too.
+    // The introduction is sent even to a host that is refused, so that its status shows the problem
+    // too.
     send(stream, &ours.encode()).await?;
     let versions = negotiated?;
     let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
@@ -161,7 +163,8 @@ async fn call(
             "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
         ));
     }
-    // A full disk must not cut this member off. The next handshake tries the write again.
+    // Ignore a failed write of the identity file: a full disk must not disconnect this member. The
+    // next handshake tries the write again.
     context.sync_identity().await.ok();
     outcome
 }
@@ -214,7 +217,8 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
     let Some(ours) = ours.filter(|_| Introduction::is_one(&frame)) else {
         let peer = network.peer(from).ok_or_else(|| unknown(network, from))?;
         network.runs().record(from, run, None);
-        // The peer's versions are taken from the call to its address that this starts.
+        // Call the peer back now. Its versions are recorded from that outgoing connection, because
+        // this caller has not shown its directory.
         peer.retry_now();
         let caller = Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None };
         return Ok(Incoming { stream, caller, purpose, first_frame: Some(frame) });
@@ -280,7 +284,8 @@ async fn admit(
             context.id
         )));
     }
-    // A full disk must not cut this member off. The next handshake tries the write again.
+    // Ignore a failed write of the identity file: a full disk must not disconnect this member. The
+    // next handshake tries the write again.
     context.sync_identity().await.ok();
     peer.set_versions(versions);
     network.runs().record(from, run, theirs.roster.get(&from).copied());

@@ -3,7 +3,8 @@
 use crate::cursor::{Cursor, put_text, put_u32, put_u64};
 use crate::identity::{Party, Roster, decode_roster, encode_roster};
 
-/// Protocol 1 accepts no other hello, so later versions negotiate in the messages that follow.
+/// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
+/// the messages that follow.
 const MAGIC: [u8; 8] = *b"seawall\x01";
 
 /// The first byte of an introduction. No regular frame starts with it.
@@ -25,7 +26,8 @@ pub(crate) struct Hello {
     pub(crate) purpose: Purpose,
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// Drawn at each start of the caller's host.
+    /// A random number that the caller's host draws at each start, to detect two processes with the
+    /// same member id.
     pub(crate) run: u64,
 }
 
@@ -54,13 +56,14 @@ pub(crate) struct Introduction {
     pub(crate) min_protocol: u8,
     pub(crate) max_protocol: u8,
     pub(crate) application_version: u32,
-    /// None of the host's groups has a log entry.
+    /// Whether none of the host's groups has a log entry.
     pub(crate) is_blank: bool,
     /// Empty if the host has none.
     pub(crate) cluster_name: String,
     pub(crate) address: String,
     pub(crate) roster: Roster,
-    /// From a caller that remembers the callee with another directory: the groups that they share.
+    /// Empty unless the caller remembers the callee with another directory. Then it lists the
+    /// groups that they share, whose data the callee has lost.
     pub(crate) lost_groups: Vec<u64>,
 }
 
@@ -109,7 +112,8 @@ pub(crate) enum Verdict {
     Refused(String),
     /// The callee has no address of the caller. It accepts only frames with a matching cluster id.
     Provisional,
-    /// The callee has noted its lost groups, but remembers the caller with another directory.
+    /// The callee has recorded any `lost_groups` of the introduction, but refuses the connection
+    /// because it remembers the caller with another directory.
     Unverified(String),
 }
 

@@ -1,11 +1,12 @@
 //! The protobuf encoding of Raft messages, as `eraftpb.proto` defines it.
 //!
-//! The generated parser of protobuf 2 recurses without limit on unknown groups (RUSTSEC-2024-0437),
-//! so it must not see bytes from the network. This parser follows the fixed nesting of the schema,
-//! rejects groups, and limits repeated fields. It also makes the wire format independent of the
-//! codec that the raft crate was built with.
+//! The generated parser of protobuf 2 recurses without limit on unknown fields of protobuf's
+//! deprecated "group" wire type (RUSTSEC-2024-0437), so it must not see bytes from the network.
+//! This parser follows the fixed nesting of the schema, rejects that wire type, and limits repeated
+//! fields. It also makes the wire format independent of the codec that the raft crate was built
+//! with.
 
-// Byte and repeated fields have different types under the two codecs.
+// Byte and repeated fields have different types under the raft crate's two protobuf libraries.
 #![allow(clippy::useless_conversion)]
 
 use seawall::raft::raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
@@ -16,7 +17,7 @@ use crate::cursor::Cursor;
 /// limit, two bytes on the wire would allocate a whole `Entry`.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// Member ids in one list of a configuration.
+/// The maximum number of member ids in one list of a configuration.
 const MAX_MEMBERS: usize = 1 << 16;
 
 /// Indexed by their numbers in the schema.
@@ -205,8 +206,8 @@ fn decode_entry(bytes: &[u8]) -> Option<Entry> {
         }
         Some(())
     })?;
-    // The node decodes a membership change with the generated parser, so its bytes must have no
-    // groups either. The only nested message is field 2 of a `ConfChangeV2`.
+    // The node decodes a membership change with the generated parser, so its bytes must not contain
+    // protobuf groups either. The only nested message is field 2 of a `ConfChangeV2`.
     let is_v2 = entry.get_entry_type() == EntryType::EntryConfChangeV2;
     if entry.get_entry_type() != EntryType::EntryNormal {
         fields(&entry.data, |field, value| match (field, value) {
@@ -324,7 +325,7 @@ mod tests {
 
     #[test]
     fn nested_groups_and_floods_of_entries_are_rejected() {
-        // Each pair of bytes opens a group in the unknown field 20.
+        // Each pair of bytes opens a protobuf group in the unknown field 20.
         assert_eq!(decode(&[0xa3, 0x01].repeat(1 << 20)), None);
         assert_eq!(decode(&[7 << 3 | 2, 0].repeat(MAX_ENTRIES + 1)), None);
         assert_eq!(decode(&[0xff; 20]), None);

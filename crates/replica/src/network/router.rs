@@ -20,7 +20,7 @@ use crate::host_context::Context;
 use crate::random::random_id;
 use crate::transport::AnyTransport;
 
-/// Snapshots that are sent at the same time.
+/// The maximum number of snapshots that a host sends at the same time.
 const MAX_SNAPSHOTS: usize = 8;
 
 /// Bytes of received frames that may wait for the drivers. Beyond that, connections are not read.
@@ -33,8 +33,8 @@ pub(crate) struct Link {
     pub(crate) tls: Option<crate::tls::Tls>,
 }
 
-/// Starts the task that serves one send queue. The router cannot name it, because the task uses the
-/// router.
+/// Starts the task that serves one send queue. It is passed in as a function pointer to avoid a
+/// module cycle: `sending` already depends on this module.
 pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane, mpsc::Receiver<Queued>);
 
 pub(crate) struct Network {
@@ -43,7 +43,8 @@ pub(crate) struct Network {
     start_sender: StartSender,
     /// `None` once the host has stopped, so that the log can close.
     log: Mutex<Option<RaftLog>>,
-    /// Drawn at each start of the host.
+    /// A random number drawn at each start of the host. Peers use it to detect two processes with
+    /// the same member id.
     run: u64,
     runs: Runs,
     own_address: Mutex<(String, Source)>,
@@ -157,7 +158,8 @@ impl Network {
             let mut own = self.own_address.lock();
             match source {
                 Source::Configured | Source::Set => *own = (address, source),
-                // Keep the address, but stop replicating it over a later update.
+                // The group has stored a different address for this member. Keep the local one, but
+                // demote it from `Set`, so that this host does not propose it over the group's.
                 Source::Replicated if own.0 != address => own.1 = Source::Configured,
                 Source::Replicated | Source::Fallback => return,
             }

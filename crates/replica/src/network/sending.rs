@@ -134,7 +134,8 @@ impl Sender {
     }
 }
 
-/// Reads the connection's return direction until the peer is gone, and returns how that showed.
+/// Reads the connection's return direction until the peer is gone, and returns a description of the
+/// failure.
 async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: u8) -> String {
     loop {
         match timeout(DEAD_AFTER, from.read(&mut [0; 64])).await {

@@ -46,7 +46,7 @@ impl IncomingSnapshot {
         IncomingSnapshot { metadata: snapshot.get_metadata().clone(), content }
     }
 
-    /// The index of the last entry in it.
+    /// The index of the last entry that the snapshot covers.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.metadata.index

@@ -37,7 +37,8 @@ use crate::util::mutant::mutant;
 /// The phase of a snapshot installation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::raft::node) enum Install {
-    /// The announcement is being written to the log.
+    /// The announcement, a record that the state machine is about to install the snapshot, is being
+    /// written to the log.
     Announcing,
     /// The state machine is installing the snapshot.
     InStateMachine,
@@ -65,7 +66,7 @@ impl Node {
         self.report_applied(index)
     }
 
-    /// The next Ready, unless a snapshot must be installed before.
+    /// The next Ready, unless the state machine must install a snapshot first.
     pub(in crate::raft::node) fn take_ready(&mut self) -> NodeResult<Taken> {
         let state_machine_is_first = self.storage.snapshot_policy() == SnapshotPolicy::OnDemand;
         if let Some(snapshot) = self.raft.raft_log.unstable_snapshot()
@@ -143,8 +144,8 @@ impl Node {
     pub(in crate::raft::node) fn unstored_durable(&self) -> Option<(u64, u64)> {
         let index = self.applying.durable?.min(self.applying.applied);
         let (stored, _) = self.storage.durably_applied()?;
-        // Configuration changes below a snapshot that is coming in are skipped: see
-        // `Node::stage_bookkeeping`.
+        // While a snapshot is pending, configuration changes below its index are skipped, so the
+        // applied index must not be stored: see `Node::stage_bookkeeping`.
         if self.is_installing() || self.pending_snapshot_index().is_some() || index <= stored {
             return None;
         }
