@@ -83,6 +83,9 @@ pub enum RepairProblem {
          or a backup, or say which later segment the log begins with (`--oldest`)"
     )]
     UnknownBefore,
+    /// The undo directory was written by the repair of another log.
+    #[error("the undo directory belongs to another log; check both paths")]
+    OtherLog,
 }
 
 impl RepairProblem {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, fingerprint_of, is_ours, place};
 use crate::error::{Error, RepairProblem, Result};
+use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO};
 use crate::io::{Dirs, Disk, names, sync_names};
 use crate::wal::recovery::is_foreign;
@@ -35,6 +36,9 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     let dirs = Dirs::of(disk);
     let lock = take_lock(&dirs)?;
     let manifest = Manifest::read(undo_dir)?;
+    if is_other_log(disk, &manifest) {
+        return Err(Error::Repair { path: undo_dir.path().to_owned(), problem: RepairProblem::OtherLog });
+    }
     for entry in &manifest.entries {
         check(disk, undo_dir, entry)?;
     }
@@ -48,6 +52,17 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     sync_names(&**undo_dir)?;
     drop(lock);
     Ok(done)
+}
+
+/// Whether the directory's superblock shows that it holds another log than the repaired one. An
+/// interrupted undo may already have restored a superblock that is unreadable or foreign.
+fn is_other_log(disk: &Arc<dyn Disk>, manifest: &Manifest) -> bool {
+    let is_restored = |entry: &Entry| {
+        entry.path() == SUPERBLOCK
+            && fingerprint_of(disk, SUPERBLOCK).is_ok_and(|now| now == entry.fingerprint)
+    };
+    SuperblockFile::read(disk).is_ok_and(|superblock| superblock.uuid != manifest.uuid)
+        && !manifest.entries.iter().any(is_restored)
 }
 
 fn check(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, entry: &Entry) -> Result<()> {

@@ -372,6 +372,24 @@ fn refused_repair_changes_nothing() {
     assert!(own(&disk) == after);
 }
 
+/// A log of one segment is copied whole, so no check of a file that stayed in place can fail.
+#[test]
+fn undo_into_another_log_is_refused() {
+    let (repaired, other) = (SimDisk::new(), SimDisk::new());
+    for disk in [&repaired, &other] {
+        let wal = open(&options(), disk).unwrap();
+        append(&wal, 1, &mut Records::new());
+        wal.close().unwrap();
+    }
+    repaired.take("superblock").unwrap();
+    repair(&repaired, REBUILD).unwrap();
+    let before = own(&other);
+    let undone = undo(&on(&other), &on(&repaired).subdir("repair-1").unwrap());
+    assert!(matches!(undone, Err(Error::Repair { problem: RepairProblem::OtherLog, .. })), "{undone:?}");
+    assert!(own(&other) == before);
+    undo_first(&repaired).unwrap();
+}
+
 /// A repair does not copy sealed segments, so it cannot be undone once the repaired log has
 /// released one.
 #[test]

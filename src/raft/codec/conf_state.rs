@@ -46,8 +46,9 @@ pub(crate) fn decode_conf(bytes: &[u8]) -> Result<ConfState, ContentProblem> {
 fn take_list(cursor: &mut Cursor<'_>) -> Result<Vec<u64>, ContentProblem> {
     // Each id takes at least one byte, which bounds the allocation.
     let count = usize::try_from(cursor.varint()?).ok().filter(|count| *count <= cursor.left());
-    let mut list = Vec::with_capacity(count.ok_or(ContentProblem::Short)?);
-    for _ in 0..list.capacity() {
+    let count = count.ok_or(ContentProblem::Short)?;
+    let mut list = Vec::with_capacity(count);
+    for _ in 0..count {
         list.push(cursor.varint()?);
     }
     Ok(list)
