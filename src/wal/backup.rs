@@ -6,6 +6,8 @@
 //!  finish    sync the directory ── write the superblock of a log that ends at D
 //! ```
 //!
+//! The *capture* fixes the contents of the backup: the segments up to D.
+//!
 //! **Invariants.** The data being copied does not change in the original during the copy. Blocks
 //! below D are never rewritten, and a captured segment is not recycled; it is read through its open
 //! file, so it may be unlinked meanwhile. No segment is released between reading D and listing the
@@ -79,8 +81,8 @@ pub trait Source: fmt::Debug + Send + Sync {
     /// The underlying log.
     fn wal(&self) -> &Wal;
 
-    /// Like [`Wal::capture`], and also returns the side files that belong to the same restore
-    /// point.
+    /// Like [`Wal::capture`], and also returns the side files (such as Raft snapshots) that belong
+    /// to the same restore point.
     ///
     /// # Errors
     /// As [`Wal::capture`].
@@ -101,7 +103,7 @@ impl Source for Wal {
 /// record has referred to is removed.
 #[doc(hidden)]
 pub trait FilesBeside: fmt::Debug + Send + Sync {
-    /// The name of their subdirectory in the log's directory.
+    /// The name of the subdirectory of the log's directory that holds the side files.
     fn directory(&self) -> &'static str;
 
     /// The files that the log needs at this restore point.
@@ -113,7 +115,7 @@ pub trait FilesBeside: fmt::Debug + Send + Sync {
     /// Opens one of the files and verifies its header. Also returns the file's length.
     ///
     /// # Errors
-    /// [`Error::Corruption`], also when it is missing; [`Error::Io`].
+    /// [`Error::Corruption`] if the file is corrupt or missing; [`Error::Io`].
     fn open(&self, name: &str) -> Result<(Arc<dyn File>, u64)>;
 
     /// Reads and verifies one of the files in full.
@@ -125,7 +127,8 @@ pub trait FilesBeside: fmt::Debug + Send + Sync {
     /// Removes the [earlier](FilesBeside::earlier) files, unless another holder retains them.
     fn let_go_of_earlier(&self);
 
-    /// The size of the files that exist only because they are retained.
+    /// The total size of the side files that the log no longer needs, and that exist only because
+    /// they are retained.
     fn kept_bytes(&self) -> u64;
 }
 
@@ -384,7 +387,7 @@ pub struct CapturedBlock {
     pub time: u32,
     /// `false` for a marker block.
     pub has_records: bool,
-    /// The digest that the next block stores.
+    /// The digest of this block's header, which the next block stores to chain the two.
     pub digest: u32,
 }
 
@@ -395,8 +398,8 @@ impl CapturedSegment<'_> {
         &self.segment.name
     }
 
-    /// The salt of the segment's checksums. Unlike the file name, which a restored log may reuse,
-    /// it is unique.
+    /// The salt of the segment's checksums. The salt identifies the segment uniquely, unlike the
+    /// file name, which a restored log may reuse.
     #[must_use]
     pub fn salt(&self) -> u64 {
         self.segment.generation.salt
@@ -454,8 +457,9 @@ impl Extent {
     }
 }
 
-/// Zeroes the parts of `bytes`, read at offset `from`, that lie in `gaps`. In a recycled file the
-/// gaps may hold released records, which must not leak into a backup.
+/// Zeroes the parts of `bytes`, read at offset `from`, that lie in `gaps`. Gaps are the file ranges
+/// that compressed blocks leave unwritten. In a recycled file they may hold released records, which
+/// must not leak into a backup.
 fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
     let end = from + bytes.len() as u64;
     for gap in gaps.iter().filter(|gap| gap.start < end && from < gap.end) {
@@ -533,8 +537,8 @@ impl UnfinishedBackup {
         self.superblock = superblock;
     }
 
-    /// Marks the copy as restored, so that the Raft layer keeps its members from voting until they
-    /// have caught up.
+    /// Creates the file that marks the copy as restored, so that the Raft layer keeps the log's
+    /// members from voting until they have caught up.
     ///
     /// # Errors
     /// [`Error::Io`].

@@ -49,7 +49,8 @@ impl Options {
         Ok(Wal { log: Log::open(dirs, lock, &options, None, |_| Ok::<_, Error>(()))? })
     }
 
-    /// Opens a log whose footers hold a layer's own summaries.
+    /// Opens a log for a higher layer, whose `summarizer` produces the summary that is stored in
+    /// each sealed segment's footer.
     ///
     /// # Errors
     /// As [`Options::open`].

@@ -72,7 +72,7 @@ pub struct Options {
     pub(crate) clock: Clock,
     pub(crate) observed: Observed,
     codec: Option<Arc<dyn Codec>>,
-    /// In addition to `codec`.
+    /// Codecs that are used only to decode earlier records, in addition to `codec`.
     decoders: Vec<Arc<dyn Codec>>,
 }
 
@@ -229,7 +229,8 @@ impl Options {
         self
     }
 
-    /// Idle time after which a marker block is written that proves the last commit durable.
+    /// The idle time after which the log writes a marker block: an empty block that proves to
+    /// recovery that the last commit was durable.
     #[must_use]
     pub const fn idle_marker(mut self, after: Duration) -> Self {
         self.idle_marker = after;
@@ -297,7 +298,8 @@ impl Options {
         }
     }
 
-    /// Pins the directory to an owner, or checks that it is pinned to this one.
+    /// Records an owner, such as a Raft node id, in a log that has none. Opening a log that records
+    /// a different owner fails with [`Error::OwnerMismatch`].
     #[must_use]
     pub const fn owner(mut self, owner: u64) -> Self {
         self.owner = Some(owner);
@@ -472,7 +474,7 @@ impl Options {
         let align = block_align.unwrap_or(BLOCK_ALIGN);
         let size = segment_size.clamp(*SEGMENT_SIZES.start(), *SEGMENT_SIZES.end());
         Options {
-            // Older segments may have another alignment.
+            // Round down, because the size may come from an older segment with another alignment.
             segment_size: size & !(u64::from(align).saturating_sub(1)),
             block_align: align,
             max_record_size: None,
@@ -577,7 +579,7 @@ impl Options {
 /// The number of released files that are always kept for recycling by default.
 const MIN_SPARES: usize = 2;
 
-/// The upper limit of that number, for a log that releases many segments at once.
+/// The most released files that are kept by default, for a log that releases many segments at once.
 const MAX_SPARES: usize = 16;
 const MAX_SPARE_BYTES: u64 = 1 << 30;
 
@@ -585,7 +587,8 @@ const MAX_SPARE_BYTES: u64 = 1 << 30;
 /// records readable after `max_record_size` is lowered.
 pub(crate) const MAX_DECODED: usize = 16 << 20;
 
-/// A commit that frees space takes a block; this is enough for a few hundred of them.
+/// The minimum size of the reserve, the disk space set aside for commits that free space on a full
+/// disk. Each such commit takes a block, so this is enough for a few hundred of them.
 const MIN_RESERVE_BYTES: u64 = 1 << 20;
 
 /// Validated options, with the values derived from them.
@@ -602,8 +605,8 @@ pub(crate) struct Checked {
     pub(crate) spares: RangeInclusive<usize>,
     pub(crate) encoder: Encoder,
     pub(crate) decoder: Decoder,
-    /// The space needed for the largest staged block. This is also the size of the reserve, capped
-    /// at one segment.
+    /// The space needed for the largest staged block. This is also the size of the reserve (the
+    /// disk space set aside for a full disk), capped at one segment.
     pub(crate) most_rewritten: u64,
 }
 

@@ -107,7 +107,8 @@ mod tests {
         let (caller, panics) = (std::thread::current().id(), AtomicBool::new(false));
         let each = |_: &u32| -> Result<(), Error> {
             if std::thread::current().id() == caller {
-                // Some items are left for the other thread.
+                // Wait until the other thread has taken an item, so that this thread does not
+                // process all of them.
                 while !panics.load(Ordering::Relaxed) {
                     std::thread::sleep(std::time::Duration::from_millis(1));
                 }

@@ -73,8 +73,8 @@ impl Opener {
         }
     }
 
-    /// Fails if this thread has a role in the log, so that closing would deadlock. For a higher
-    /// layer that must close its own parts first.
+    /// Fails if this thread has a role in the log, so that closing would deadlock. A higher layer
+    /// calls this before it begins to close its own parts.
     ///
     /// # Errors
     /// [`Error::InCallback`].

@@ -1,12 +1,14 @@
-//! Support for logs that are restored from an archive: the restored mark, and cutting inside a
-//! block.
+//! Support for logs that are restored from an archive: the file that marks a log as restored, and
+//! truncation in the middle of a block.
 //!
 //! A restored Raft member has lost votes and entries that it acknowledged, and must not vote until
-//! it has caught up. Whoever restores a log may lack the codec to write that into its groups, so it
-//! leaves the file `restored`, and the Raft layer acts on it when it opens the log.
+//! it has caught up. The program that restores a log may lack the codec that is needed to record
+//! this in the log's groups, so it leaves the file `restored`, and the Raft layer acts on it when
+//! it opens the log.
 //!
-//! The file is empty until then. Afterwards it holds the LSN at which the groups were marked, as a
-//! `u64`. If the log ever ends below that LSN again, as after an undo, the mark applies anew.
+//! The file is empty until the Raft layer has recorded the loss in the groups. Afterwards it holds
+//! the durable LSN of that moment, as a `u64`. If the log ever ends below that LSN again, as after
+//! undoing a repair, the loss is recorded again.
 
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
@@ -40,7 +42,8 @@ impl Wal {
             return Ok(());
         }
         declare()?;
-        // Never 0, so that groups created later in an empty log are not marked.
+        // Store at least 1, because 0 means that `declare` has not run. Otherwise groups created
+        // later in an empty log would be marked as restored too.
         let end = self.durable_lsn().get().max(1).to_le_bytes();
         let written: Result<()> =
             write_all_at(&*mark, &end, 0).and_then(|()| mark.sync_all()).map_err(failed("write"));

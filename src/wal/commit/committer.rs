@@ -1,7 +1,8 @@
 //! The committer thread, and closing the log.
 //!
-//! The committer flushes blocks for which no caller leads, writes a marker block when the log falls
-//! idle, reports stalled disk calls, and schedules the periodic check of the log's files.
+//! The committer flushes the blocks that no calling thread flushes itself, writes a marker block
+//! (an empty block that proves the previous one durable) when the log falls idle, reports stalled
+//! disk calls, and schedules the periodic check of the log's files.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -74,7 +75,8 @@ impl Pipeline {
     }
 
     /// The committer's main loop. It ends when the log closes or the watchdog replaces this thread.
-    /// Every generation after the first begins by taking over its predecessor's flush.
+    /// `generation` counts the stalled committers that were replaced before this one. A replacement
+    /// begins by taking over its predecessor's flush.
     pub(super) fn run_committer(self: &Arc<Self>, generation: u64) {
         // Created before the lock is taken, so that it is dropped after the lock is released.
         let _guard = self.panic_guard(COMMITTER);
@@ -203,17 +205,19 @@ impl Pipeline {
         let is_slow = in_flight.is_some() && *last_in_flight == in_flight;
         *last_in_flight = in_flight;
         let (idle, threshold) = (self.options.idle_marker, self.monitor.limit());
-        // With the extra eighth, a sync of up to that length causes no extra wake-up before the
-        // marker.
+        // Sleep an eighth longer than the idle time. If the running sync ends within that eighth,
+        // the log has been idle long enough for a marker block when this sleep ends, which saves a
+        // second wake-up.
         let short = idle.max(MIN_SLEEP).saturating_add(idle / 8).min(threshold);
-        // A block with a delayed sync will supply the durability evidence, so it replaces the
-        // marker.
+        // No marker block is needed while a staged block waits for its delayed sync: that block's
+        // header will prove the previous block durable.
         let needs_marker = state.idle_marker().is_needed()
             && !state.leader().sync_can_wait()
             && state.status().is_writable();
         let timeout = match state.leader().is_held() {
             true if !is_slow => Some(short),
-            // The disk call may not have begun yet.
+            // Sleep until the slow block's disk call counts as stalled. If that call has not begun
+            // yet, sleep for the whole stall threshold.
             true => Some(self.monitor.next_check_in().unwrap_or(threshold)),
             false => {
                 let marker =
@@ -243,7 +247,8 @@ impl Pipeline {
         }
     }
 
-    /// Stages a marker block if one is needed and fits. Returns whether it did.
+    /// Stages a marker block (an empty block that proves the previous one durable) if one is needed
+    /// and fits. Returns whether it did.
     fn stage_marker(&self, state: &mut State) -> bool {
         let is_staged = state.stage_marker();
         if is_staged {

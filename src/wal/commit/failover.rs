@@ -21,7 +21,8 @@
 //! 3. Segment ids increase along the log. A block that was staged for a segment prepared before the
 //!    failover is therefore moved as well, when its flush begins.
 //! 4. After an I/O error, the last durable block is saved on the standby before the new segment's
-//!    header seals it in, because the failed file system may have lost it.
+//!    header seals the old segment after that block, because the failed file system may have lost
+//!    the block.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ impl Pipeline {
             if cause.as_ref().is_some_and(|e| !e.is_full() && e.io_kind() != Some(ErrorKind::TimedOut)) {
                 self.segments.save_last_block(block.before());
             }
-            // From here on nobody may write to the old segment.
+            // Take the write lock, so that no other thread writes to the old segment from here on.
             let scratch = write_guard.get_or_insert_with(|| self.write_lock.lock());
             block.move_to(&segment)?;
             let mut state = self.state.lock();

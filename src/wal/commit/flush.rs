@@ -99,7 +99,7 @@ impl InFlightBlock {
     /// Re-encodes the block for another segment that covers its LSNs.
     pub(super) fn move_to(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let (old, new) = (&self.segment.identity, &segment.identity);
-        // This copies the buffer, which staging shares for readers.
+        // `make_mut` copies the buffer, because the staging area shares it to serve reads.
         let bytes = Arc::make_mut(&mut self.bytes);
         let header = bytes.block().first_chunk().map(|header| BlockHeader::decode(header, old, self.lsn));
         let Some(Ok(header)) = header else {
@@ -131,8 +131,9 @@ impl InFlightBlock {
             header()?;
         }
         write_block(&self.segment, self.lsn, bytes, self.prefix.as_ref())?;
-        // After a failover the header page goes last. It seals the old segment, which may hold the
-        // only copy of this block if the process is killed.
+        // After a failover the header page goes last. It seals the old segment before this block,
+        // so if the process were killed between the two writes, the only copy of the block would
+        // lie beyond the sealed end and be ignored.
         if self.is_moved { header() } else { Ok(()) }
     }
 
@@ -163,7 +164,8 @@ impl Pipeline {
     /// Flushes until everything below `end` is durable, then hands leadership over. The caller must
     /// be the leader, and everything up to `end` must have been staged.
     pub(super) fn lead<'a>(&'a self, state: MutexGuard<'a, State>, end: Lsn) -> Result<()> {
-        // A ticket does not keep the log open, and a callback below may drop the last handle.
+        // A ticket does not keep the log open, so a callback below may drop the last handle. This
+        // scope then closes the log once the thread has stopped leading.
         let _closing = self.opener.close_scope();
         let (mut done, mut events) = (WakeOnDrop::default(), Vec::new());
         let result = self.flush_until(state, end, done.waiters(), &mut events);
@@ -184,7 +186,8 @@ impl Pipeline {
     ) -> Result<()> {
         let _role = self.opener.enter_role(ThreadRole::FlushLeader);
         let _guard = self.panic_guard("a caller's thread that flushed");
-        // Rebound, so that the lock is released before the panic guard runs.
+        // Move `state` into a local declared after the panic guard, so that the lock is released
+        // before the guard runs.
         let mut state = state;
         while self.durable() < end && !state.status().is_poisoned() {
             if !done.is_empty() {
@@ -206,7 +209,7 @@ impl Pipeline {
     }
 
     /// Hands leadership to a thread that waits for a staged block. If there is none, or the
-    /// committer should lead, releases it.
+    /// committer should lead, releases leadership instead.
     ///
     /// The threads in `done` are woken first, so that their next batches join the block that the
     /// new leader flushes. Otherwise the writers would split into two groups that wait for each
@@ -240,9 +243,9 @@ impl Pipeline {
         }
     }
 
-    /// Whether the committer should lead even though threads are waiting. It does so under
-    /// concurrent writers, to linger for them, and when the log has a standby, because only the
-    /// committer can be replaced if the disk stalls.
+    /// Whether the committer should lead even though threads are waiting. It leads under concurrent
+    /// writers, so that it can linger until they submit again, and when the log has a standby,
+    /// because only the committer can be replaced if the disk stalls.
     #[inline]
     pub(super) fn committer_should_lead(&self, state: &State) -> bool {
         self.options.threads
@@ -335,7 +338,8 @@ impl Pipeline {
             Err(e) => {
                 self.options.observed.keep(events, || Event::Poisoned(e.clone()));
                 let waiters = self.poison_locked(state, &e);
-                // Held until the log is poisoned, so that nobody writes after the failed block.
+                // Release the write lock only now that the log is poisoned, so that nobody writes
+                // after the failed block.
                 drop(write_guard);
                 // Wakers are user code and never run under the lock.
                 MutexGuard::unlocked(state, || waiters.wake());
@@ -344,8 +348,9 @@ impl Pipeline {
         })
     }
 
-    /// Writes and syncs a block, failing over after each error, and first of all if `failure` is
-    /// set. Returns `None` if this thread has been deposed meanwhile.
+    /// Writes and syncs a block, failing over after each error. If `failure` is set, fails over
+    /// before the first attempt. Returns `None` if this thread has meanwhile been replaced as the
+    /// committer, or the log has been poisoned.
     fn write<'a>(
         &'a self,
         block: &mut InFlightBlock,
@@ -432,11 +437,13 @@ impl Pipeline {
         block.segment.file.sync_data().map_err(Error::at("fdatasync", &block.segment.path))
     }
 
-    /// Puts this thread's disk calls under the watchdog, if it is the committer and has one.
+    /// Puts this thread's disk calls under the watchdog, if this thread is the committer and a
+    /// watchdog is running.
     #[inline]
     fn arm_watchdog(&self, block: &InFlightBlock) -> Option<Watched> {
-        // A moved block must be written under the write lock: `Progress::delivered` may already
-        // cover it, from its write to the old segment.
+        // A watched thread writes without the write lock, and relies on `Progress::delivered` to
+        // hold back later writes. That does not work for a block moved by a failover: `delivered`
+        // may already cover it, from its write to the old segment.
         let is_possible =
             block.flusher != Flusher::Caller && !block.is_moved && block.segment.file.has_timeout();
         is_possible.then(|| self.watchdog.watch_this_thread()).flatten()
@@ -459,8 +466,8 @@ impl Pipeline {
         Err(error)
     }
 
-    /// Frees space for the block in flight at the expense of later blocks. Returns whether a retry
-    /// could succeed.
+    /// Frees disk space for the block in flight by discarding the empty segments prepared for later
+    /// blocks, and other files that hold no records. Returns whether a retry could succeed.
     #[cold]
     fn free_disk_space(&self) -> bool {
         let empty = self.state.lock().abandon_segments();

@@ -1,7 +1,7 @@
 //! Linger: after a flush, the committer briefly waits for the woken writers to submit again.
 //!
-//! Writers in a tight loop are back within microseconds. Without the delay they would split into
-//! two groups, each waiting for the other's sync. The committer leads in this mode, because a
+//! Writers in a tight loop submit again within microseconds. Without the delay they would split
+//! into two groups, each waiting for the other's sync. The committer leads in this mode, because a
 //! caller that led could not submit its own next batch.
 //!
 //! ```text
@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use crate::util::sync::atomic::{AtomicU64, Ordering};
 use crate::util::sync::{has_passed, thread};
 
-/// A writer that has not come back after this long is busy with something else.
+/// A woken writer that has not submitted again after this long is assumed to be busy with something
+/// else.
 const WINDOW: Duration = Duration::from_micros(40);
 
 /// After each unsuccessful linger the backoff doubles, up to this many blocks.
@@ -59,14 +60,16 @@ pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Dura
             return backoff.record(false, true);
         }
         if new > 0 {
-            // Once three quarters are back, wait less for the stragglers.
+            // Once three quarters of the woken writers are waiting again, wait less for the
+            // stragglers.
             (seen, until) = (returned, now + if 4 * returned >= 3 * woken { WINDOW / 4 } else { WINDOW });
         }
     }
     backoff.record(2 * seen >= woken, false);
 }
 
-/// Exponential backoff that suspends lingering while it does not pay.
+/// Exponential backoff that suspends lingering while too few writers submit again in time, or the
+/// CPUs are busy.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backoff {
     /// The number of blocks until the next linger.

@@ -25,8 +25,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Starts the committer and waits for the first segment, so that the first batch does not have
-    /// to. If either fails, the first batch gets the error.
+    /// Starts the committer and waits for the first segment, so that the first batch need not wait
+    /// for them. If either fails, the first batch gets the error.
     pub(crate) fn warm_up(self: &Arc<Self>) {
         drop(self.start_committer());
         let mut state = self.state.lock();
@@ -98,7 +98,8 @@ impl Pipeline {
     fn rotate_after_failback(&self) {
         let mut state = self.state.lock();
         if state.rotation().is_next_requested() {
-            // That segment will be prepared on the primary anyway, and writers may need it soon.
+            // The next segment is already requested. Keep that request: the segment will be
+            // prepared on the primary anyway, and writers may need it soon.
             return;
         }
         let empty = state.abandon_segments();

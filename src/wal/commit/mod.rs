@@ -42,9 +42,10 @@
 //! **Leadership.** A blocking caller that finds no flush in progress becomes the leader. It flushes
 //! until its own block is durable, wakes that block's waiters, and hands over to a thread that
 //! waits for the next block. The committer thread leads for tickets that no thread waits on, and
-//! writes the idle marker block. It also leads under concurrent writers (see `linger`), and in a
-//! log with a standby: a thread cannot get out of a stalled system call, but the watchdog thread
-//! can replace a stalled committer.
+//! writes a marker block (an empty block that proves the previous one durable) when the log is
+//! idle. It also leads under concurrent writers (see `linger`), and in a log with a standby: a
+//! thread cannot get out of a stalled system call, but the watchdog thread can replace a stalled
+//! committer.
 //!
 //! **Delayed sync.** A batch submitted with [`Flush::Soon`] is written to the page cache by its
 //! caller (see `unsynced`). It is synced by the next flush, or once
@@ -52,7 +53,7 @@
 //!
 //! **Backpressure.** A blocking caller sleeps until there is buffer space and a segment. A caller
 //! that must not block is either refused ([`TrySubmitError`]) or, if it is a task, joins the wait
-//! queue ([`Submitter`]). Neither ever leads.
+//! queue ([`Submitter`]). Such a caller never becomes the flush leader.
 //!
 //! **Locks.** The commit lock protects `state`. The write lock (see `unsynced`) is taken before it.
 //! User callbacks (wakers, observers, completion callbacks, codecs) never run under the commit

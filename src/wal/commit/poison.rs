@@ -92,7 +92,7 @@ impl Pipeline {
         self.announce_poison(waiters, &cause);
     }
 
-    /// The error for a thread whose gate was opened as failed.
+    /// The error for a thread that waited for a block and was woken with `Outcome::Failed`.
     pub(super) fn poison_error(&self) -> Error {
         // If the log is poisoned, as it must be, this only returns the existing error.
         self.poison_internal(&mut self.state.lock(), "waiters were woken with a failure, but there was none")

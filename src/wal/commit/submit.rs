@@ -56,9 +56,9 @@ impl SubmitOptions {
         self
     }
 
-    /// Sets whether the batch may use the reserve on a full disk, like
-    /// [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve). Only for operations that free
-    /// space.
+    /// Sets whether the batch may use the reserve (disk space that the log sets aside) on a full
+    /// disk, like [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve). Only for
+    /// operations that free space.
     #[must_use]
     pub fn from_reserve(mut self, reserve: bool) -> Self {
         self.reserve = reserve;
@@ -74,11 +74,11 @@ impl SubmitOptions {
 #[derive(Debug)]
 #[doc(hidden)]
 pub enum Wait<'a, 'b> {
-    /// It blocks the calling thread.
+    /// The submit blocks the calling thread.
     Blocking,
-    /// It returns at once.
+    /// The submit returns at once, without staging the batch.
     Never,
-    /// It joins the wait queue, and the task is woken later.
+    /// The task joins the wait queue, and is woken later.
     Task(&'a mut Submitter, &'a mut Context<'b>),
 }
 
@@ -95,7 +95,8 @@ impl Wait<'_, '_> {
 }
 
 impl Pipeline {
-    /// A blocking submit without the hooks of [`Pipeline::submit_waiting`].
+    /// A blocking submit without the `admit` and `on_assigned` hooks of
+    /// [`Pipeline::submit_waiting`].
     pub(crate) fn submit(self: &Arc<Self>, batch: &Batch, how: SubmitOptions) -> Result<Ticket> {
         Wait::block(|wait| self.submit_waiting(batch, how, wait, || Ok(()), |_| {}))
     }
@@ -242,7 +243,8 @@ impl<B: AsRef<Batch>> Future for Submitting<B> {
     }
 }
 
-/// The reason why a non-blocking call did not submit a batch. It returns the batch unchanged.
+/// The reason why a non-blocking call did not submit a batch. The error hands the batch back
+/// unchanged.
 pub enum TrySubmitError<B, E = Error> {
     /// The call would have had to wait: too much is staged
     /// ([`Options::max_staged_size`](crate::Options::max_staged_size)), the next segment is not

@@ -60,7 +60,7 @@ impl Ticket {
         self.at.end()
     }
 
-    /// Whether the batch is durable. Never `true` before it is.
+    /// Whether the batch is durable. This is never `true` before the batch's sync has succeeded.
     #[must_use]
     pub fn is_durable(&self) -> bool {
         self.pipeline.durable() >= self.at.end()
@@ -79,7 +79,7 @@ impl Ticket {
     /// Blocks until the batch is durable, and returns the LSN of its first record.
     ///
     /// # Errors
-    /// [`Error::Poisoned`](crate::Error::Poisoned) when it never will be;
+    /// [`Error::Poisoned`](crate::Error::Poisoned) if the batch will never be durable;
     /// [`Error::OtherProcess`](crate::Error::OtherProcess).
     pub fn wait(self) -> Result<Lsn> {
         self.pipeline.wait_for(self.seq, self.at.end())?;

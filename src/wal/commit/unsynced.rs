@@ -16,10 +16,10 @@
 //!    been written in its final form, because it stores that header's digest. A segment's first
 //!    block is written only once everything before it is durable.
 //! 3. The data that is written and not durable never exceeds
-//!    [`Options::max_staged_size`](crate::Options::max_staged_size), because recovery copies it,
-//!    into the reserve if necessary.
-//! 4. The trailer that vouches for the records in the file is not overwritten before the block's
-//!    header covers those records.
+//!    [`Options::max_staged_size`](crate::Options::max_staged_size), because recovery rewrites that
+//!    data, and on a full disk has only the reserve (the space that the log sets aside) for it.
+//! 4. The trailer of a partial block, which tells recovery how many records are in the file, is not
+//!    overwritten before the block's header covers those records.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,16 +53,17 @@ const _: () = assert!(TRAILER.is_multiple_of(8));
 #[derive(Debug, Default)]
 pub(super) struct WriteLock(Mutex<Vec<u8>>);
 
-/// Held until the write has returned.
+/// The guard of the write lock, held until the write has returned.
 pub(super) type WriteGuard<'a> = MutexGuard<'a, Vec<u8>>;
 
 impl WriteLock {
-    /// The caller must not hold the commit lock.
+    /// Takes the write lock. The caller must not hold the commit lock.
     pub(super) fn lock(&self) -> WriteGuard<'_> {
         self.0.lock()
     }
 
-    /// Locks for the flush leader, which holds the commit lock. Releases that while it has to wait.
+    /// Takes the write lock for the flush leader, which holds the commit lock. If the leader has to
+    /// wait, the commit lock is released meanwhile.
     #[inline]
     pub(super) fn lock_as_leader(&self, state: &mut MutexGuard<'_, State>) -> WriteGuard<'_> {
         match self.0.try_lock() {
@@ -82,8 +83,8 @@ impl Pipeline {
             Ok(false) if blocks && self.opener.may_wait_for(ThreadRole::FlushLeader).is_ok() => {
                 self.wait_for(batch.seq, batch.at.end())
             }
-            // The caller must not block, or is the flush leader itself. The ticket reports a
-            // failure.
+            // The caller must not block, or is the flush leader itself, so only request a flush.
+            // Any failure is reported through the ticket.
             _ => {
                 self.request_flush(&mut self.state.lock());
                 Ok(())
@@ -173,7 +174,8 @@ struct PartialWrite {
     lsn: Lsn,
     /// The part of the block that was in the file already.
     written_before: Option<Trailer>,
-    /// A header that covers that part, if it must be written first (invariant 4).
+    /// A block header that covers `written_before`, if it must be written before the old trailer is
+    /// overwritten (invariant 4 of this module).
     header_before: Option<[u8; BLOCK_HEADER]>,
     /// The offset of the new bytes in the block.
     offset: usize,
@@ -187,7 +189,8 @@ struct PartialWrite {
 
 impl PartialWrite {
     /// Plans the write of open block `seq` up to its last batch, and puts the new bytes into `out`.
-    /// Returns `None` if an invariant forbids the write now. `limit` is that of invariant 3.
+    /// Returns `None` if an invariant forbids the write now. `limit` is the most bytes that may be
+    /// written and not durable (invariant 3).
     fn plan(
         staging: &mut Staging,
         seq: BlockSeq,
@@ -205,7 +208,8 @@ impl PartialWrite {
         let block = staging.sole_open_block(seq)?;
         let (id, at) = (Some(block.segment().id()), block.segment().offset(block.lsn()));
         let starts_segment = before.segment != id;
-        // If the segment has a lower id than its predecessor, the flush will move the block.
+        // A segment with a lower id than its predecessor was prepared before a failover. Do not
+        // write to it: the flush will move the block to a new segment.
         let is_possible = before.segment <= id
             && (!starts_segment || mutant!(is_all_durable, GrowEarly => true))
             && is_previous_written

@@ -158,9 +158,9 @@ impl UserCalls {
 /// All waiters for one block.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    /// Created when the first thread waits.
+    /// The futex on which threads wait for the block. Created when the first thread waits.
     gate: Option<Arc<Gate>>,
-    /// The number of threads at the gate that have not been promoted.
+    /// The number of threads at the gate that have not been promoted to flush leader.
     threads: usize,
     others: Vec<Waiter>,
 }
@@ -195,7 +195,7 @@ impl Waiters {
         self.others.push(Waiter::Callback(callback));
     }
 
-    /// The number of waiting threads that have not been promoted.
+    /// The number of waiting threads that have not been promoted to flush leader.
     pub(super) fn threads(&self) -> usize {
         self.threads
     }

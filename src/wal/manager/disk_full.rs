@@ -9,8 +9,10 @@
 //!  prepared segments without a block ── released files ── the reserve ── nothing: the write fails
 //! ```
 //!
-//! Before it accepts another ordinary batch, the log must restore the reserve and prepare a new
-//! segment. If the disk is still full, that batch is rejected before it is assigned an LSN.
+//! The reserve is a file that only holds disk space for this situation. Before the log accepts
+//! another ordinary batch (one that may not use the reserve), it must restore the reserve and
+//! prepare a new segment. If the disk is still full, that batch is rejected before it is assigned
+//! an LSN.
 
 use super::SegmentManager;
 use super::superblock::update_in_either_dir;
@@ -23,8 +25,9 @@ impl SegmentManager {
     pub(super) fn free_space_for_block(&self) -> bool {
         let has_freed = self.recycler.delete_all() || self.reserve.free_all();
         if has_freed {
-            // Give the superblock its own blocks now. A release must update it, and will come when
-            // the disk is full again.
+            // Rewrite the superblock while there is space, so that it shares no disk blocks with a
+            // reflink copy. A release must update the superblock, and may come when the disk is
+            // full again.
             self.errors.record(&self.superblock.lock().write_again());
         }
         has_freed
@@ -40,8 +43,9 @@ impl SegmentManager {
         update_in_either_dir(superblock, &self.dirs, change, reclaim)
     }
 
-    /// Rewrites the superblock so that it shares no blocks with a copy. This must precede turning
-    /// the reserve into a segment: afterwards no space would be left to record that segment.
+    /// Rewrites the superblock so that it shares no disk blocks with a reflink copy. This must
+    /// precede turning the reserve file into a segment: afterwards no space would be left to record
+    /// that segment.
     pub(super) fn unshare_superblock(&self) -> Result<()> {
         let mut superblock = self.superblock.lock();
         match superblock.write_again() {

@@ -4,8 +4,8 @@
 //! manager therefore checks the files before it prepares a segment, before the log closes, and once
 //! a second while the log is being written or a directory is unhealthy. Commits do not wait for it.
 //!
-//! Only certain evidence counts: a name that does not exist or refers to another file. A disk that
-//! does not respond proves nothing.
+//! A file counts as missing only on definite evidence: a name that does not exist or refers to
+//! another file. A disk that does not respond proves nothing.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;

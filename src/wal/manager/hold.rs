@@ -12,8 +12,8 @@ use crate::util::sync::{Mutex, MutexGuard};
 #[derive(Debug)]
 pub(crate) struct Holds {
     opener: Opener,
-    /// The lowest LSN that each hold protects. A release keeps this locked, so no hold can be taken
-    /// on records that are being released.
+    /// The lowest LSN that each hold protects. `Wal::release` holds this lock while it runs, so no
+    /// hold can be taken on records that are being released.
     all: Mutex<Vec<Arc<AtomicU64>>>,
 }
 

@@ -11,8 +11,9 @@
 //!
 //! **Invariant.** The commit path receives a segment only after the superblock records it durably,
 //! so recovery notices the loss of any file that may hold acknowledged blocks. Each segment's
-//! generation page links to the segment prepared before it. Recording the newest segment of this
-//! chain therefore covers all segments that may be in use without a durable header.
+//! generation page (the first page of its file) links to the segment prepared before it. Recording
+//! the newest segment of this chain therefore covers all segments that may be in use without a
+//! durable header.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::util::sync::{Mutex, MutexGuard};
 use crate::wal::options::Checked;
 use crate::wal::segment::Segment;
 
-/// The state of preallocation. `next_segment` does the I/O.
+/// The state of preallocation. The module `next_segment` does the I/O.
 pub(super) struct Preallocator {
     chain: Mutex<Chain>,
     sizer: Mutex<SegmentSizer>,
@@ -38,11 +39,12 @@ struct Chain {
     /// A segment whose superblock update is in progress or has failed. The superblock may record
     /// it, so the file must stay, and the update is retried before another segment is prepared.
     unrecorded: Option<Arc<Segment>>,
-    /// Discarded segments that a later one links to. They stay until it has a durable block.
+    /// Discarded segments that a later one links to. Their files stay until the later segment has a
+    /// durable block, because recovery follows the links.
     retained: Vec<Arc<Segment>>,
-    /// A commit will need the next segment soon, because the log is new or has just failed over
-    /// with only the remainder of a segment. That segment is not zero-filled, and after a failover
-    /// the reserve is replenished later.
+    /// A commit will need the next segment soon, because the log is new, or has just failed over to
+    /// a segment that covers only the remainder of the failed one. The next segment is then not
+    /// zero-filled, and after a failover the reserve file is replenished later.
     is_urgent: bool,
 }
 

@@ -83,9 +83,9 @@ impl RetiredFile {
 /// The released files that are kept for reuse.
 ///
 /// A recycled file needs no zero-fill. The pool therefore keeps as many files as the log starts
-/// between two releases, within the configured limits, and shrinks when it has been idle for a
-/// while. Snapshots or the application's database may need the space more, so above its minimum the
-/// pool takes only a fraction of the free space.
+/// segments between two releases, within the configured limits, and shrinks when it has been idle
+/// for a while. Snapshots or the application's database may need the space more, so above its
+/// minimum the pool takes only a fraction of the free space.
 #[derive(Debug)]
 pub(super) struct RecyclePool {
     files: Vec<RetiredFile>,
@@ -110,9 +110,10 @@ impl RecyclePool {
         self.started += 1;
     }
 
-    /// Updates the estimate before released files are added. One purge may release several times,
-    /// so a release with no segment started since the last one is ignored. The estimate falls by at
-    /// most one per release, so that a short lull barely shrinks the pool.
+    /// Updates the estimated demand before released files are added. One garbage collection
+    /// (`purge`) may release several times in a row, so a release with no segment started since the
+    /// last one is ignored. The estimate falls by at most one per release, so that a short lull
+    /// barely shrinks the pool.
     pub(super) fn note_release(&mut self, free_space: u64) {
         self.max_bytes = free_space / FREE_SPACE_DIVISOR;
         match std::mem::take(&mut self.started) {

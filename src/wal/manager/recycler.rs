@@ -22,7 +22,8 @@ use crate::wal::observe::stats::Counters;
 use crate::wal::segment::{Segment, size_of};
 use crate::wal::stall_detector::CallTracker;
 
-/// The recycled and obsolete files of a log. No lock here is held during I/O or with another one.
+/// The recycled and obsolete files of a log. No lock here is held during I/O, or together with
+/// another of these locks.
 pub(super) struct Recycler {
     dirs: Dirs,
     counters: Arc<Counters>,
@@ -61,7 +62,8 @@ impl Recycler {
         }
     }
 
-    /// Notes that the log has started a segment. The pool is sized by this rate.
+    /// Notes that the log has started a segment. The pool is sized by the number of segments
+    /// started between two releases.
     pub(super) fn note_segment_started(&self) {
         self.pool.lock().note_segment_started();
     }

@@ -96,7 +96,8 @@ impl SegmentSource for SegmentManager {
                 self.errors.record(&prepared);
                 offer(prepared.clone());
                 drop(exclusive);
-                // Only one footer per segment, because its disk may still be unhealthy.
+                // Retry only one deferred footer for each prepared segment, because the footer's
+                // disk may still be unhealthy.
                 self.jobs.retry_one_deferred();
                 self.progress.set_urgent(false);
                 self.report_prepared(&prepared);
@@ -142,11 +143,13 @@ impl SegmentManager {
                 other.is_unused = other.is_unused || self.is_standby_unused();
             }
         });
-        // Update an unused standby too: its record is what exposes an older copy of the primary.
+        // Update the superblock of an unused standby too. It records the primary's sequence number,
+        // by which an open detects that the primary was replaced with an older copy.
         if finished.is_ok()
             && self.dirs.pair().is_some_and(|pair| !pair.is_stalled(superblock.side().other()))
         {
-            // Allow that disk the longer background timeout. The close succeeds even if it fails.
+            // Allow that disk the longer background timeout. The close succeeds even if this update
+            // fails.
             self.progress.set_urgent(false);
             self.errors.record(&superblock.update_inactive_copy());
         }

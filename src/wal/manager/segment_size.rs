@@ -19,8 +19,9 @@ const MANY_BLOCKS: u64 = 512;
 /// A segment that lasts longer than this is larger than necessary.
 const MAX_LIFETIME: Duration = Duration::from_secs(60);
 
-/// In a log shorter than this many initial segments, a quarter of [`MANY_BLOCKS`] is enough. Disk
-/// usage matters more there, because the directory holds five files of segment size.
+/// In a log shorter than this many initial segments, segments stop growing once they hold a quarter
+/// of [`MANY_BLOCKS`] blocks. Disk usage matters more in a short log, because the directory holds
+/// five files of segment size.
 const SHORT_LOG_SEGMENTS: u64 = 8;
 
 /// A segment is at least the log's length divided by this, which keeps the log to a few dozen

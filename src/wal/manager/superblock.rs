@@ -11,8 +11,8 @@ use crate::wal::segment::SuperblockFile;
 
 /// The superblock file behind its lock, and copies of the values that never change after the open.
 ///
-/// The copies are read without the lock: it is held during disk I/O, and in a forked child its
-/// holder may not exist.
+/// The copies are read without the lock, because the lock is held during disk I/O, and in a forked
+/// child its holder may not exist.
 pub(super) struct SharedSuperblock {
     file: Mutex<SuperblockFile>,
     /// The open file in the primary directory.

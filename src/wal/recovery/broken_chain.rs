@@ -1,4 +1,4 @@
-//! Reads the segments of a log with a broken chain, each file on its own.
+//! Reads the segments of a log whose chain of predecessor links is broken, each file on its own.
 //!
 //! [`Catalog`](super::Catalog) fails at the first inconsistency, and [`Prefix`](super::Prefix) ends
 //! there. To find *all* corruption, or to read whatever is readable, this module trusts each file
@@ -17,7 +17,7 @@ use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Segment, last_block_end};
 
-/// A segment with a valid generation page.
+/// A segment with a valid generation page (the first page of its file).
 #[derive(Debug)]
 pub(crate) struct UnchainedSegment {
     pub(crate) segment: Arc<Segment>,
@@ -123,13 +123,13 @@ pub(crate) fn witness(ended: Predecessor) -> Witness {
     Witness { source: WitnessSource::Successor, durable: ended.end }
 }
 
-/// Evidence that a segment must exist. It is the counterpart of the catalog's type for files that
-/// may be corrupt, so it holds a file name instead of an open segment.
+/// Evidence that a segment must exist. The file that refers to the segment may itself be corrupt,
+/// so this holds its name instead of an open segment.
 struct ReferencedSegment {
     /// The file that refers to the segment, and the offset of the reference.
     by: String,
     at: u64,
-    /// Where it ended, if it has a successor.
+    /// Where the segment ends according to its successor, if it has one.
     ended: Option<Predecessor>,
 }
 

@@ -29,7 +29,8 @@ pub(crate) struct Walk {
 }
 
 /// Reads the segment from its first block up to `end`; `previous` is the digest of the preceding
-/// block, if known. All of it was durable according to `witness`.
+/// block, if known. `witness` is the evidence that this whole range was durable, and is attached to
+/// each corruption found.
 pub(crate) fn walk(
     segment: &Segment,
     previous: Option<u32>,
@@ -112,8 +113,8 @@ impl Walker<'_> {
         }
     }
 
-    /// Checks a compressed block piece by piece. The records in a corrupt piece cannot be
-    /// identified.
+    /// Checks each independently compressed piece of a block. The records in a corrupt piece cannot
+    /// be identified.
     fn pieces(&mut self, bytes: &[u8], header: &BlockHeader, pieces: &[Piece]) {
         for piece in pieces {
             let stored = stored_in(bytes, piece).ok();

@@ -3,8 +3,9 @@
 //! A writer puts the block back into its segment and deletes the copy. A reader must change
 //! nothing, so it sees the segment with the copy laid over it.
 //!
-//! A copy applies only while another segment's header records its end as the end of its segment.
-//! That keeps it from bringing back a block that a repair has discarded.
+//! A copy applies only while another segment's header records that the block's segment ends exactly
+//! where the copied block ends. That keeps the copy from bringing back a block that a repair has
+//! discarded.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -21,7 +22,7 @@ use crate::io::{Access, Allocated, Disk, File, names, read_full_at, write_all_at
 use crate::lsn::SegmentId;
 use crate::util::size::in_memory;
 
-/// A copy that applies to a segment.
+/// The bytes of a saved block, and their offset in the segment file that they belong to.
 #[derive(Debug)]
 struct Patch {
     offset: u64,
@@ -39,7 +40,8 @@ pub(crate) fn restore_blocks(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<()
     for name in &copies {
         let Some((id, patch)) = load(disk, name, &candidates)? else { continue };
         let Some(segment) = candidates.get(&id) else { continue };
-        // Write even if the segment reads the same: that may be only the page cache.
+        // Write the block even if the segment already reads back the same bytes: they may be only
+        // in the page cache.
         let path = disk.path_of(&segment.name);
         write_all_at(&*segment.file, &patch.bytes, patch.offset).map_err(Error::at("write", &path))?;
         segment.file.sync_data().map_err(Error::at("fdatasync", &path))?;
@@ -75,7 +77,7 @@ fn load(
         read_full_at(&*file, &mut content, 0).map(|_| content)
     };
     let content = match read() {
-        // A concurrent writer has deleted it.
+        // A concurrent writer has deleted the copy.
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         content => content.map_err(Error::at("read", disk.path_of(name)))?,
     };
@@ -133,7 +135,7 @@ impl File for Patched {
         read_only()
     }
 
-    /// A mapping would bypass the copy.
+    /// Prevents memory mapping, because reads through a mapping would bypass the copied block.
     fn as_std(&self) -> Option<&std::fs::File> {
         None
     }

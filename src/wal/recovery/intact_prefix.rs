@@ -29,7 +29,7 @@ use crate::wal::segment::{Segment, load_footer, search_from};
 pub(crate) enum FooterState {
     /// The footer is valid and matches the segment.
     Good,
-    /// It has no footer.
+    /// The segment has no valid footer.
     Missing,
     /// The footer's summary is corrupt.
     Damaged,
@@ -47,7 +47,8 @@ pub(crate) struct KeptSegment {
 #[derive(Debug)]
 pub(crate) struct Beyond {
     pub(crate) name: String,
-    /// `None` if even its generation page is invalid, which makes the whole file unreadable.
+    /// `None` if even its generation page (the first page) is invalid, which makes the whole file
+    /// unreadable.
     pub(crate) segment: Option<Arc<Segment>>,
 }
 
@@ -133,7 +134,7 @@ impl Candidates {
         let segment = Arc::new(Segment::new(generation, file, name.clone(), path, false)?);
         match header {
             Ok(header) => self.members.push(ChainSegment { segment, header }),
-            // An unused spare claims nothing.
+            // A preallocated file without a header and without blocks was never part of the log.
             Err(_) if !has_blocks(&segment)? => {}
             Err(_) => self.rest.push(Beyond { name, segment: Some(segment) }),
         }

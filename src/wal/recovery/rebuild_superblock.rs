@@ -91,7 +91,8 @@ pub(crate) fn rebuild(
         }
         Some(_) => {}
         None => {
-            // A file that the oldest segment replaced is not older than it.
+            // Ignore a file with the same predecessor as the oldest segment: the oldest segment
+            // replaced that file, so the file is not an earlier part of the log.
             files.retain(|_, c| c.header.is_err() || c.header.is_ok_and(|h| h.predecessor != predecessor));
             no_older(disk, files, first)?;
         }
@@ -110,8 +111,8 @@ pub(crate) fn rebuild(
     }
 }
 
-/// The minimum needed to examine the segments of a log without a superblock; `None` if no file says
-/// which log it belongs to.
+/// A stand-in superblock, sufficient to examine the segments of a log that has lost its own; `None`
+/// if no file says which log it belongs to.
 pub(crate) fn assumed(disk: &Arc<dyn Disk>) -> Result<Option<Superblock>> {
     match rebuild(disk, None, None) {
         Ok(rebuilt) => Ok(Some(rebuilt.superblock)),

@@ -17,7 +17,7 @@ use crate::wal::segment::{
 pub(crate) enum Stop {
     /// The given end, or the end of the file.
     End,
-    /// Bytes never written in this generation.
+    /// Bytes never written in this generation (the current use of a possibly recycled file).
     Unwritten,
     /// Invalid data. Its position is relative to the end of the scan.
     Torn(BlockCorruption),
@@ -26,7 +26,7 @@ pub(crate) enum Stop {
 /// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// The LSN after the last valid block: X in the verdict table.
+    /// The LSN after the last valid block: X in the verdict table of `tail_verdict`.
     pub(crate) end: Lsn,
     pub(crate) stop: Stop,
     /// The end of any data written at or after the stop, as far as it can be determined.
@@ -35,9 +35,9 @@ pub(crate) struct Scan {
     pub(crate) digest: u32,
     pub(crate) blocks: u64,
     pub(crate) records: u64,
-    /// The best evidence in this segment's blocks.
+    /// The strongest durability evidence in this segment: the highest LSN that it proves durable.
     pub(crate) witness: Option<Witness>,
-    /// The last block is a marker block.
+    /// The last block is a marker block: an empty block that only proves its predecessor durable.
     pub(crate) ends_with_marker: bool,
     /// The blocks that no later block proves durable, each as its LSN and its predecessor's digest.
     pub(crate) unproven: VecDeque<(Lsn, u32)>,
@@ -82,7 +82,8 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
         // it gets its footer.
         scan.tear(segment.limit(), CorruptionReason::ShortFile);
     } else if end.is_none() && scan.blocks == 0 && matches!(scan.stop, Stop::Unwritten | Stop::End) {
-        // The header page was written together with the first block.
+        // The header page is written together with the first block, so a segment that has a header
+        // and no block is a torn write.
         scan.tear(scan.end, CorruptionReason::BlockHeader);
     }
     Ok(scan)
@@ -140,13 +141,13 @@ fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32
     }
 }
 
-/// Searches everything after the stop for blocks and a footer that are evidence, and for the end of
-/// what was written.
+/// Searches the file after the point where the scan stopped: for blocks and a footer that prove an
+/// LSN durable, and for the end of the written data.
 fn search_past_stop(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<()> {
     let align = segment.generation.block_align;
     let mut written = None;
-    // The block at the stop itself may have a valid header: it is evidence too, and gives its
-    // length.
+    // Include the block at which the scan stopped. If its header is valid, that header is
+    // durability evidence too, and gives the block's length.
     for (landmarks, last) in
         cores.map(&stretches(segment, scan.end, cores), |lsns| seen_within(segment, lsns))?
     {

@@ -131,8 +131,8 @@ fn belongs_to_original(standby: &Arc<dyn Disk>, primary: &Arc<dyn Disk>, uuid: L
     is_log && ours.is_ok_and(|ours| !leads_to(&*owner, FILE_NAME, &*ours))
 }
 
-/// The same check for a standby that the application passed. A copy of the original's standby may
-/// be used; only the directory that the original records may not.
+/// Like [`belongs_to_original`], for a standby that the application passed. A copy of the
+/// original's standby may be used; only the directory that the original records may not.
 fn is_recorded_by_original(standby: &Arc<dyn Disk>, primary: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
     let other = |disk: &Arc<dyn Disk>| open_directory(superblock_of(disk)?.other?.path.path()).ok();
     let Some(recorded) = other(standby).and_then(|owner| other(&owner)) else { return false };

@@ -1,5 +1,5 @@
-//! The tail scan: reads footers and unsummarized segments, and decides where the log ends. This
-//! module only reads.
+//! The tail scan: reads footers, scans the segments that have none, and decides where the log ends.
+//! This module only reads.
 
 use std::sync::Arc;
 
@@ -22,9 +22,10 @@ use crate::wal::segment::{Segment, Tip, find_streams, load_footer};
 pub(crate) struct TailScan {
     pub(super) tip: Tip,
     pub(super) tail: Option<Tail>,
-    /// The newest files, newest first, that hold nothing proven or usable.
+    /// The newest files, newest first, that are dropped from the log because they hold no valid
+    /// data and are not proven durable.
     pub(super) dropped: Vec<String>,
-    /// The evidence that the dropped files give for earlier segments.
+    /// The durability evidence that the dropped files give for earlier segments.
     dropped_evidence: Option<Witness>,
     cuts: Vec<Cut>,
     clean: bool,
@@ -41,8 +42,8 @@ pub(super) struct Tail {
     pub(super) end: Lsn,
     /// The first block that is not proven durable, and the digest of the preceding block.
     pub(super) unproven: Option<(Lsn, u32)>,
-    /// The segment's header, if even that is not proven durable. The rewritten segment then
-    /// replaces this one and takes over its predecessor.
+    /// The segment's header, if even the header is not proven durable. The segment that recovery
+    /// rewrites the blocks into then replaces this one and takes over its predecessor.
     pub(super) replaces: Option<SegmentHeader>,
 }
 
@@ -99,7 +100,8 @@ impl TailScan {
             Some(p) => Tip { segment: Some(p.id), end: p.end, digest: p.digest },
             None => Tip { segment: None, end: newest.segment.first_lsn(), digest: 0 },
         };
-        // Rotation skips LSNs between two segments, and none of those was ever durable.
+        // Rotation skips the LSNs between two segments, and none of those was ever durable.
+        // Evidence for an LSN beyond the new end therefore means that durable data is missing.
         let (end, durable) = (self.tip.end, witness.durable);
         let proof = if end < durable { Proof::Below } else { Proof::Beyond };
         let facts =
@@ -183,8 +185,8 @@ pub(crate) fn scan_tail(catalog: &Catalog, sb: &Superblock, scan_options: ScanOp
     Ok(tail_scan)
 }
 
-/// Whether the superblock records an unused preallocated segment. It does before any write, and not
-/// after a clean close.
+/// Whether the superblock records an unused preallocated segment. It records one before the log
+/// writes anything, and a clean close removes that record.
 fn awaits_records(sb: &Superblock) -> bool {
     sb.ready.is_some_and(|(id, _)| Some(id) > sb.newest)
 }
@@ -248,7 +250,7 @@ fn of_superblock(sb: &Superblock) -> Witness {
     Witness { source: WitnessSource::Superblock, durable: sb.durable }
 }
 
-/// The strongest evidence of durability: D of the verdict table.
+/// The strongest evidence of durability: D in the verdict table of `tail_verdict`.
 fn best_witness(
     newest: &ChainSegment,
     before: Option<&ChainSegment>,
@@ -270,8 +272,8 @@ fn successor_missing(segment: &Segment, end: Lsn) -> Result<()> {
 }
 
 /// Evidence that a segment's first block was durable: the superblock names the segment as having
-/// one, or the preceding segment got its footer, which happens later. A file truncated to its final
-/// length is about to get its footer.
+/// one, or the preceding segment got its footer, which is written only after that block is durable.
+/// A file truncated to its final length is about to get its footer.
 fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superblock) -> Option<Witness> {
     let durable = member.segment.first_lsn().plus(1);
     let source = if sb.newest == Some(member.segment.id()) {
@@ -316,8 +318,8 @@ fn header_is_proven(newest: &ChainSegment, before: Option<&ChainSegment>, durabl
     durable > first || (before.is_none() && first > Lsn::ZERO)
 }
 
-/// The end of the log and the digest there. A final marker block that is not proven durable holds
-/// no data, so it is dropped instead of rewritten.
+/// The end of the log and the digest there. If the last block is an empty marker block that is not
+/// proven durable, it is dropped instead of rewritten, because it holds no data.
 fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> (Lsn, u32) {
     match scan.unproven.back() {
         Some((lsn, previous)) if scan.ends_with_marker && *lsn >= proven => (*lsn, *previous),
@@ -370,7 +372,7 @@ pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<(u
     Ok((scan.blocks, scan.records))
 }
 
-/// Applies the verdict table to the newest segment.
+/// Applies the verdict table (see `tail_verdict`) to the newest segment.
 fn judge(
     newest: &ChainSegment,
     scan: &Scan,
@@ -426,7 +428,8 @@ fn damaged(
     Ok(corruption)
 }
 
-/// The streams in the record headers between two LSNs. The search is bounded.
+/// The streams (group ids) and sequence numbers in the labels of the records between two LSNs. The
+/// search is bounded.
 pub(super) fn streams(segment: &Segment, from: Lsn, to: Lsn) -> Result<Vec<crate::lsn::StreamRange>> {
     const MOST: usize = 16 << 20;
     // The proven LSN `to` may lie before the corruption at `from`; the range is then empty.

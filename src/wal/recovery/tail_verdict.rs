@@ -13,7 +13,7 @@ use crate::error::{Corruption, Result};
 use crate::lsn::Lsn;
 use crate::wal::options::TailPolicy;
 
-/// The segment that X lies in.
+/// The segment that X, the first invalid position, lies in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Within {
     /// A sealed segment, before the end that its successor records.
@@ -22,16 +22,16 @@ pub(crate) enum Within {
     Newest,
 }
 
-/// X relative to D.
+/// The first invalid position (X) relative to the highest LSN that is proven durable (D).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// X is below D.
+    /// X is below D: the invalid data is proven to have been durable.
     Below,
-    /// X is at or above D.
+    /// X is at or above D: nothing proves that the invalid data was durable.
     Beyond,
 }
 
-/// The finding at X.
+/// The finding at X, the first invalid position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// Bytes never written in this generation of the file.
@@ -46,8 +46,8 @@ pub(crate) enum Found {
     Short,
 }
 
-/// The known facts about X. An unknown or irrelevant fact is `None`, and matches only rows that do
-/// not require it.
+/// The known facts about X, the first invalid position. An unknown or irrelevant fact is `None`,
+/// and matches only rows that do not require it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub(crate) within: Option<Within>,
@@ -67,7 +67,8 @@ impl Facts {
         Facts { within: Some(Within::Sealed), proof: Some(Proof::Below), found, policy: None }
     }
 
-    /// Something found at X in the newest segment.
+    /// A finding at position `x` of the newest segment. `proven` is the highest LSN that is proven
+    /// durable.
     pub(crate) fn of_newest(x: Lsn, proven: Lsn, found: Found, policy: TailPolicy) -> Self {
         let proof = if x < proven { Proof::Below } else { Proof::Beyond };
         Facts { within: Some(Within::Newest), proof: Some(proof), found, policy: Some(policy) }
@@ -142,7 +143,8 @@ mod tests {
 
     const FOUND: [Found; 5] = [Found::Unwritten, Found::Torn, Found::Missing, Found::Overlap, Found::Short];
 
-    /// Every combination, compared with the rules of the design, written down one by one.
+    /// Compares the table's verdict for every combination of facts with the rules, which are
+    /// spelled out independently here.
     #[test]
     fn all_combinations() {
         let mut seen = 0;
@@ -151,24 +153,25 @@ mod tests {
                 for found in FOUND {
                     for policy in [None, Some(TailPolicy::Truncate), Some(TailPolicy::Refuse)] {
                         let expected = if matches!(found, Found::Missing | Found::Overlap | Found::Short) {
-                            // A promised segment is missing, two claim the same LSNs, or a file was
-                            // cut short.
+                            // A referenced segment is missing, two claim the same LSNs, or a file
+                            // was cut short.
                             Verdict::Refuse
                         } else if within == Some(Within::Sealed) {
                             // A bad byte in a sealed segment.
                             Verdict::Refuse
                         } else if proof == Some(Proof::Below) {
-                            // X below D.
+                            // The invalid position is below an LSN that is proven durable.
                             Verdict::Refuse
                         } else if within.is_none() || proof.is_none() {
                             // Data is discarded only if it is known to be an unconfirmed tail.
                             Verdict::Refuse
                         } else if found == Found::Unwritten {
-                            // Everything verifies, then unwritten or stale bytes.
+                            // All blocks pass their checksums, and only unwritten or stale bytes
+                            // follow.
                             Verdict::CleanEnd
                         } else {
-                            // X at or above D: torn tail. The one undecidable case follows the
-                            // policy.
+                            // Invalid data that is not proven durable may be a torn write or
+                            // corruption, so the policy decides.
                             match policy {
                                 Some(TailPolicy::Truncate) => Verdict::Cut,
                                 Some(TailPolicy::Refuse) => Verdict::RefuseUnproven,

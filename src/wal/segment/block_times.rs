@@ -48,7 +48,8 @@ impl SegmentReader {
     /// known.
     pub(crate) fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
         if record.date.is_none() && !last.lsns.contains(&record.lsn) {
-            // The record is intact, so a corrupt block header only makes its time unknown.
+            // The record itself is intact, so a corrupt block header is no error here: it only
+            // makes the record's time unknown.
             (last.lsns, last.time) = match self.segment.locate_block(record.lsn) {
                 Ok(Located::Block(block)) => (block.lsn..block.end(self.block_align()), block.time),
                 Ok(Located::Unknown(_)) | Err(_) => Default::default(),

@@ -99,8 +99,9 @@ impl<'a> Window<'a> {
                 Ok(header) => header,
                 Err(invalid) => return Ok(Some(Err(invalid))),
             };
-            // Between our two reads, the writer may have moved the block's length from the trailer
-            // into the header. Retry if the header has changed.
+            // Between the read of the header and that of the trailer, a concurrent writer may have
+            // moved the partial block's length from the trailer into the header. Retry if the
+            // header has changed.
             if header.kind != BlockKind::Partial || self.is_still(offset, &head)? {
                 return Ok(Some(Ok((header, BlockHeader::digest(&head)))));
             }
@@ -155,7 +156,7 @@ pub(crate) fn check_block(
     first.map_or(behind, Err)
 }
 
-/// The pieces of a block, if it is compressed.
+/// The independently compressed pieces of a block, if the block is compressed.
 pub(crate) fn compressed_pieces(
     bytes: &[u8],
     header: &BlockHeader,
@@ -168,7 +169,7 @@ pub(crate) fn compressed_pieces(
     Some(pieces.ok_or(BlockCorruption { at: BLOCK_HEADER as u64, reason: CorruptionReason::RecordHeader }))
 }
 
-/// The stored bytes of a piece, verified.
+/// The compressed bytes of one piece of a block, verified against their checksum.
 pub(crate) fn stored_in<'a>(
     bytes: &'a [u8],
     piece: &Piece,
@@ -248,7 +249,8 @@ pub(crate) fn examine_block(
     }
 }
 
-/// Rewrites a block's checksums for another generation, and returns its new digest.
+/// Rewrites a block's checksums for another segment file, whose checksum salt differs, and returns
+/// its new digest.
 pub(crate) fn move_block(
     bytes: &mut [u8],
     mut header: BlockHeader,
@@ -258,7 +260,7 @@ pub(crate) fn move_block(
 ) -> u32 {
     header.previous = previous;
     let body_end = BLOCK_HEADER + header.body_len as usize;
-    // `check_block` verified that all of it is there.
+    // `check_block` verified that `bytes` holds the whole body.
     let (block, behind) = bytes.split_at_mut(body_end);
     if header.kind == BlockKind::Partial {
         header.kind = BlockKind::Data;
@@ -298,8 +300,8 @@ pub(crate) fn search_from(
     search_range(file, generation, from..Lsn::MAX, see)
 }
 
-/// Like [`search_from`], but only at positions in `lsns`. What begins there is examined even if it
-/// ends beyond.
+/// Like [`search_from`], but only at positions in `lsns`. A header or footer that begins in the
+/// range is examined even if it ends beyond it.
 pub(crate) fn search_range(
     file: &dyn File,
     generation: &Generation,
@@ -391,8 +393,9 @@ fn records_in<'a>(
     })
 }
 
-/// The LSN after the last valid record header's record in `bytes`, or after the last compression
-/// table. It shows how far this generation was written, even without a valid block header.
+/// The LSN after the last record in `bytes` that has a valid header, or after the last table of a
+/// compressed block. It shows how far the file was written since it was last recycled, even without
+/// a valid block header.
 pub(crate) fn records_end(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let last = records_in(bytes, identity, lsn).last().map(|(lsn, record)| lsn.plus(record.padded_len()));
     last.max(compressed::last_table(bytes, identity, lsn))

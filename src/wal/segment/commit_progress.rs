@@ -10,7 +10,7 @@ const NEWEST: u64 = 16;
 ///
 /// **Invariants.** The durable LSN only increases. The flush leader publishes it after the sync
 /// that covers it has succeeded. The written LSN is published by the holder of the write lock, or
-/// by the thread that flushes a block that all other writes must wait for.
+/// by a flush leader that writes without that lock, while all other writes wait for its block.
 #[derive(Debug)]
 pub(crate) struct Progress {
     durable: AtomicU64,
@@ -21,7 +21,8 @@ pub(crate) struct Progress {
     in_use: AtomicU64,
     /// The moving average of the block size, times [`NEWEST`].
     newest_blocks: AtomicU64,
-    /// Without threads, no commit runs while a segment is preallocated.
+    /// Whether the log has background threads. Without them, no commit runs while a segment is
+    /// preallocated.
     threads: bool,
 }
 

@@ -31,7 +31,8 @@ use crate::util::sync::thread_local;
 /// The per-thread cache: the last piece that was decompressed, or the last uncompressed block.
 #[derive(Clone, Debug)]
 struct Last {
-    /// The segment's `number`. Its identity would not do, because a copy of the log has the same.
+    /// The segment's `number`. The segment's `identity` cannot be the key, because the same segment
+    /// in a copy of the log has the same identity.
     segment: u64,
     lsns: Range<Lsn>,
     /// `None` for an uncompressed block.
@@ -62,8 +63,8 @@ impl Last {
 }
 
 impl Segment {
-    /// Whether the blocks up to `end` certainly cover their part of the file. A compressed block
-    /// leaves part of its range unwritten.
+    /// Whether the blocks up to `end` are known to have written every byte of their part of the
+    /// file. A compressed block leaves part of its range unwritten.
     pub(super) fn has_no_gaps(&self, end: Lsn) -> bool {
         let mut at = self.first_lsn();
         while at < end {
@@ -162,8 +163,9 @@ impl Segment {
             }
             Located::Unknown(start) => start,
         };
-        // The block header is corrupt, but the table is enough: uncompressed records are readable
-        // without their block header too. The table also gives the start of the next block.
+        // The block header is corrupt. Uncompressed records stay readable in that case, and so
+        // should compressed ones: the block's table of pieces is enough to read them. The table
+        // also gives the start of the next block.
         while block <= lsn
             && let Ok(Some(pieces)) = self.pieces_of(block, None)
         {

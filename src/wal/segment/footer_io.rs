@@ -71,8 +71,8 @@ fn write_footer(
     bytes.resize(in_memory(footer.body_offset()), 0);
     bytes.extend_from_slice(&summary.body);
     let at = footer_offset(segment, input.end);
-    // The body is used without verifying its checksum, so the fixed part, which makes the footer
-    // valid, is written only after the body is durable. Until then it is zeros.
+    // The summary's body is used without verifying its checksum, so the fixed part, which makes the
+    // footer valid, is written only after the body is durable. Until then the fixed part is zeros.
     let (fixed, summary) = bytes.split_at(FOOTER_HEADER);
     let write = |bytes: &[u8], at| caller.call("write footer of", path, || write_all_at(file, bytes, at));
     write(&[0; FOOTER_HEADER], at)?;
@@ -111,7 +111,7 @@ pub(crate) fn load_footer(segment: &Segment, end: Lsn, mmap: bool) -> Result<Opt
     }
     let Ok(footer) = Footer::decode(&fixed, &segment.identity, segment.id(), end) else { return Ok(None) };
     let file_len = segment.file.len().map_err(io("stat"))?;
-    // The length is authenticated, but the file may have been truncated since.
+    // The footer's checksum covers its length, but the file may have been truncated since.
     if at.saturating_add(footer.total_len()) > file_len {
         return Ok(None);
     }

@@ -30,7 +30,8 @@ pub(super) enum Located {
     Unknown(Lsn),
 }
 
-/// The largest read. The start of a range is cached if the search covered more than this.
+/// The size of the largest read of a search. A range without a further header is cached if it is
+/// longer than this.
 const MAX_READ: u64 = 64 << 10;
 
 /// A search stops after this many unreadable pages.
@@ -149,8 +150,8 @@ impl Segment {
                 Ok(None) => end.plus(align),
                 Err(_) => {
                     unreadable += 1;
-                    // The next block may begin in this unreadable page, unless that is before
-                    // `lsn`.
+                    // After `lsn`, the next block may begin in this unreadable page, so end the
+                    // corrupt range here. Up to `lsn`, skip the page.
                     if end > lsn || unreadable > MAX_UNREADABLE {
                         break;
                     }
@@ -170,7 +171,7 @@ impl Segment {
         lsn.plus(PAGE as u64 - self.offset(lsn) % PAGE as u64)
     }
 
-    /// The last header from `from` up to `lsn`.
+    /// The last valid block header that begins in `from..=lsn`.
     fn last_header(&self, from: Lsn, lsn: Lsn) -> Result<Option<BlockHeader>> {
         let (align, page) = (u64::from(self.generation.block_align), PAGE as u64);
         let Some(last) = lsn.distance_from(from) else { return Ok(None) };

@@ -1,9 +1,9 @@
 //! Segment preallocation: creates the next segment's file off the commit path.
 //!
-//! When [`prepare`] returns, the space is allocated, and the generation page and the directory
-//! entry are synced. Where it pays off, the file is also zero-filled, so that later syncs have no
-//! metadata to write. Only the header page is missing. It is written with the first block, and
-//! makes the file part of the log.
+//! When [`prepare`] returns, the space is allocated, and the generation page (the file's first
+//! page, which identifies this use of the file) and the directory entry are synced. Where it pays
+//! off, the file is also zero-filled, so that later syncs have no metadata to write. Only the
+//! header page is missing. It is written with the first block, and makes the file part of the log.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -52,9 +52,9 @@ pub(crate) struct Unprepared {
     pub(crate) left: Vec<(String, u64)>,
 }
 
-/// Preallocates a segment, reusing the file `recycled` if given. The reserve is treated as a
-/// recycled file, since its content is arbitrary too. The I/O is throttled in favour of commits
-/// while `progress` shows that there is time.
+/// Preallocates a segment, reusing the file `recycled` if given. The reserve (the file that holds
+/// space for a full disk) is treated as a recycled file, since its content is arbitrary too. The
+/// I/O is throttled in favour of commits while `progress` shows that there is time.
 ///
 /// # Errors
 /// The new file is removed, unless the error lists it. The file `recycled` may be gone.
@@ -130,7 +130,8 @@ fn make_segment(
     Ok(Segment { pool: plan.pool, is_filled: is_filled.into(), ..segment })
 }
 
-/// Returns whether the space that was added to the file is zero-filled.
+/// Allocates the file at its full length, writes its generation page and syncs it. Returns whether
+/// the space that was added to the file is zero-filled.
 fn make_ready(
     file: &dyn File,
     path: &Path,

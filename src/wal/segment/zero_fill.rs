@@ -30,7 +30,8 @@ use crate::wal::stall_detector::CallTracker;
 /// milliseconds, and a commit would have to wait for all of it.
 const LARGE_PIECE: usize = 256 << 10;
 
-/// The chunk size when filling is ahead of the log: more syncs, but shorter delays for commits.
+/// The chunk size when zero-filling is far enough ahead of the log's writes (see [`is_ahead`]):
+/// more syncs, but shorter delays for commits.
 const SMALL_PIECE: usize = 128 << 10;
 
 /// The estimated time that each commit's sync saves in a zero-filled file.
@@ -227,16 +228,18 @@ mod tests {
     fn pieces_are_small_once_the_file_is_far_enough_ahead_of_the_log() {
         let (large, small) = (LARGE_PIECE as u64, SMALL_PIECE as u64);
         let rest = |lens: &[u64]| CAPACITY - lens.iter().sum::<u64>();
-        // Ahead once a sixteenth is filled: after the first piece.
+        // The active segment is empty: filling is ahead once a sixteenth is filled, which is after
+        // the first chunk.
         let (lens, syncs, rests) = filled(CAPACITY, 0, false);
         assert_eq!(lens[..2], [large, small]);
         assert!(lens[1..lens.len() - 1].iter().all(|len| *len == small) && rest(&lens) == 0);
         assert_eq!((syncs, rests), (lens.len() - 1, lens.len() - 2));
-        // A quarter is used: ahead once nine sixteenths are filled.
+        // A quarter of the active segment is used: filling is ahead once nine sixteenths are
+        // filled.
         let (lens, syncs, rests) = filled(CAPACITY, CAPACITY / 4, false);
         assert!(lens[..9].iter().all(|len| *len == large) && lens[9] == small);
         assert_eq!((syncs, rests), (lens.len() - 1, lens.len() - 10));
-        // Half is used: never ahead.
+        // Half of the active segment is used: filling is never ahead.
         let (lens, syncs, rests) = filled(CAPACITY, CAPACITY / 2, false);
         assert_eq!((lens.len(), lens[15], syncs, rests), (16, large - 4096, 15, 0));
         // The same fraction of a segment that is half as large.
@@ -318,7 +321,7 @@ mod tests {
     fn the_unfilled_part_is_read_into_the_page_cache() {
         let (file, generation) = (Noting::default(), generation(Lsn::new(10 * CAPACITY)));
         let progress = Progress::new(Lsn::ZERO, true);
-        // No device is fast enough for blocks of this size.
+        // With blocks of this size, zero-filling pays off on no device.
         progress.publish(Lsn::new(1 << 50));
         let blank = Blank { from: DATA_START, is_reserved: true };
         fill(&file, Path::new("next"), blank, &generation, &progress, &CallTracker::default(), |_| {})

@@ -29,11 +29,12 @@ use crate::wal::parallel::Cores;
 use crate::wal::segment::Segment;
 use worker::{Job, Worker};
 
-/// A smaller block takes the device about as long as a single page. The adaptive mode neither
-/// compresses nor measures it.
+/// The minimum size of a block that the adaptive mode compresses or measures. The device writes a
+/// smaller block in about the same time as a single page.
 const LARGE: usize = 32 << 10;
 
-/// The length of a trial, in nanoseconds spent flushing.
+/// The length of a trial of the other mode (compressed or uncompressed), in nanoseconds spent
+/// flushing.
 const TRIAL: u64 = 300_000_000;
 
 /// Measurements are ignored for this long after a change of mode, because a throttled device may
@@ -51,8 +52,8 @@ const STALL_NANOS_PER_BYTE: u64 = 100;
 const MIN_PICOS_PER_BYTE: u64 = 1500;
 
 /// The compression policy, its buffers, and the worker thread. The flush leader takes the policy
-/// out for the duration of a flush. If it stalls it keeps the policy, and the next leader starts a
-/// new one.
+/// out for the duration of a flush. A leader that stalls keeps the policy, and the next leader
+/// starts with a new one.
 #[derive(Default)]
 pub(super) struct BlockCompressor {
     policy: Mutex<Option<Box<CompressionPolicy>>>,
@@ -63,13 +64,13 @@ pub(super) struct BlockCompressor {
 struct CompressionPolicy {
     compressor: Compressor,
     builder: CompressedBlockBuilder,
-    /// The current mode.
+    /// The current mode: whether blocks are compressed outside a trial.
     compresses: bool,
     /// Whether a trial of the other mode is running.
     in_trial: bool,
     /// The time until the next trial starts, or the running one ends.
     remaining: u64,
-    /// The time until measurements count again.
+    /// The flush time, in nanoseconds, for which measurements are still ignored: see [`SETTLING`].
     settling: u64,
     /// The pause between trials: while compression is off, and while it is on.
     pauses: [u64; 2],
@@ -263,7 +264,7 @@ impl Throughput {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// Whether uncompressed blocks take so long that compression could pay.
+    /// Whether uncompressed blocks take so long to flush that compression could save time.
     fn is_slow(&self) -> bool {
         u128::from(self.nanos) * 1000 * 2 > u128::from(self.bytes) * u128::from(MIN_PICOS_PER_BYTE) * 3
     }
@@ -332,7 +333,8 @@ mod tests {
             }
         };
         assert!(compressed_share(&mut CompressionPolicy::default(), 10, indebted) > 0.8);
-        // If compression more than halves the time, the next trial is far off.
+        // If compression more than halves the time, the next trial of uncompressed writes comes
+        // much later.
         let slow = |compresses| if compresses { 1_000_000 } else { 2_500_000 };
         assert!(compressed_share(&mut CompressionPolicy::default(), 10, slow) > 0.95);
         // The disk has been replaced by a fast one.

@@ -35,7 +35,7 @@ pub(super) type Origin = (Lsn, Identity);
 #[derive(Default)]
 pub(super) struct Shared {
     job: Option<Job>,
-    /// The origin of the records that were compressed last.
+    /// The first LSN and the segment identity of the records that were compressed last.
     done: Option<Origin>,
     compressor: Compressor,
     stopped: bool,

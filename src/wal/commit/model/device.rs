@@ -26,13 +26,14 @@ pub(super) struct Extent {
 #[derive(Debug, Default)]
 pub(super) struct Device {
     pub(super) extents: StdMutex<Vec<Extent>>,
-    /// The index of the sync that fails. `syncs` counts them.
+    /// The index of the sync that fails. `syncs` counts the syncs so far.
     pub(super) failing: Option<usize>,
     pub(super) syncs: StdMutex<usize>,
     pub(super) standby: bool,
     /// Any call on the primary may be abandoned, and then takes effect at any later time.
     pub(super) hangs: bool,
-    /// The index of the block write that fails with `ENOSPC`. `blocks` counts them.
+    /// The index of the block write that fails with `ENOSPC`. `blocks` counts the block writes so
+    /// far.
     pub(super) full: Option<usize>,
     pub(super) blocks: StdMutex<usize>,
 }
@@ -74,7 +75,8 @@ impl File for ModelFile {
             }
             let start = extent.first.plus(data);
             // A failover rewrites unsynced data ahead of the preceding block, and possibly after
-            // another thread has synced it. These checks then do not hold.
+            // another thread has synced it. The checks below then do not hold, so they are skipped
+            // in the scenario with stalls.
             if !self.device.hangs {
                 assert!(start <= extent.written, "blocks are written in order, without gaps");
                 assert!(start >= extent.synced, "durable data is never rewritten");

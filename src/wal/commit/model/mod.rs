@@ -323,8 +323,8 @@ fn schedules() -> usize {
     std::env::var("SEAWALL_SCHEDULES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)
 }
 
-/// Runs a scenario under many schedules: half random, and half from PCT, which inserts a few
-/// preemptions.
+/// Runs a scenario under many schedules: half random, and half from PCT (probabilistic concurrency
+/// testing), which inserts a few preemptions.
 fn explore(scenario: impl Fn() + Send + Sync + 'static) {
     let scenario = Arc::new(scenario);
     let mut config = Config::new();
@@ -525,7 +525,7 @@ fn close_wakes_all_waiters() {
             closed_or(log.append(10));
         });
         let tickets = part(|log| {
-            // The close makes a batch durable that was submitted before it.
+            // A batch that was submitted before the close is made durable by the close.
             let ticket = log.submit(20);
             match ticket {
                 Ok(ticket) => {

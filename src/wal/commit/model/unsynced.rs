@@ -15,7 +15,8 @@ impl Log {
 
 #[test]
 fn unsynced_writes_run_alongside_commits_and_are_synced_eventually() {
-    // The sync interval has either always or never expired.
+    // The model has no clock, so test both extremes: a sync interval that has always expired, and
+    // one that never does.
     for every in [Duration::ZERO, Duration::from_secs(3600)] {
         explore(move || {
             let writes = || {

@@ -38,8 +38,8 @@ pub(crate) struct StagedBlock {
     batches: u32,
     /// The start of the commit latency: when the block was opened for its first batch.
     staged_at: Instant,
-    /// Space for the header, then the records. Not shared before the flush, so never copied on
-    /// write.
+    /// Space for the header, then the records. The `Arc` is not shared before the flush, so
+    /// `Arc::make_mut` never copies the buffer while batches are appended.
     bytes: Arc<Buffer>,
     /// The part that is already in the file, written without sync.
     written: Option<Trailer>,

@@ -38,7 +38,7 @@ impl IdleMarker {
         self.needed = kind == BlockKind::Data;
     }
 
-    /// The marker has been staged, or there is no space for one.
+    /// The marker block has been staged, or there is no space for one.
     pub(super) fn clear(&mut self) {
         self.needed = false;
     }

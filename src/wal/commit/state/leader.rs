@@ -13,7 +13,7 @@ pub(crate) enum Flusher {
     Committer(u64),
 }
 
-/// The committer's state, which decides who has to wake it.
+/// The committer's state, which determines when other threads have to wake it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum CommitterState {
     /// Running, or sleeping briefly while blocks keep coming. It need not be woken.
@@ -22,8 +22,8 @@ pub(crate) enum CommitterState {
     /// Sleeping, but no longer than the stall threshold. A thread that begins or completes a flush
     /// wakes it.
     Sleeping,
-    /// Sleeping longer than that, or without a timeout. A thread that begins any I/O that could
-    /// stall wakes it too.
+    /// Sleeping longer than the stall threshold, or without a timeout. A thread that begins any I/O
+    /// that could stall wakes it too.
     Parked,
     /// Running a user callback, which may take arbitrarily long.
     InCallback,
@@ -50,7 +50,8 @@ impl Leader {
         self.held
     }
 
-    /// Makes the calling thread the leader. There must be none, or a stalled one that it replaces.
+    /// Makes the calling thread the leader. There must be no leader, or only a stalled one that
+    /// this thread replaces.
     pub(crate) fn acquire(&mut self) {
         self.held = true;
     }
@@ -121,8 +122,9 @@ impl Leader {
 
 /// Lingering.
 impl Leader {
-    /// A block is durable. Decides whether the committer leads the next flush and lingers before
-    /// it: `would_help` says whether the waiters are of the kind that gains from that.
+    /// Called when a block has become durable. Decides whether the committer leads the next flush
+    /// and lingers before it. `would_help` says whether the current waiters would gain from that:
+    /// see `Pipeline::update_concurrency`.
     pub(crate) fn update_concurrency(&mut self, would_help: bool) {
         self.concurrent_writers = self.backoff.tick() && would_help;
     }

@@ -118,8 +118,8 @@ impl State {
         }
     }
 
-    /// Closes the open block. Returns the current segment if it can take a further block with `len`
-    /// bytes of records.
+    /// Closes the open block to further batches. Returns the current segment if it can take a
+    /// further block with `len` bytes of records.
     #[inline]
     pub(crate) fn segment_for_new_block(&mut self, len: u64, pool: SpacePool) -> Option<Arc<Segment>> {
         self.staging.close_open();
@@ -133,13 +133,15 @@ impl State {
         self.staging.open_block(BlockKind::Data, segment);
     }
 
-    /// Stages a marker block if one is needed and fits. Returns whether it did.
+    /// Stages a marker block (see [`IdleMarker`]) if one is needed and fits. Returns whether it
+    /// did.
     pub(crate) fn stage_marker(&mut self) -> bool {
         if mutant!(!self.idle_marker.is_needed() || self.staging.has_work(), Marker => true) {
             return false;
         }
         self.idle_marker.clear();
-        // If the segment was abandoned on a full disk, the superblock records the durable LSN.
+        // There is no current segment if it was abandoned on a full disk. The superblock then
+        // records the durable LSN in place of a marker block.
         let Some(segment) = self.rotation.current().cloned() else { return false };
         let len = align_up(BLOCK_HEADER as u64, u64::from(segment.generation.block_align));
         if self.staging.tail().plus(len) > segment.limit() {
@@ -156,7 +158,8 @@ impl State {
     pub(crate) fn begin_flush(&mut self) -> Option<&mut StagedBlock> {
         let block = self.staging.begin_flush()?;
         if self.leader.cancel_sync_delay() {
-            // The delay was requested, so it does not count as commit latency.
+            // The submitter asked for the sync to be delayed, so the delay does not count as commit
+            // latency.
             block.restart_timer();
         }
         Some(block)
@@ -242,8 +245,8 @@ impl State {
         self.wake_within(max_staged, Budget::Full)
     }
 
-    /// A task has taken space or left the queue: picks the tasks that fit beside those already
-    /// woken.
+    /// A task has taken space or left the queue: picks the queued tasks whose batches fit into the
+    /// space not yet offered to woken tasks.
     pub(crate) fn wake_more_queued(&mut self, max_staged: u64) -> Vec<Arc<TaskSlot>> {
         // In an idle log no flush will trigger another wake-up, so space that was offered to tasks
         // that have not been polled is offered again.

@@ -16,18 +16,19 @@ enum Next {
     /// The segment manager is preparing it.
     Requested,
     Ready(Arc<Segment>),
-    /// It is being prepared, but will be rejected on delivery: the disk has filled up or the log
-    /// has failed over since the request.
+    /// The segment is being prepared, but will be rejected on delivery: the disk has filled up or
+    /// the log has failed over since the request.
     Stale,
-    /// It will be requested once the block in flight is written. Until then it would compete with
-    /// that block for disk space.
+    /// The segment will be requested once the block in flight is written. An earlier request would
+    /// compete with that block for disk space.
     Deferred,
     /// Preparation failed. No data is affected: the commit that needs the segment gets the error,
     /// and the request is repeated.
     Failed(Error),
 }
 
-/// The retry state of one batch that needs the next segment.
+/// The retry state of one batch that needs the next segment: whether the request has been repeated
+/// with ordinary disk space, or with the reserve (the file that holds space for a full disk).
 ///
 /// ```text
 ///  None --(earlier failure)--> Ordinary --(disk full, and the batch may use the reserve)--> Reserve
@@ -41,8 +42,9 @@ pub(crate) enum Attempts {
 }
 
 impl Attempts {
-    /// The pool to retry from after failure `e`, if any. The first failure is always retried: its
-    /// request predates the batch, and space may have been freed since.
+    /// The disk space (ordinary or reserve) with which to repeat the request after failure `e`, or
+    /// `None` if the batch must fail. The first failure is always retried: its request predates the
+    /// batch, and space may have been freed since.
     fn retry_after(&mut self, e: &Error, pool: SpacePool) -> Option<SpacePool> {
         let (attempts, next) = match *self {
             Attempts::None => (Attempts::Ordinary, SpacePool::Ordinary),
@@ -69,7 +71,8 @@ pub(crate) struct Rotation {
 }
 
 impl Rotation {
-    /// Whoever opens the log makes the first request for the next segment.
+    /// The next segment starts out as `Requested`: the code that opens the log must make that first
+    /// request.
     pub(super) fn new(current: Option<Arc<Segment>>) -> Self {
         Rotation { current, next: Next::Requested, blocked_since: None, shared_attempts: Attempts::None }
     }
@@ -78,8 +81,9 @@ impl Rotation {
         self.current.as_ref()
     }
 
-    /// The current segment, if `pool` may use it and a block with `len` bytes of records fits into
-    /// it at `start`.
+    /// The current segment, if a block with `len` bytes of records fits into it at `start`, and a
+    /// batch of `pool` may use it. A segment made from the reserve takes only batches that may use
+    /// the reserve.
     #[inline]
     pub(crate) fn current_with_space(&self, start: Lsn, len: u64, pool: SpacePool) -> Option<&Arc<Segment>> {
         let end = start.plus(BLOCK_HEADER as u64 + len);
@@ -176,8 +180,8 @@ impl Rotation {
         }
     }
 
-    /// Stops using both segments, and defers the request for a new one. Returns those that are
-    /// empty, newest first.
+    /// Stops using the current and the next segment, and defers the request for a new one. Returns
+    /// those that are empty, newest first.
     pub(super) fn abandon(&mut self, tail: Lsn) -> Vec<Arc<Segment>> {
         let mut empty = Vec::new();
         match std::mem::replace(&mut self.next, Next::Deferred) {

@@ -222,8 +222,9 @@ impl Staging {
         blocks.find(|block| block.seq() == seq).map(StagedBlock::waiters_mut)
     }
 
-    /// Picks the next leader from the oldest block that a thread waits for, and returns its gate.
-    /// That thread also flushes the blocks before its own.
+    /// Picks the next leader from the oldest block that a thread waits for, and returns that
+    /// block's gate (the futex on which its threads wait). The promoted thread also flushes the
+    /// blocks before its own.
     pub(crate) fn choose_leader(&mut self) -> Option<Arc<Gate>> {
         self.queue.iter_mut().chain(&mut self.open).find_map(|block| block.waiters_mut().choose_leader())
     }
@@ -237,7 +238,7 @@ impl Staging {
 
 /// Writes without sync, and failover.
 impl Staging {
-    /// Block `seq`, if it is open and no other block waits for its flush.
+    /// Block `seq`, if it still takes batches and no other block waits for its flush.
     pub(crate) fn sole_open_block(&mut self, seq: BlockSeq) -> Option<&mut StagedBlock> {
         self.open.as_mut().filter(|open| open.seq() == seq && self.queue.is_empty())
     }
@@ -261,7 +262,7 @@ impl Staging {
 
     /// Moves the staged blocks of segment `old` to `new`. If one of them has been written without
     /// sync, it must be written again: `out` receives its bytes, and its LSN is returned. `durable`
-    /// and `previous` are for its header.
+    /// (the durable LSN) and `previous` (the preceding block's digest) go into its header.
     pub(crate) fn move_staged(
         &mut self,
         old: SegmentId,

@@ -48,9 +48,10 @@ pub(crate) struct WaitQueue {
 /// How much of the free space a wake-up offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Budget {
-    /// All of it, including space that was offered to woken tasks that have not been polled yet.
+    /// All free space, including space that was offered to woken tasks that have not been polled
+    /// yet.
     Full,
-    /// Only the space that remains after those tasks.
+    /// Only the space that has not been offered to a woken task yet.
     Remaining,
 }
 

@@ -21,7 +21,8 @@ const MAX_YIELDS: usize = 300;
 /// A period during which all calls that modify a disk fail.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outage {
-    /// The outage begins at a write or sync of a commit or release. This many succeed first.
+    /// The outage begins at a write or sync of a commit or release. This many such calls succeed
+    /// first.
     pub(super) skip: u32,
     /// Whether to steer the schedule towards two threads preparing segments at once, which few
     /// schedules reach on their own. The outage then begins only while the manager is preparing a
@@ -32,7 +33,8 @@ pub(super) struct Outage {
     /// Whether a failed call takes effect and reports a timeout, like an abandoned one. Otherwise
     /// it has no effect and reports an I/O error.
     pub(super) times_out: bool,
-    /// The probability that a call on the standby fails during the outage. All on the primary do.
+    /// The probability that a call on the standby fails during the outage. Every call on the
+    /// primary fails.
     pub(super) standby_failure_rate: f64,
 }
 

@@ -27,7 +27,8 @@ use crate::io::Failover;
 use disk::Outage;
 use run::Run;
 
-/// Fewer schedules might all miss the situation that a scenario is about.
+/// The minimum number of schedules for a scenario. Fewer might all miss the situation that a
+/// scenario is about.
 const MIN_SCHEDULES: usize = 40;
 
 /// The log stays on the standby after a failover.
@@ -40,8 +41,9 @@ fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Runs `scenario` under random and PCT schedules. It returns whether the execution reached the
-/// situation that it is meant to test, and at least one execution must.
+/// Runs `scenario` under random and PCT (probabilistic concurrency testing) schedules. `scenario`
+/// returns whether the execution reached the situation that it is meant to test, and at least one
+/// execution must.
 fn explore(scenario: impl Fn() -> bool + Send + Sync + 'static) {
     let schedules = (from_env("SEAWALL_SCHEDULES").unwrap_or(20_000usize) / 20).max(MIN_SCHEDULES);
     let seed = from_env("SEAWALL_SEED").unwrap_or(1);

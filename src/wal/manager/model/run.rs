@@ -32,7 +32,7 @@ fn directories(
     Arc::new(Pair::new(primary, wrap(machine.subdir("standby").unwrap(), Side::Standby), failover))
 }
 
-/// An open log, and a record of what it has promised.
+/// An open log, and the history of its acknowledged appends and its releases.
 pub(super) struct Run {
     wal: Wal,
     machine: SimDisk,
@@ -45,7 +45,8 @@ pub(super) struct Run {
     promises: Mutex<Promises>,
 }
 
-/// Events, each with the number of disk calls that the machine had seen by then.
+/// Acknowledgements and releases, each with the number of disk calls that the machine had seen by
+/// then.
 #[derive(Clone, Default)]
 struct Promises {
     /// The LSN and fill byte of each acknowledged record.
@@ -78,7 +79,7 @@ impl Run {
         self.check_result("release", self.wal.release(lsn));
     }
 
-    /// An operation may fail only if both disks do.
+    /// Asserts that the operation succeeded, unless the scenario lets both disks fail.
     fn check_result<T>(&self, operation: &str, result: Result<T>) -> Option<T> {
         result.inspect_err(|e| assert!(self.may_fail, "{operation} failed: {e}\n{}", self.trace())).ok()
     }

@@ -15,7 +15,7 @@ impl SegmentManager {
     }
 
     /// Undoes whatever a failed [`SegmentManager::record_standby`] may have written. If this fails
-    /// too, the next superblock update completes it.
+    /// too, the next superblock update completes the rollback.
     pub(crate) fn roll_back_standby(&self) -> Result<()> {
         self.superblock.lock().part()
     }
@@ -53,7 +53,8 @@ impl SegmentManager {
     /// Whether the standby holds a segment that recovery would look for, including prepared ones.
     fn has_segments_on_standby(&self, pair: &Pair) -> bool {
         let is_on_standby = |segment: &Arc<Segment>| pair.side_of(&segment.path) == Side::Standby;
-        // The order matters: a segment that starts meanwhile moves from the first to the second.
+        // The order matters: a segment that gets its first durable block meanwhile moves from the
+        // preallocator to the table, and would be missed if the table were checked first.
         self.preallocator.any(is_on_standby) || self.table.all().iter().any(is_on_standby)
     }
 }

@@ -14,8 +14,8 @@ use crate::wal::segment::{Plan, Segment};
 /// How long [`SegmentManager::with_failover`] keeps retrying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::wal::manager) enum Retry {
-    /// Return the error if one disk stalls and the other fails. That disk may be full, and a caller
-    /// that could free space must not be blocked.
+    /// Return the error if one disk stalls and the other fails. The failing disk may be full, and a
+    /// caller that could free space must not be blocked.
     WhileBothStall,
     /// The batch already has an LSN and cannot be rejected. Retry unless both disks have failed.
     WhileEitherStalls,
@@ -110,7 +110,8 @@ impl SegmentManager {
     ) -> Result<T> {
         let timed_out = |e: &Error| e.io_kind() == Some(ErrorKind::TimedOut);
         loop {
-            // Read the side first: another thread may fail over during the attempt.
+            // Read the active side before the attempt: another thread may fail over during the
+            // attempt.
             let side = self.dirs.active();
             let begun = Instant::now();
             let first = create(id);
@@ -128,7 +129,8 @@ impl SegmentManager {
             let second_timed_out = second_error.as_ref().map(timed_out);
             let should_retry = match retry {
                 Retry::WhileBothStall => timed_out(first_error) && second_timed_out != Some(false),
-                // Check the errors too, because an abandoned call may have returned since.
+                // `is_stalled` alone is not enough: a call that timed out may have returned since,
+                // so check the errors too.
                 Retry::WhileEitherStalls => {
                     timed_out(first_error)
                         || second_timed_out == Some(true)

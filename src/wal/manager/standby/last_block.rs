@@ -43,8 +43,9 @@ impl SegmentManager {
         standby.sync().map_err(Error::at(SYNC_NAMES, standby.path()))
     }
 
-    /// Schedules the copies for deletion if `started` is on the primary. A file system that has
-    /// made a new segment durable did not fail for good. Returns whether there were any.
+    /// Schedules the block copies on the standby for deletion if the segment `started` is on the
+    /// primary. The primary's file system has then made a new segment durable, so it did not fail
+    /// for good. Returns whether there were any copies.
     pub(in crate::wal::manager) fn discard_block_copies(&self, started: &Segment) -> bool {
         if self.dirs.pair().is_none_or(|pair| pair.side_of(&started.path) != Side::Primary) {
             return false;
@@ -56,8 +57,8 @@ impl SegmentManager {
     }
 }
 
-/// The encoded copy of the block that ends at `end`, or `None` if the segment is empty. This avoids
-/// the mapping, through which a failed read would be a signal.
+/// The encoded copy of the block that ends at `end`, or `None` if the segment is empty. Reads with
+/// `pread`, because a failed read through the memory mapping would raise `SIGBUS`.
 fn read_last_block(segment: &Segment, end: Lsn) -> io::Result<Option<Vec<u8>>> {
     let mut window = Window::new(&*segment.file, segment.offset(end));
     let mut lsn = segment.first_lsn();

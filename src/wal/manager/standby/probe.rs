@@ -38,7 +38,8 @@ impl SegmentManager {
         }
     }
 
-    /// Reports it if the log was opened without the standby that its superblock records.
+    /// Reports a background error if the log was opened without the standby that its superblock
+    /// records.
     pub(crate) fn report_unavailable_standby(&self) {
         let Some(recorded) = self.superblock().other.filter(|_| self.dirs.pair().is_none()) else { return };
         let (dir, standby) = (self.dirs.disk().path().to_owned(), recorded.path.path().to_owned());
@@ -49,10 +50,11 @@ impl SegmentManager {
         self.errors.report(&outcome);
     }
 
-    /// Records the primary's progress on the standby, so that an older copy of the primary is
-    /// refused even after a crash.
+    /// Records the sequence number of the primary's superblock in the standby's superblock, so that
+    /// opening refuses an older copy of the primary even after a crash.
     fn update_standby_superblock(&self) -> Result<()> {
-        // A failover needs this lock, so a stalled standby must not hold it for long.
+        // Use the short timeout of a commit: a failover needs the superblock's lock, so a write to
+        // a stalled standby must not hold it for long.
         let _urgent = Urgent::begin();
         let mut superblock = self.superblock.lock();
         if superblock.is_standby_behind() { superblock.update_inactive_copy() } else { Ok(()) }
@@ -85,7 +87,7 @@ impl SegmentManager {
     fn probe(&self, disk: &dyn Disk) -> Result<()> {
         // Use the timeout of a commit: the disk must be fast enough to serve commits.
         let _urgent = Urgent::begin();
-        // After a crash, recovery deletes a file with this name.
+        // Name the probe like a temporary segment file, which recovery deletes after a crash.
         let name = format!("{}{TEMPORARY}", file_name(SegmentId::new(1), Lsn::ZERO));
         let (path, tracker) = (disk.path_of(&name), &self.monitor.background);
         let remove = || match tracker.call("remove", &path, || disk.remove(&name)) {
@@ -100,7 +102,7 @@ impl SegmentManager {
             .and_then(|()| tracker.call("fdatasync", &path, || file.sync_data()));
         remove()?;
         written?;
-        // Switching to this directory needs space for a segment and a reserve.
+        // Switching to this directory needs space for two files: a segment and the reserve.
         let segments = self.preallocator.segments().into_iter().chain(self.table.newest());
         let largest = segments.map(|segment| segment.file_bytes()).max().unwrap_or(0);
         match tracker.call("stat", disk.path(), || disk.free_space())? {

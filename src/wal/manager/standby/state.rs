@@ -50,7 +50,8 @@ impl Standby {
         is_due
     }
 
-    /// Stores the outcome of a probe of the standby. Returns whether it was healthy before.
+    /// Stores the outcome of a probe of the standby. Returns whether the standby was healthy
+    /// before.
     pub(super) fn set_probe_error(&self, error: Option<Error>) -> bool {
         std::mem::replace(&mut self.probes.lock().standby_error, error).is_none()
     }

@@ -31,12 +31,14 @@ impl SegmentManager {
             {
                 at += read as u64;
             }
-            // In this order, so that the manager can start the next prefetch at once.
+            // Drop the permit before closing the channel, so that the manager can start the next
+            // prefetch as soon as it sees this one end.
             drop(permit);
             drop(progress);
         };
         if thread::Builder::new().name("seawall-disk".into()).spawn(read).is_err() {
-            // The footer is deferred. At the latest, the next open writes it.
+            // Without a prefetch, the manager defers writing the segment's footer. At the latest,
+            // the next open writes it.
             return false;
         }
         let mut timeouts = 0;

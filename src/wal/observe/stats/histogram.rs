@@ -23,7 +23,7 @@ const fn bucket_of(value: u64) -> usize {
         return value as usize;
     }
     let doubling = value.ilog2() - STEP_BITS;
-    // The bits after the leading one.
+    // The `STEP_BITS` bits after the leading 1 select the bucket within the doubling.
     let step = (value >> doubling) - STEPS;
     (STEPS + doubling as u64 * STEPS + step) as usize
 }
@@ -98,7 +98,7 @@ pub struct Bucket {
     pub from: u64,
     /// The highest value of the range.
     pub to: u64,
-    /// Number of values in it.
+    /// Number of values in the range.
     pub count: u64,
 }
 
@@ -109,7 +109,7 @@ impl Histogram {
         self.buckets.iter().map(|b| b.count).sum()
     }
 
-    /// Their sum.
+    /// The sum of the values.
     #[must_use]
     pub const fn sum(&self) -> u64 {
         self.sum

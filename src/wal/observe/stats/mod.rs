@@ -1,11 +1,12 @@
 //! [`Stats`]: the counters, gauges and histograms of an open log.
 //!
-//! With the feature `metrics`, each counter is also a counter of that facade, named after its field
-//! of [`Stats`] with the prefix `seawall_` and the suffix `_total` (`seawall_records_total`,
-//! `seawall_syncs_total`, ...); the time of syncs is `seawall_sync_nanoseconds_total`. Each
-//! histogram is exported too, with times in seconds as is usual there: `seawall_write_seconds`,
-//! `seawall_sync_seconds`, `seawall_commit_seconds`, `seawall_block_bytes`,
-//! `seawall_block_records`. The layer `groups` has `seawall_groups_relocated_bytes_total`.
+//! With the feature `metrics`, each counter is also reported to the `metrics` crate, named after
+//! its field of [`Stats`] with the prefix `seawall_` and the suffix `_total`
+//! (`seawall_records_total`, `seawall_syncs_total`, ...); the time of syncs is
+//! `seawall_sync_nanoseconds_total`. Each histogram is exported too, with times in seconds as is
+//! usual for that crate: `seawall_write_seconds`, `seawall_sync_seconds`, `seawall_commit_seconds`,
+//! `seawall_block_bytes`, `seawall_block_records`. The layer `groups` has
+//! `seawall_groups_relocated_bytes_total`.
 //!
 //! Counting takes some twenty relaxed atomic operations for a block and none for a record.
 
@@ -20,7 +21,7 @@ use crate::wal::observe::observer::Flushed;
 use crate::wal::observe::recovery_report::Recovery;
 use histogram::Recorder;
 
-/// A histogram; with the feature `metrics` also one of that facade.
+/// A histogram. With the feature `metrics`, its values are also reported to the `metrics` crate.
 #[derive(Debug)]
 pub(crate) struct Distribution {
     values: Recorder,
@@ -137,10 +138,11 @@ pub struct Stats {
     pub written_bytes: u64,
     /// `fdatasync` calls on the commit path.
     pub syncs: u64,
-    /// Time spent in them.
+    /// Time spent in `fdatasync` calls on the commit path.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub sync_time: Duration,
-    /// Those that took longer than [`Options::slow_sync`](crate::Options::slow_sync).
+    /// `fdatasync` calls on the commit path that took at least
+    /// [`Options::slow_sync`](crate::Options::slow_sync).
     pub slow_syncs: u64,
     /// I/O calls, on or off the commit path, that stalled for at least
     /// [`Options::slow_sync`](crate::Options::slow_sync). Another thread counts them while they are
@@ -154,7 +156,8 @@ pub struct Stats {
     pub segment_waits: u64,
     /// Times a submit had to wait because the staging buffer was full (backpressure).
     pub space_waits: u64,
-    /// Segment files preallocated, including recycled files and those created from the reserve.
+    /// Segment files preallocated, including recycled files and those created from the reserve (the
+    /// file that holds space for a full disk).
     pub segments_prepared: u64,
     /// Segment files prepared from a released one.
     pub segments_recycled: u64,
@@ -177,7 +180,7 @@ pub struct Stats {
     pub recoveries: u64,
     /// Parts of a torn tail that recovery truncated; see [`Wal::recovery`](crate::Wal::recovery).
     pub cuts: u64,
-    /// The size of those parts in bytes.
+    /// The total size of the truncated parts in bytes.
     pub cut_bytes: u64,
     /// Bytes written for each block, header and padding included; marker blocks not counted.
     pub block_bytes: Histogram,
@@ -216,7 +219,7 @@ pub struct Stats {
 }
 
 impl Counters {
-    /// A block became durable.
+    /// Counts a block that became durable.
     pub(crate) fn flushed(&self, block: &Flushed) {
         self.written_bytes.add(block.bytes);
         self.sync_nanos.add(nanos(block.sync));
@@ -233,7 +236,7 @@ impl Counters {
         self.commit_times.record_time(block.commit);
     }
 
-    /// The log was opened.
+    /// Counts the findings of the recovery that opened the log.
     pub(crate) fn opened(&self, found: &Recovery) {
         self.recoveries.add(u64::from(!found.created && !found.clean));
         self.cuts.add(found.cut.len() as u64);

@@ -12,8 +12,9 @@
 //! second is durable.
 //!
 //! A log with a standby has a superblock in each directory. An update goes to one of them, and the
-//! higher sequence number wins. That is sufficient because opening the log requires both. A log
-//! that was closed with an unused standby does not, and then the primary's superblock wins.
+//! higher sequence number wins. That is sufficient because opening the log requires both
+//! directories. The exception is a log that was closed with an unused standby: it can be opened
+//! without the standby, so the primary's superblock wins.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -69,8 +70,9 @@ impl SlotFile {
 
     /// Makes the current content durable, so that the next update can begin.
     fn finish(&mut self, caller: &CallTracker) -> Result<()> {
-        // After an update that wrote nothing, the first slot has this content, so it must not be
-        // written to the second.
+        // After an update that failed at its first write, the first slot already holds this content
+        // durably. Do not write it to the second slot: recovery takes two equal slots as proof that
+        // the second is durable.
         let is_safe = self.pending == ORDER && self.durable == self.content.sequence;
         if is_safe { Ok(()) } else { self.settle(self.content, caller) }
     }
@@ -128,11 +130,11 @@ impl FoundSuperblock {
     }
 
     /// Decides whether a missing superblock means "no log" or corruption. The superblock is durable
-    /// before any segment or the reserve is created. Without those files, nothing was ever
-    /// acknowledged and there is no log; with one of them, the missing superblock is corruption.
-    /// Even if all segments are on a standby that only the superblock recorded, the reserve
-    /// remains, at least as an empty file. It is absent only between its conversion to a segment
-    /// and the next ordinary segment.
+    /// before any segment or the reserve (the file that holds space for a full disk) is created.
+    /// Without those files, nothing was ever acknowledged and there is no log; with one of them,
+    /// the missing superblock is corruption. Even if all segments are on a standby that only the
+    /// superblock recorded, the reserve remains, at least as an empty file. The reserve is absent
+    /// only between its conversion to a segment and the next ordinary segment.
     pub(crate) fn in_directory(self, disk: &Arc<dyn Disk>) -> Result<Option<SuperblockFile>> {
         let damage = match self {
             FoundSuperblock::Some(file) => {
@@ -287,7 +289,8 @@ impl SuperblockFile {
             return Err(pair.refuse(StandbyProblem::AnotherLog));
         }
         // The primary records no standby: it was restored from a backup, or detached its standby.
-        // It no longer writes there, so the standby's record of it may be stale.
+        // The log no longer writes to the standby, so the standby's record of the primary may be
+        // stale.
         if first.content.other.is_none() {
             // Refuse a standby with segments: discarded data must not come back, and acknowledged
             // data must not be lost silently.
@@ -419,8 +422,8 @@ impl SuperblockFile {
         self.write_newer(self.content)
     }
 
-    /// Writes the newest content to the primary's superblock, which is the file that a repair
-    /// saves.
+    /// Writes the newest content to the primary's superblock, because that is the file that a
+    /// repair saves for its undo.
     pub(crate) fn write_to_primary(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         match Self::find_in_both(pair, Access::ReadWrite)? {
@@ -432,7 +435,8 @@ impl SuperblockFile {
         }
     }
 
-    /// Makes the primary's superblock win over the standby's, after an undo has restored it.
+    /// Makes the primary's superblock win over the standby's, after undoing a repair has restored
+    /// the primary's.
     pub(crate) fn prefer_primary(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         let find = |side| Self::find_in(&*pair.at(side), side, Access::ReadWrite);
@@ -580,9 +584,9 @@ impl SuperblockFile {
 }
 
 impl SlotFile {
-    /// Takes into account the sequence number that the peer records as durable here. If that is the
-    /// newest slot, it is not rewritten before the older slot matches it: a torn write would leave
-    /// an older state than the peer has recorded.
+    /// Takes into account the sequence number that the peer's superblock records as durable in this
+    /// file. If the newest slot has that number, that slot is not rewritten before the older slot
+    /// matches it: a torn write would leave an older state than the peer has recorded.
     fn rely_on(&mut self, known: Option<OtherDirectory>) {
         if let [_, older] = self.pending
             && known.is_some_and(|known| known.sequence == self.content.sequence)
@@ -610,7 +614,7 @@ fn possibly_unsynced(slots: &Slots) -> &'static [Slot] {
         [Ok(first), Ok(second)] if first.sequence < second.sequence => ORDER,
         // A slot is written only while the other is durable, so the valid one is durable.
         [Ok(_), Err(_)] => &[],
-        // The first was written last.
+        // The first slot was written last.
         _ => &[Slot::First],
     }
 }

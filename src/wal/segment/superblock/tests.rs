@@ -73,7 +73,8 @@ fn a_repaired_slot_is_not_relied_on_before_its_sync() {
     }
 }
 
-/// The same hazard, when the update is retried after a full disk.
+/// An update that is retried after a full disk must not make both slots read the same while the
+/// second is not durable yet.
 #[test]
 fn a_failed_update_does_not_copy_the_first_slot_to_the_second() {
     let disk = SimDisk::new();
