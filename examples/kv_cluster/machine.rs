@@ -10,7 +10,7 @@ use seawall_example_kv::replica::writes::after;
 use seawall_example_kv::wire::Frame;
 use seawall_replica::StateMachine;
 
-/// The pairs of one group.
+/// The key-value pairs of one group.
 #[derive(Default)]
 pub(crate) struct Map(BTreeMap<String, Arc<[u8]>>);
 

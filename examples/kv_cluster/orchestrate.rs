@@ -135,7 +135,8 @@ impl Scenario {
     }
 
     fn load_and_kill_leaders(&mut self, input: &Input, scale: &Scale) -> Fallible<()> {
-        // Every file under its path, then again under other names as often as the scale requires.
+        // Store every file with its path as the key, then again under other names as often as the
+        // scale requires.
         let mut items: Vec<Item> =
             input.files.iter().map(|(k, v)| (k.clone(), Arc::from(v.as_slice()))).collect();
         let files = items.clone();

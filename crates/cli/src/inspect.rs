@@ -79,7 +79,8 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 }
 
 fn document(s: &Segment, raft: bool) -> Value {
-    // Liveness is derived from the groups. In a log without groups, only the application knows it.
+    // Which records are live is derived from the groups' state. In a log without groups, only the
+    // application knows that.
     let known = |bytes: u64| raft.then_some(bytes);
     json!({
         "file": s.file, "id": s.id, "first_lsn": s.first, "end_lsn": s.end,
@@ -220,7 +221,7 @@ fn one_group(segments: &[Segment], id: u64, groups: Option<&Groups>, as_json: bo
     Ok(())
 }
 
-/// The group's line in `groups`, as text and JSON.
+/// The group's row in the output of `seawall groups`, as text and JSON.
 fn state(groups: Option<&Groups>, segments: &[Segment], id: u64) -> Option<(String, Value)> {
     use crate::groups::{heading, line, recovered, rows};
     let row = rows(groups?, segments).into_iter().find(|row| row.id == id)?;

@@ -21,17 +21,17 @@ pub(crate) fn of_help(help: &clap::Error) -> String {
     if has_colours() { text.ansi().to_string() } else { text.to_string() }
 }
 
-/// A heading.
+/// Styles text as a heading: bold.
 pub(crate) fn heading(text: &str) -> String {
     styled(text, Style::new().bold())
 }
 
-/// A problem.
+/// Styles text as a problem: red.
 pub(crate) fn wrong(text: &str) -> String {
     in_colour(text, AnsiColor::Red)
 }
 
-/// Text for standard output, in this colour if it has any.
+/// Text for standard output, in this colour if colours are enabled.
 pub(crate) fn in_colour(text: &str, colour: AnsiColor) -> String {
     styled(text, colour.on_default())
 }
@@ -70,8 +70,8 @@ fn late_bytes_on(
     bar
 }
 
-/// Like [`bar`], for a command that writes to standard output while it runs: only if that is not a
-/// terminal.
+/// Like [`bar`], for a command that writes to standard output while it runs. The bar is hidden if
+/// standard output is a terminal, where the two would mix.
 pub(crate) fn bar_beside_output(steps: u64, what: &'static str) -> ProgressBar {
     if std::io::stdout().is_terminal() { ProgressBar::hidden() } else { bar(steps, what) }
 }

@@ -81,7 +81,8 @@ fn read_for<T>(
     }
 }
 
-/// A log without a superblock has no writer.
+/// Whether a writer has released or shortened any of the view's segments. A log whose superblock
+/// cannot be read has no writer, so it counts as unchanged.
 fn changed(log: &LogView) -> bool {
     log.has_changed().unwrap_or(false)
 }

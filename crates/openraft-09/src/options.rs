@@ -80,8 +80,8 @@ impl LogOptions {
         self
     }
 
-    /// Whether `save_committed` waits until the committed log id is durable (`false`). openraft
-    /// applies the entries up to that id only afterwards.
+    /// Whether `save_committed` waits until the committed log id is durable (`false` by default).
+    /// openraft applies the entries up to that id only afterwards.
     ///
     /// With this option, an in-memory state machine restarts with every write that was ever read
     /// from it. Without it, the last milliseconds of writes may be missing at first.

@@ -73,7 +73,7 @@ pub(crate) fn snapshot_group(group: u64) -> u64 {
 
 /// A snapshot in bytes.
 pub(crate) struct RawSnapshot {
-    /// It covers the Raft entries below this index.
+    /// The snapshot covers the Raft entries below this index.
     pub(crate) covered: u64,
     pub(crate) meta: Vec<u8>,
     pub(crate) data: Vec<u8>,
@@ -128,8 +128,8 @@ impl SnapshotStore {
         }
     }
 
-    /// Durably replaces the stored snapshot, unless that covers at least as much: a snapshot that
-    /// took long to build must not replace one that was installed meanwhile.
+    /// Durably replaces the stored snapshot, unless the stored one covers at least as many entries:
+    /// a snapshot that took long to build must not replace one that was installed meanwhile.
     async fn save(&self, snapshot: &RawSnapshot) -> Result<()> {
         let retired = self.retired.lock().await;
         let first = match self.manifest(*retired)? {
@@ -140,7 +140,8 @@ impl SnapshotStore {
         for bytes in [snapshot.meta.as_slice()].into_iter().chain(snapshot.data.chunks(self.chunk)) {
             let entry =
                 NewEntries { bytes: bytes.to_vec(), ends: vec![(Position { index, term: 0 }, bytes.len())] };
-            // The manifest's sync covers these entries.
+            // No need to wait here: the sync of the manifest below also makes these entries
+            // durable.
             drop(self.raw.append(&entry).await?);
             index += 1;
         }

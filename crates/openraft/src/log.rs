@@ -63,7 +63,8 @@ impl Drop for WriterLease {
     }
 }
 
-/// The group's kind marker (field [`CODEC`]); empty if another application created the group.
+/// The text in the group's field [`CODEC`], which gives its kind and codec, such as
+/// `openraft/messagepack`. It is empty if another application created the group.
 fn kind_of(group: &Group) -> Result<String> {
     let state = group.state()?;
     let kind = state.get(CODEC).map(|(_, bytes)| String::from_utf8_lossy(bytes).into_owned());

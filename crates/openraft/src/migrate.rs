@@ -118,7 +118,7 @@ impl Log {
     }
 }
 
-/// The position of the old store.
+/// The vote and the index range of the old store.
 struct Source<C: RaftTypeConfig> {
     vote: Option<VoteOf<C>>,
     /// The index after the last purged entry.
@@ -139,8 +139,9 @@ impl<C: RaftTypeConfig> Source<C> {
         self.vote.as_ref().map_or(0, term_of_vote::<C>)
     }
 
-    /// A purge beyond the end is not a write: a storage that is also the state machine may make one
-    /// when it installs a snapshot.
+    /// Whether the old store has entries at or after `index`. A purge beyond the last entry does
+    /// not count as a write: a store that is also the state machine may do such a purge when it
+    /// installs a snapshot.
     fn has_entries_from(&self, index: u64) -> bool {
         self.end > self.start.max(index)
     }
@@ -171,7 +172,7 @@ impl RecordFile {
     }
 
     fn read(&self) -> io::Result<Option<Record>> {
-        // A missing directory says nothing about the record.
+        // Fail if the directory is missing: its volume may be unmounted, so the record may exist.
         drop(fs::read_dir(&self.dir)?);
         let record: Value = match fs::read(&self.path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),

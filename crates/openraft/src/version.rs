@@ -62,7 +62,8 @@ pub(crate) fn on_durable<C: RaftTypeConfig>(
     ticket.on_done(move |outcome| done(outcome.map(drop)));
 }
 
-/// Calls `done` when the ticket's batch is durable, from a local task, because it is not `Send`.
+/// Calls `done` when the ticket's batch is durable, from a local task, because `done` is not
+/// `Send`.
 #[cfg(feature = "single-threaded")]
 pub(crate) fn on_durable<C: RaftTypeConfig>(
     ticket: Ticket,

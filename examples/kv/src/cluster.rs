@@ -72,7 +72,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGKILL: no handler, no flush.
+    /// Kills a node with SIGKILL, so that it runs no handler and flushes nothing.
     pub fn kill(&mut self, id: u64) -> Fallible<()> {
         if let Some(mut child) = self.running.remove(&id) {
             child.kill()?;

@@ -16,7 +16,7 @@ use crate::client::Client;
 const WRITERS: usize = 4;
 const READERS: usize = 3;
 const KEYS: usize = 300;
-/// A writer reads after each put of a multiple of this value.
+/// A writer reads a key back whenever the counter that it has just put is a multiple of this.
 const READ_AFTER: u64 = 2;
 const PUT_WITHIN: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(5);

@@ -64,7 +64,7 @@ impl NodeReport {
         Ok(report)
     }
 
-    /// Number of groups it leads.
+    /// The number of groups that this node leads.
     pub fn leads(&self) -> usize {
         self.groups.values().filter(|group| group.role == "leader").count()
     }

@@ -24,8 +24,8 @@ const LEAVING: u64 = 1;
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
 /// The minimum number of puts and of checked reads for a meaningful run.
 const MIN_OPERATIONS: u64 = 800;
-/// The timeout for reaching that minimum and for compaction. It is generous because a slow disk may
-/// acknowledge only twenty puts per second.
+/// The timeout for reaching [`MIN_OPERATIONS`] and for compaction. It is generous because a slow
+/// disk may acknowledge only twenty puts per second.
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
 
 /// Runs the crash test. Returns whether nothing was lost, wrong or stale.
@@ -72,7 +72,7 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
 struct Scenario {
     cluster: Cluster,
     client: Client,
-    /// Arguments of every node.
+    /// The `--fault` arguments that every node is started with; empty if no bug is injected.
     fault: Vec<String>,
     begun: Instant,
 }
@@ -194,8 +194,8 @@ impl Scenario {
         self.start(JOINING)?;
         for group in GROUPS {
             self.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
-            // Aim for a time between the sending of its first snapshot and the end of the
-            // installation.
+            // Try to kill the joining node after its first snapshot was sent, but before it has
+            // finished installing that snapshot.
             thread::sleep(Duration::from_millis(12 * group));
             self.cluster.kill(JOINING)?;
             self.start(JOINING)?;

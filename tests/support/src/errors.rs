@@ -34,7 +34,7 @@ pub fn words(number: i32) -> String {
     disk.list().unwrap_err().to_string()
 }
 
-/// An error that occurred, and its expected text.
+/// An error that a test provoked, and its expected text.
 pub struct Met {
     /// The variant's index in the enum.
     variant: usize,

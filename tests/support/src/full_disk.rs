@@ -61,8 +61,8 @@ pub fn fill(log: &RaftLog) -> u64 {
     0
 }
 
-/// The index, term and data of every entry. The data is copied, because a slice of the mapping
-/// would keep its file's space from being freed.
+/// The index, term and data of every entry. The data is copied, because a slice of a memory-mapped
+/// segment would keep its file's space from being freed.
 pub fn all_entries(log: &RaftLog) -> Vec<Vec<(u64, u64, Vec<u8>)>> {
     let of = |group: GroupStorage| {
         let recovered = group.recovered();

@@ -59,7 +59,7 @@ impl Gate {
         self.close(ANY, "");
     }
 
-    /// Releases all calls.
+    /// Unblocks all calls.
     pub fn open(&self) {
         self.state.lock().closed = None;
         self.changed.notify_all();

@@ -19,8 +19,9 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 
 /// The path of a golden log or file.
 pub fn golden_file(name: &str) -> PathBuf {
-    // Cargo names the package under test at run time. A published package keeps its golden files in
-    // its own `tests`; those of the library are in the repository's `tests`.
+    // At run time, `CARGO_MANIFEST_DIR` is the directory of the package under test. A published
+    // package keeps its golden files in its own `tests`; those of the library are in the
+    // repository's `tests`.
     let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let own = package.map(|package| package.join("tests/golden")).filter(|dir| dir.is_dir());
     own.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden")).join(name)

@@ -203,7 +203,7 @@ impl Member {
         member
     }
 
-    /// A member with an existing directory.
+    /// Starts a member from an existing directory.
     pub fn found(id: u64, dir: PathBuf) -> Self {
         let mut member = Member::stopped(id, dir, Arc::default(), SMALL);
         member.restart();
@@ -305,7 +305,7 @@ impl Member {
         out.messages
     }
 
-    /// Drives the node until all remaining work is blocked by a closed gate.
+    /// Drives the node until all remaining work waits for an fsync that its [`Gate`] blocks.
     pub fn settle(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         loop {
@@ -367,7 +367,7 @@ pub struct Group {
     pub cut: BTreeSet<u64>,
     /// If set, the outcome of a snapshot transfer is not reported to the sender.
     pub unreported: bool,
-    /// Snapshots that were sent.
+    /// The number of snapshots that were sent.
     pub snapshots: usize,
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raft::eraftpb::{ConfState, Message};
 use seawall::raft::{Apply, Driven, Node, NodeConfig, RaftLog, drive_all};
 
-/// A tick; an election takes ten to twenty.
+/// The duration of a Raft tick. The election timeout is ten to twenty ticks.
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// One process: all groups on one log, driven by one thread.
@@ -126,8 +126,9 @@ impl Cluster {
         self.processes.values().flat_map(|p| p.nodes.values().map(|n| n.status().term)).sum()
     }
 
-    /// Runs the cluster in real time. Process 1 ticks on its own thread, so it loses the ticks that
-    /// it misses; the other processes keep ticking.
+    /// Runs the cluster in real time. Process 1 ticks at most once per round, like a process that
+    /// ticks on the thread that drives it, so it loses the ticks that it misses while it is
+    /// blocked. The other processes make up for every missed tick.
     pub fn run(&mut self, mut until: impl FnMut(&mut Cluster, Duration) -> bool) {
         let begun = Instant::now();
         let mut ticks = [0; 2];

@@ -18,7 +18,7 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
     if endpoint.is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
         return Err("--endpoint must begin with http:// or https://".to_owned());
     }
-    // This fails only if a provider is installed already.
+    // Installing the TLS crypto provider fails only if one is installed already.
     #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
     drop(rustls::crypto::ring::default_provider().install_default());
     // A request may take as long as a slow link needs, provided that data keeps arriving.

@@ -86,7 +86,8 @@ pub(super) fn coverage(ranges: &[RangeInclusive<SystemTime>], timelines: &[Timel
     }
 }
 
-/// Converts an error, and says where the archive begins if the request was too early.
+/// Converts an archive error. If the requested time or LSN precedes the first restore point, the
+/// message says where the archive begins.
 pub(super) fn failed(store: &dyn Store, e: Error) -> Failure {
     if !matches!(e, Error::NoMoment) {
         return e.into();

@@ -1,8 +1,9 @@
 //! Checks the Raft members in a restored log.
 //!
-//! Safety does not depend on this module: the restore has already left a mark that makes the
-//! members wait when the log is opened. Opening the log here finds missing snapshots early, and
-//! counts the groups for the operator.
+//! Safety does not depend on this module: unless the whole cluster is restored, the restore has
+//! already marked the log as restored, so its Raft members neither vote nor campaign until they
+//! have caught up. Opening the log here finds missing snapshots early, and counts the groups for
+//! the operator.
 
 use std::path::Path;
 
@@ -24,8 +25,9 @@ pub(super) struct Replicas {
     pub(super) are_unreadable: bool,
 }
 
-/// `is_raft` is the kind that the archive recorded, if any. `cluster` is the node that the log is
-/// for, if the whole cluster is being restored.
+/// Checks the Raft groups of the restored log in `dir`. `is_raft` says whether it is a Raft log, if
+/// the archive recorded that. `cluster` is the id of the node that the log is for, if the whole
+/// cluster is being restored.
 pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -> Result<Replicas, Failure> {
     let log = view::open_damaged(dir)?;
     let kind = if is_raft == Some(false) { Kind::Records } else { kind(dir, &log) };

@@ -15,7 +15,8 @@ use crate::style;
 pub(super) fn run(store: &dyn Store, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
     let status = status(store).map_err(|e| failed(store, e))?;
     let (now, until) = (seconds(SystemTime::now()), seconds(status.until));
-    // A time in the future proves nothing about the last run either.
+    // A last run that is dated too far in the future also counts as stale: a clock is wrong, so the
+    // run's real age is unknown.
     let is_stale = max_age.is_some_and(|max_age| now.abs_diff(until) > max_age);
     let is_ok = status.is_ok() && !is_stale;
     if as_json {

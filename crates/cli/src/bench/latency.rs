@@ -70,7 +70,7 @@ impl Latencies {
         format!("{:>11.0} {p50:>9} {p99:>9} {p999:>9} {:>9}", self.per_second(time), shown(self.longest))
     }
 
-    /// Counts per factor of two, from the shortest to the longest.
+    /// The histogram with one bucket per power of two, as (lowest latency, count), ascending.
     fn powers(&self) -> Vec<(u64, u64)> {
         let mut powers = std::collections::BTreeMap::<u64, u64>::new();
         for (at, n) in &self.buckets {
@@ -82,7 +82,7 @@ impl Latencies {
         (*first..=*last).map(|p| (1 << p, powers.get(&p).copied().unwrap_or(0))).collect()
     }
 
-    /// A bar for each factor of two.
+    /// Draws the histogram as text, with one bar per power of two.
     pub(super) fn plot(&self) -> String {
         const WIDTH: u64 = 50;
         let powers = self.powers();

@@ -49,7 +49,7 @@ struct Scratch(PathBuf);
 impl Scratch {
     fn new(dir: &Path) -> Result<Self, Failure> {
         let path = dir.join(format!("seawall-bench-{}", std::process::id()));
-        // It must be new, because everything in it will be removed.
+        // The directory must be new, because everything in it will be removed.
         match std::fs::create_dir(&path) {
             Ok(()) => Ok(Scratch(path)),
             Err(e) => Err(Failure::Undone(format!("cannot create {}: {e}", path.display()))),
@@ -65,7 +65,7 @@ impl Drop for Scratch {
     }
 }
 
-/// A load and its measurements.
+/// A workload and its measurements.
 struct Row {
     load: Box<dyn Load>,
     latencies: Latencies,

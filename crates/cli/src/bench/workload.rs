@@ -27,7 +27,7 @@ const IN_FLIGHT: usize = 256;
 /// A repeatable operation.
 pub(super) trait Load {
     fn name(&self) -> String;
-    /// Repeats it for this long; returns the elapsed time.
+    /// Repeats the operation for the duration `turn`; returns the elapsed time.
     fn run(&mut self, turn: Duration, latencies: &mut Latencies) -> Result<Duration, Failure>;
 }
 

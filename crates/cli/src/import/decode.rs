@@ -72,8 +72,8 @@ pub(super) fn conf_state(bytes: &[u8]) -> Result<ConfState, String> {
     message(bytes)
 }
 
-/// A HardState has only one canonical encoding, so a value that does not round-trip was something
-/// else.
+/// A HardState has only one canonical encoding, so a value that does not round-trip must be another
+/// type of message.
 fn eraftpb_hard_state(bytes: &[u8]) -> Result<HardState, String> {
     let hard: HardState = message(bytes)?;
     let again = hard.write_to_bytes().map_err(|e| e.to_string())?;

@@ -7,11 +7,11 @@
 //!                the ConfState is from here, or at an entry up to the commit index
 //! ```
 //!
-//! Nothing is guessed. The term at the boundary must come from the application's own record, or the
-//! group is not imported: raft compares it with the leader's, and a wrong one makes two different
-//! logs look the same. The index of the ConfState is known if there is no configuration change
-//! after the boundary, committed or not. Otherwise the user must give it, because raft applies the
-//! changes after it.
+//! Nothing is guessed. The boundary is the last compacted entry. Its term must come from the
+//! application's own record, or the group is not imported: raft compares it with the leader's, and
+//! a wrong one makes two different logs look the same. The index of the ConfState is known if there
+//! is no configuration change after the boundary, committed or not. Otherwise the user must give
+//! it, because raft applies the changes after it.
 
 use raft::eraftpb::{ConfState, HardState};
 
@@ -159,7 +159,7 @@ fn begins(stored: Option<Boundary>, log: &Log) -> Result<Boundary, Reason> {
     Ok(Boundary { index, term })
 }
 
-/// The last entry, or the boundary.
+/// The index and term of the last entry, or `begins` if no entry follows it.
 fn end(begins: Boundary, log: &Log) -> Result<Boundary, Reason> {
     let index = begins.index.saturating_add(1);
     let Some(term) = log.term(index) else { return Ok(begins) };

@@ -25,7 +25,7 @@ pub(super) fn rows(source: &Source) -> Result<Vec<Row>, Failure> {
     source.groups().into_iter().map(row).collect()
 }
 
-/// All groups, and what happens to each, if known.
+/// Prints all groups and, given a plan, whether each one can be imported.
 pub(super) fn listing(rows: &[Row], plan: Option<&Plan>) {
     for row in rows {
         let span =
@@ -47,8 +47,8 @@ pub(super) fn listing(rows: &[Row], plan: Option<&Plan>) {
     }
 }
 
-/// Prints the options that the application needs for its largest entry. It would otherwise find out
-/// only when it appends the next one.
+/// Prints the options that the application needs for its largest entry. The application would
+/// otherwise find out only when it next appends an entry that large.
 fn needed_options(plan: &Plan) {
     if plan.largest > LARGEST {
         let (record, segment) = sizes(plan.largest);

@@ -36,9 +36,9 @@ impl From<Unread> for Stop {
 pub(super) struct Log {
     first: u64,
     next: u64,
-    /// The first entry of each term.
+    /// The index and term of the first entry of each term.
     terms: Vec<(u64, u64)>,
-    /// The entries that change members, ascending.
+    /// The indexes of the configuration changes, ascending.
     changes: Vec<u64>,
     /// Length of the largest entry.
     pub(super) largest: usize,

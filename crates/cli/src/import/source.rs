@@ -61,7 +61,7 @@ impl fmt::Display for Lost {
 #[derive(Debug)]
 pub(crate) enum Unread {
     Damaged(String),
-    /// It is intact, but not an entry of the raft crate.
+    /// The stored value is intact, but is not an entry of the raft crate.
     NotEntry {
         index: u64,
         why: String,
@@ -160,7 +160,8 @@ impl Source {
         })
     }
 
-    /// Entries from `first` on. If some cannot be read: those before, or the error of the first.
+    /// Reads a chunk of entries from `first` on. If the chunk has an unreadable entry, it is halved
+    /// until it ends before that entry, so an error always concerns the entry `first`.
     fn some_entries(&self, group: u64, first: u64, last: u64) -> Result<Vec<Entry>, Unread> {
         let mut end = last.saturating_add(1).min(first.saturating_add(ENTRIES));
         loop {
@@ -257,7 +258,7 @@ fn holes(dir: &Path, spill: Option<&Path>) -> Result<Vec<Lost>, Failure> {
     Ok(names.iter().zip(next).filter_map(hole).collect())
 }
 
-/// The two kinds of files.
+/// raft-engine's two queues of log files, which are numbered independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Queue {
     Append,

@@ -66,7 +66,8 @@ impl Picture {
         text::draw(self)
     }
 
-    /// The bytes of each kind, by segment. Null where it is not known which are dead.
+    /// The live, relocated, dead, torn and corrupt bytes of each segment. The first three are null
+    /// if it is unknown which records are live.
     pub(crate) fn json(&self) -> Value {
         let segment = |strip: &Strip| {
             let known = |kind| self.knows_dead.then_some(strip.bytes(kind));

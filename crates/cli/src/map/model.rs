@@ -45,7 +45,7 @@ pub(super) struct Strip {
     pub(super) first: u64,
     pub(super) end: u64,
     pub(super) cells: Vec<Cell>,
-    /// By kind, over all cells.
+    /// The number of bytes of each kind, over all cells.
     pub(super) total: BTreeMap<Kind, u64>,
     /// Number of corrupt ranges.
     pub(super) damage: usize,
@@ -85,7 +85,7 @@ impl Strip {
         (self.end - self.first).div_ceil(CELLS as u64).max(1)
     }
 
-    /// Marks the bytes from `lo` to `hi`.
+    /// Adds the bytes from LSN `lo` to LSN `hi` to their cells, counted under `kind` and `stream`.
     pub(super) fn paint(&mut self, lo: u64, hi: u64, kind: Kind, stream: Option<u64>) {
         let (lo, hi) = (lo.max(self.first), hi.min(self.end));
         *self.total.entry(kind).or_default() += hi.saturating_sub(lo);

@@ -210,8 +210,8 @@ mod tests {
         [116.0 * y - 16.0, 500.0 * (x - y), 200.0 * (y - z)]
     }
 
-    /// The distance in CIE Lab for those who see the least difference. 2 is just noticeable side by
-    /// side.
+    /// The smallest CIE Lab distance between two colours over the kinds of vision in `EYES`. A
+    /// distance of 2 is just noticeable side by side.
     fn apart(a: &str, b: &str) -> f64 {
         let distance = |eyes: &Matrix| {
             lab(a, eyes).iter().zip(lab(b, eyes)).map(|(x, y)| (x - y).powi(2)).sum::<f64>().sqrt()

@@ -51,7 +51,7 @@ pub(super) fn draw(picture: &Picture) -> String {
     text
 }
 
-/// Adjacent cells of the same kind share one change of the colour.
+/// Draws one character per cell. Adjacent cells of the same kind share one colour escape sequence.
 fn bar(cells: impl Iterator<Item = Option<Kind>>) -> String {
     let mut bar = String::new();
     let mut run = (None, String::new());

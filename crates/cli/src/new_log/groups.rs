@@ -13,7 +13,7 @@ use seawall::{Options, Ticket};
 use crate::failure::Failure;
 use crate::style;
 
-/// An entry's index and term; zeros before the first.
+/// An entry's index and term; both are 0 for the position before entry 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Boundary {
     pub(crate) index: u64,
@@ -24,9 +24,9 @@ pub(crate) struct Boundary {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NewGroup {
     pub(crate) id: u64,
-    /// The entry before its first one.
+    /// The index and term just before the group's first entry.
     pub(crate) begins: Boundary,
-    /// The last index; equal to the boundary's if there are no entries.
+    /// The last index; equal to `begins.index` if there are no entries.
     pub(crate) last: u64,
     pub(crate) hard: HardState,
     pub(crate) members: ConfState,
@@ -154,7 +154,8 @@ fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Re
             before.wait()?;
         }
     }
-    // Last, because entries at or below the commit index are refused.
+    // The HardState is written after the entries, because entries at or below the commit index are
+    // refused.
     let mut batch = log.batch();
     batch.set_hard_state(id, &group.hard)?;
     if !known_at_begin {

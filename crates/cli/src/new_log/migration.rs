@@ -46,7 +46,9 @@ impl Migration {
             if identity(staging).ok() != Some(record.log()) {
                 return Err(Failure::Undone(already_converted(&*old, &record)));
             }
-            // The record goes before the staging directory, which is the evidence that it is void.
+            // The recorded log never left the staging directory, so the record is void. Remove the
+            // record first: without the staging directory, a later run could not tell that it is
+            // void.
             old.remove(Record::FILE_NAME).map_err(|e| failed(&old.path_of(Record::FILE_NAME), &e))?;
             Ok(sync_names(&*old)?)
         })?;
@@ -80,7 +82,7 @@ impl Migration {
     }
 }
 
-/// Warns a dry run that the conversion itself would be refused.
+/// During a dry run, warns if the conversion itself would be refused.
 pub(crate) fn warn_if_converted(source: &Path) -> Result<(), Failure> {
     let old = open_directory(source)?;
     match Record::read(&*old) {
@@ -102,7 +104,8 @@ fn already_converted(old: &dyn Disk, record: &Record) -> String {
     )
 }
 
-/// Reads only the superblock, because an interrupted run may have moved the segments away.
+/// The UUID of the log in `dir`. Reads only the superblock, because an interrupted run may have
+/// moved the segments away.
 fn identity(dir: &Path) -> io::Result<LogUuid> {
     let mut page = [0; PAGE];
     File::open(dir.join(superblock::FILE_NAME))?.read_exact(&mut page)?;

@@ -188,20 +188,21 @@ fn holds_something(directory: &Path, unfinished: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Whether a run was interrupted while moving its log up, so that the superblock is still in the
-/// staging directory.
+/// Whether a run was interrupted while moving its files up into the destination, so that the
+/// superblock is still in the staging directory.
 fn was_moving(directory: &Path, unfinished: &Path) -> bool {
     unfinished.join(superblock::FILE_NAME).is_file() && !directory.join(superblock::FILE_NAME).exists()
 }
 
-/// Whether this is a part of a log that is moved up before its superblock.
+/// Whether this is one of the log's files or directories that [`move_up`] moves before the
+/// superblock.
 fn is_moved_first(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let is_segment = name.to_str().is_some_and(|name| parse_file_name(name).is_some());
     is_segment || ["reserve", "snapshots", "restored", "archiver"].map(OsStr::new).contains(&name.as_os_str())
 }
 
-/// Removes the files that an interrupted run had already moved up.
+/// Removes the files that an interrupted run had already moved into the destination.
 fn remove_moved_up(directory: &Path, unfinished: &Path) -> io::Result<()> {
     if !was_moving(directory, unfinished) {
         return Ok(());
@@ -312,7 +313,8 @@ fn copy_permissions(source: &Path, made: &Path) -> io::Result<()> {
                     fs::set_permissions(entry.path(), files.clone())?;
                 }
             }
-            // The directory last, so that other users cannot enter it earlier.
+            // Change the directory's own permissions last, so that other users cannot enter it
+            // earlier.
             fs::set_permissions(directory, directories.clone())
         }
 

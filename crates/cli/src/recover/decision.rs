@@ -12,7 +12,7 @@ use crate::failure::Failure;
 /// The decision for one group, across all directories that have it.
 pub(super) struct Decision<'a> {
     pub(super) group: u64,
-    /// Its replicas, each with the number of its directory.
+    /// The group's replicas, each with the position of its directory in `Args::dirs`.
     pub(super) replicas: Vec<(usize, &'a Replica)>,
     /// The position of the most advanced one in `replicas`.
     pub(super) best: usize,
@@ -21,10 +21,10 @@ pub(super) struct Decision<'a> {
 
 /// The action to take for a group.
 pub(super) enum Outcome {
-    /// No voters were named.
+    /// `--voters` was not given, so the replicas are only compared.
     Compared,
-    /// The group is left as it is: with --all-groups, or because it has these voters from an
-    /// earlier recovery.
+    /// The group is left unchanged, for the given reason: `--all-groups` skips it, or an earlier
+    /// recovery already gave it the requested voters.
     Left(String),
     Recover {
         in_dir: usize,
@@ -86,11 +86,11 @@ fn outcome(args: &Args, replicas: &[(usize, &Replica)], best: usize) -> Result<O
     }
 }
 
-/// Whether a change at the end of the log removes this replica's own node. If that change was
-/// committed, the node has seen nothing that the others did since.
+/// Whether a configuration change at the end of the log removes this replica's own node. If that
+/// change was committed, the node has seen nothing that the others did since.
 fn removes_own_node(recovery: &Recovery) -> bool {
     let members = &recovery.forced().before;
-    // Voters that are only in the outgoing configuration leave with it.
+    // Voters that are only in the outgoing configuration leave when the joint configuration ends.
     let stay = [&members.voters, &members.learners, &members.learners_next];
     !stay.iter().any(|ids| ids.contains(&recovery.node()))
 }
@@ -105,8 +105,9 @@ fn is_done(args: &Args, replica: &Replica) -> bool {
 }
 
 /// The new members of one group. With --all-groups, the arguments list nodes, and each group takes
-/// those that are its members. If they still form a quorum, all are kept so that the recovery is
-/// refused: the quorum may depend on a node that is being removed.
+/// those that are its members. If the listed nodes still form a quorum of the group, the list is
+/// not filtered, so that the recovery is refused: the quorum may depend on a node that is being
+/// removed.
 fn new_members(args: &Args, replica: &Replica) -> NewMembers {
     let learners = &replica.members.learners;
     let takes_all = !args.all_groups || replica.has_quorum(&args.voters);

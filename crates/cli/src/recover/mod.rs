@@ -46,7 +46,8 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
     }
     let mut surveys: Vec<Survey> = Vec::new();
     for dir in &args.dirs {
-        // If the codec is missing, the kind is unknown, and the survey names the real problem.
+        // If this build lacks the log's codec, it cannot tell whether the groups are Raft groups.
+        // `Survey::of` below then reports the missing codec.
         let is_foreign = |log| usage::kind(dir, &log) == Kind::Groups && usage::can_read_groups(&log);
         if view::open_damaged(dir).is_ok_and(is_foreign) {
             let why = format!(

@@ -15,7 +15,7 @@ pub(crate) fn open(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
         .map_err(|e| Failure::Undone(format!("cannot open the directory {}: {e}", dir.display())))
 }
 
-/// The log with the standby that the arguments name, if they name one.
+/// Opens the log's directory, together with the standby directory if the arguments name one.
 pub(super) fn open_both(args: &Args) -> Result<Arc<dyn Disk>, Failure> {
     let Some(standby) = &args.standby else { return open(&args.dir) };
     let exists = |dir: &Path| RealDisk::open(dir).map(drop);
@@ -47,8 +47,8 @@ pub(super) fn last_undo_dir(dir: &Path) -> Option<PathBuf> {
     numbers.max().map(|(_, name)| dir.join(name))
 }
 
-/// The copies that an undo in this directory would restore now: those in `undo_dir`, if it is
-/// given.
+/// The directory of undo copies that `--undo` would restore now: `undo_dir` if it is given, or else
+/// the newest one in `dir`. `None` if it has no manifest.
 pub(crate) fn complete_copies(dir: &Path, undo_dir: Option<&Path>) -> Option<PathBuf> {
     let copies = undo_dir.map(Path::to_owned).or_else(|| last_undo_dir(dir));
     copies.filter(|copies| copies.join("manifest").is_file())

@@ -35,7 +35,7 @@ struct Plan {
 /// A dropped group, as text and as JSON.
 struct Dropped {
     group: u64,
-    /// Its unreadable parts.
+    /// Descriptions of the entries or snapshot that the group needs but that cannot be read.
     needs: Vec<String>,
     /// A description of the intact data that is dropped with it.
     rest: String,
@@ -77,7 +77,8 @@ pub(crate) struct Cost {
     pub(crate) others: usize,
 }
 
-/// `None` if the affected groups cannot be determined, so that --drop-groups does not apply.
+/// Determines which groups need corrupt data. `None` if the affected groups cannot be determined,
+/// so that --drop-groups does not apply.
 pub(crate) fn cost(dir: &Path) -> Option<Cost> {
     let disk = open(dir).ok()?;
     match usage::kind(dir, &view::open_damaged(dir).ok()?) {

@@ -37,7 +37,8 @@ pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
             wal.close()?;
             (Some(end), None)
         }
-        // Only if the standby is absent: a present but unreadable one may hold the newest writes.
+        // Detach despite the corruption only if the standby is absent: a present but unreadable one
+        // may hold the newest writes.
         Some(Err(Error::Corruption(damage))) if found.as_ref().is_some_and(|(_, is_there)| !is_there) => {
             seawall::forget_standby(&args.dir)?;
             (None, Some(damage))

@@ -14,7 +14,7 @@ use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::say;
 
-/// The command that restores the copies.
+/// The command line that undoes a repair by restoring the copies in `undo_dir`.
 pub(crate) fn command(dir: &Path, undo_dir: &Path) -> String {
     format!("seawall repair {} --undo --yes --undo-dir {}", quoted(dir), quoted(undo_dir))
 }

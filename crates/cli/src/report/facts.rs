@@ -26,7 +26,7 @@ pub(super) struct Facts {
     pub(super) standby: Option<(PathBuf, Option<Disk>)>,
     /// The files of the log.
     pub(super) files: Files,
-    /// The files beside it that hold snapshots.
+    /// The snapshot files of the log's Raft groups.
     pub(super) snapshots: Files,
     /// When the facts were collected, in Unix seconds.
     pub(super) now: u64,
@@ -36,7 +36,7 @@ pub(super) struct Facts {
 pub(super) struct Contents {
     pub(super) map: Picture,
     pub(super) segments: Vec<Segment>,
-    /// `None` if the log has none.
+    /// `None` if the log has no groups.
     pub(super) groups: Option<Vec<Row>>,
     /// Whether an open would fail.
     pub(super) refused: bool,
@@ -44,7 +44,7 @@ pub(super) struct Contents {
     pub(super) is_certain: bool,
 }
 
-/// The file system.
+/// The size and free space of a file system.
 pub(super) struct Disk {
     pub(super) size: u64,
     /// Bytes available to an unprivileged process.
@@ -105,7 +105,7 @@ impl Facts {
 
 /// The directory's canonical path, without a trailing slash, for use in printed commands.
 fn path_of(dir: &Path) -> std::io::Result<PathBuf> {
-    // On Windows it would get a prefix that few programs understand.
+    // On Windows, `canonicalize` would add the prefix `\\?\`, which few programs understand.
     let full = if cfg!(windows) { std::path::absolute(dir) } else { std::fs::canonicalize(dir) };
     Ok(full?.components().collect())
 }

@@ -28,8 +28,8 @@ pub(super) struct Groups<'a> {
 
 #[derive(Default)]
 struct Group {
-    /// `None` until a full State record is found. Earlier records are leftovers from before the
-    /// log's start.
+    /// `None` until a full State record is found. The group's records before that one depend on a
+    /// State record in a segment that was already freed.
     state: Option<State>,
     /// Term and LSN, by index.
     entries: BTreeMap<u64, (u64, Lsn)>,
@@ -157,7 +157,8 @@ impl<'a> Groups<'a> {
         Ok(log.close()?)
     }
 
-    /// Reads those records back from the new log, and compares them with the source.
+    /// Reads the records that belong to no group back from the new log, and compares them with the
+    /// source.
     pub(super) fn compare_others(&self, at: &Path) -> Result<(), Failure> {
         let new = LogView::open(at)?;
         let mut old = self.others.iter();

@@ -1,6 +1,6 @@
 //! A read-only `Disk` that presents a legacy log in the current format, by translating each
-//! segment's generation page. Blocks, records, headers, footers and the superblock are identical in
-//! both.
+//! segment's first page (its generation page). Blocks, records, headers, footers and the superblock
+//! are identical in both.
 //!
 //! In the legacy format, the checksum of a segment's first page covers bytes 4..72, and zeros
 //! follow. In the current format, bytes 72..80 name the previously prepared segment (0 for none),

@@ -103,7 +103,8 @@ fn entry_type(kind: u8) -> Option<EntryType> {
 }
 
 /// The entry in a record.
-// `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
+// An entry's data is `Bytes` with one of the raft crate's protobuf libraries and `Vec<u8>` with the
+// other, so only one of them needs the conversion.
 #[allow(clippy::useless_conversion)]
 pub(super) fn entry(label: Label, payload: &[u8]) -> Option<Entry> {
     let mut entry = Entry::default();

@@ -32,7 +32,7 @@ pub(super) struct LegacySnapshot {
     /// The prefix of every checksum's input.
     seed: Vec<u8>,
     chunk_len: usize,
-    /// Data that was not read yet.
+    /// The number of data bytes that were not read yet.
     left: u64,
     at: u64,
     /// The checksums of the chunks that were read.

@@ -33,7 +33,7 @@ struct FaultState {
     armed: bool,
     /// Whether the planned fault is a power failure.
     power: bool,
-    /// A node has failed.
+    /// Whether the fault has struck: a node failed, the log is poisoned, or the power is off.
     broken: bool,
 }
 
@@ -242,8 +242,8 @@ impl Cluster {
                     let what = format!("node {id}, group {group}, after a restart: {why}");
                     return Err(Violation::new(Kind::Forgotten, what));
                 }
-                // Only a negative control gets here with an error, and the Raft checks must detect
-                // it.
+                // An error gets here only in a negative control, which turns this check off to show
+                // that the checks of Raft's guarantees also detect the loss.
                 _ => self.check_start(id, group)?,
             }
         }

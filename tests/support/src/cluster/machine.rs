@@ -13,7 +13,7 @@ pub fn digest(e: &Entry) -> u64 {
     hasher.finish()
 }
 
-/// The chain's next link.
+/// Extends the hash chain `hash` by an entry's `digest`.
 pub fn chain(hash: u64, digest: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     (hash, digest).hash(&mut hasher);

@@ -61,7 +61,7 @@ fn members(conf: &ConfState) -> Members {
 /// The last seen content of one node's log.
 #[derive(Debug, Default)]
 struct Mirror {
-    /// The index before the first.
+    /// The index before the first entry in `terms`.
     base: u64,
     terms: VecDeque<u64>,
 }
@@ -79,9 +79,9 @@ impl Mirror {
 /// The result of examining a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Observation {
-    /// A leader that was not known before.
+    /// Whether the node is a leader that the oracle had not yet seen in this term.
     pub elected: bool,
-    /// Entries not known to be committed before.
+    /// The number of entries that the oracle newly learned to be committed.
     pub committed: u64,
 }
 
@@ -274,7 +274,7 @@ impl Facts {
         Err(Violation::new(Kind::StateMachineSafety, what))
     }
 
-    /// Records that a node's state machine is at this state.
+    /// Checks that a node's state machine has the hash of the committed entries up to its index.
     pub fn applies(&self, node: u64, machine: &Machine) -> Checked {
         let expected = self.committed_at(machine.index).map(|c| (c.term, c.hash));
         if machine.index == 0 || expected == Some((machine.term, machine.hash)) {

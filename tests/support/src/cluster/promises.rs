@@ -19,11 +19,11 @@ use seawall::raft::{Apply, GroupStorage, NodeStatus, Output, Role};
 /// The promises of one node in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promises {
-    /// The highest term that it used.
+    /// The highest term in which the node sent a message or led.
     term: u64,
-    /// Its vote in that term, for itself included; 0 if it promised none.
+    /// The node's vote in `term`, which may be for itself; 0 if it promised none.
     vote: u64,
-    /// The highest index that the node acknowledged in that term or, as leader, counted as its own
+    /// The highest index that the node acknowledged in `term` or, as leader, counted as its own
     /// match index.
     acked: u64,
     /// The highest entry, and its term, handed to the state machine.
@@ -60,8 +60,9 @@ impl Promises {
         }
     }
 
-    /// Records the output of a call, and the node's own match index after it. A snapshot handed to
-    /// a durable state machine promises nothing about the log.
+    /// Records the promises in a call's output: its messages, and the data handed to the state
+    /// machine. With `on_demand` the state machine is itself durable, so a snapshot handed to it
+    /// promises nothing about the log.
     pub fn gave(&mut self, out: &Output, on_demand: bool) {
         out.messages.iter().for_each(|m| self.said(m));
         let says_something = |apply: &&Apply| !(on_demand && matches!(apply, Apply::Snapshot(_)));
@@ -89,7 +90,8 @@ impl Promises {
     pub fn kept_by(&self, found: &GroupStorage) -> Result<(), String> {
         let r = found.recovered();
         self.term_and_vote(r.term, r.vote)?;
-        // In a later term another leader may have replaced what was acknowledged to this one.
+        // Compare only within the same term: a later leader may have replaced the entries that the
+        // node acknowledged.
         if r.term == self.term && r.last_index < self.acked {
             return Err(format!("acknowledged {self:?}, found up to {}", r.last_index));
         }

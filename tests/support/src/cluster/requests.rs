@@ -41,7 +41,7 @@ impl Requests {
         self.reads.push(Read { node, group, id, committed });
     }
 
-    /// Records a node's answer; returns whether it was still awaited.
+    /// Checks a node's answer to a read; returns whether the read was still awaited.
     pub fn answered(&mut self, node: u64, group: u64, id: ReadId, index: u64) -> Checked<bool> {
         let is_it = |r: &Read| (r.node, r.group) == (node, group) && r.id == id;
         let Some(at) = self.reads.iter().position(is_it) else { return Ok(false) };
@@ -56,8 +56,8 @@ impl Requests {
         Ok(true)
     }
 
-    /// Checks the outcomes of proposals made at this node; returns the configuration changes that
-    /// took effect.
+    /// Checks the outcomes of proposals made at this node; returns the number of configuration
+    /// changes that took effect.
     pub fn look(&mut self, node: u64, group: u64, facts: &Facts) -> Checked<u64> {
         let (mut changes, mut wrong) = (0, None);
         self.open.retain(|open| {

@@ -5,10 +5,11 @@
 //!
 //! In a *wipe*, a process loses its disk and its state machines, restarts under the same id, and
 //! declares the loss. Raft does not tolerate this in general, so wipes are limited to cases in
-//! which W16 is sufficient: one process at a time, never a leader, and only while each of its
-//! groups has at least three voters and a leader in the highest term that any node knows. Messages
-//! in flight to and from the process are dropped. (Otherwise its votes in higher terms, or messages
-//! from deposed leaders, could still break safety.)
+//! which guarantee W16 (such a replica neither votes nor campaigns until it has caught up) is
+//! sufficient: one process at a time, never a leader, and only while each of its groups has at
+//! least three voters and a leader in the highest term that any node knows. Messages in flight to
+//! and from the process are dropped. (Otherwise its votes in higher terms, or messages from deposed
+//! leaders, could still break safety.)
 
 use std::collections::{BTreeMap, BTreeSet};
 

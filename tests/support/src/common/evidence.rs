@@ -1,4 +1,5 @@
-//! Computes the durability evidence in a log's files, independently of the engine.
+//! Computes which LSN a log's files prove durable, independently of the engine. The evidence is any
+//! valid superblock, segment header, block header or footer that shows an LSN was synced.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ fn plain(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-/// The valid superblock.
+/// The valid superblock slot with the highest sequence number.
 pub fn superblock(files: &BTreeMap<String, Vec<u8>>) -> Option<Superblock> {
     let all = files.iter().filter(|(name, _)| plain(name) == FILE_NAME);
     let slots = all.flat_map(|(_, bytes)| bytes.chunks(PAGE).take(2));

@@ -24,11 +24,12 @@ pub fn open(options: &Options, disk: &SimDisk) -> Result<Wal, Error> {
 pub struct Oracle {
     /// Every batch that was submitted, in order.
     pub batches: Vec<Arc<Submitted>>,
-    /// The number of acknowledged batches. A batch that an open exposed counts as acknowledged.
+    /// The number of acknowledged batches. A batch that was recovered by an open counts as
+    /// acknowledged.
     pub acknowledged: usize,
     /// The LSN of each batch's first record, if known.
     pub lsns: Vec<Option<Lsn>>,
-    /// Batches before this one may be gone.
+    /// The batches before this index were released, so they may be gone.
     pub released: usize,
 }
 
@@ -40,7 +41,7 @@ pub struct Submitted {
     pub records: Vec<Vec<u8>>,
 }
 
-/// Why a recovered log is wrong.
+/// Why a recovered log is wrong. W1 to W4 are guarantees in `docs/guide/durability.md`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Wrong {
     /// W1: an acknowledged batch is not there.
@@ -183,7 +184,7 @@ impl Oracle {
     fn find_start(&self, records: &[Record]) -> Option<usize> {
         match records.first() {
             // The newest segment is never released. It holds a batch, unless the log failed over
-            // and wrote only a marker block.
+            // and wrote only an empty (marker) block.
             None => (self.acknowledged <= self.released).then_some(self.acknowledged),
             Some(first) => {
                 let known = self.lsns.iter().position(|l| *l == Some(first.lsn()));

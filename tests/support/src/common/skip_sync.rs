@@ -34,17 +34,18 @@ pub enum SkippedSync {
     FooterBody,
     /// The directory sync at open, before anything is modified.
     OpenNames,
-    /// `fsync` of the copy of an unconfirmed tail.
+    /// `fsync` of the copy that recovery makes of an unconfirmed tail (data not proven durable).
     RewriteSync,
-    /// The same `fsync`, postponed until after the copy is renamed into place.
+    /// The `fsync` of recovery's copy of an unconfirmed tail, postponed until after the copy is
+    /// renamed into place.
     RewriteOrder,
-    /// The directory sync after the copy is renamed into place.
+    /// The directory sync after recovery's copy of an unconfirmed tail is renamed into place.
     RewriteName,
     /// `fsync` of a snapshot.
     SnapshotSync,
     /// The directory sync after a snapshot is renamed into place.
     SnapshotName,
-    /// Swallows an error instead of a sync: a failed read reports end of file.
+    /// Skips no sync, but hides read errors: a failed read reports end of file.
     ReadError,
 }
 
@@ -127,7 +128,7 @@ fn is_segment(name: &str) -> bool {
     name.ends_with(".seg")
 }
 
-/// Whether `name` is the temporary name of the copy of an unconfirmed tail.
+/// Whether `name` is the temporary name of recovery's copy of an unconfirmed tail.
 fn is_copy(name: &str) -> bool {
     name.ends_with(".seg.tmp")
 }

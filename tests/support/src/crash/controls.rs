@@ -1,4 +1,5 @@
-//! Negative controls: subjects that break a guarantee, so that the sweep must find something.
+//! Negative controls: workloads ([`Subject`]s) that deliberately break a guarantee, so that the
+//! crash sweep must report a violation.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::core::{Core, Known};
 use super::{NotOpened, Step, Subject, Wrong};
 use crate::common::skip_sync::{SkipSyncDisk, SkippedSync};
 
-/// Wraps a subject and skips one of its syncs.
+/// Wraps a [`Subject`] and skips one kind of sync on its disk.
 #[derive(Debug)]
 pub struct SkipSync<S>(pub S, pub SkippedSync);
 
@@ -40,11 +41,11 @@ impl<S: Subject> Subject for SkipSync<S> {
 /// The way in which a deliberately broken log violates a guarantee.
 #[derive(Clone, Copy, Debug)]
 pub enum Breach {
-    /// It holds a batch that was never submitted.
+    /// The log holds a batch that was never submitted.
     Invents,
-    /// It holds half of a batch: the rest was submitted and never written.
+    /// The log holds half of a batch: the rest was submitted and never written.
     Halves,
-    /// It panics once a few batches are there.
+    /// A step panics once five batches were submitted.
     Panics,
 }
 

@@ -1,4 +1,4 @@
-//! The core log as a subject of the crash sweep.
+//! The crash sweep's workload ([`Subject`]) for a plain `Wal`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Minimises a finding and describes it.
+//! Minimises a failing case that the crash sweep found, and describes it.
 //!
 //! The search is greedy: each simplification is kept if the same kind of error remains, until none
 //! applies. The result is a local minimum, not necessarily the smallest case.
@@ -106,7 +106,7 @@ impl<S: Subject> Minimiser<'_, S> {
     }
 }
 
-/// Simplest first.
+/// The outcomes of an unsynced write that are simpler than `fate`, simplest first.
 fn simpler(fate: Fate) -> &'static [Fate] {
     match fate {
         Fate::Lost => &[],

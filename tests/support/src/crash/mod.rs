@@ -77,7 +77,8 @@ pub enum Step {
     InDoubt,
 }
 
-/// The kinds of violation, which are also the columns of the summary.
+/// The kinds of violation, which are also the columns of the summary. W1 to W7 are guarantees in
+/// `docs/guide/durability.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// W1: something acknowledged is missing.
@@ -90,7 +91,7 @@ pub enum Kind {
     Refused,
     /// W4: recovery truncated data that evidence on the disk proves durable.
     TruncatedDurable,
-    /// W6: acknowledged after a failure.
+    /// W6: a write was acknowledged after a failed write or sync had poisoned the log.
     AckAfterFailure,
     /// W7: a panic.
     Panic,
@@ -157,7 +158,7 @@ impl Found {
     }
 }
 
-/// One run of a log.
+/// One lifetime of a process that uses the log: its operations, its end, and the state it leaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The seed of each operation.
@@ -170,11 +171,12 @@ pub struct Run {
 #[derive(Debug)]
 pub struct RunRecord<O> {
     pub disk: SimDisk,
-    /// The last call of each phase and the oracle during it: first the open, then each step.
+    /// For the open and then each step: the number of disk calls made by its end, and the oracle
+    /// for a crash during it.
     parts: Vec<(u64, O)>,
     /// The oracle at the end of the run.
     pub oracle: O,
-    /// Calls from this one to the next belong to the check.
+    /// The disk calls in `opened_at..checked_at` belong to the check of the log's contents.
     pub opened_at: u64,
     pub checked_at: u64,
 }
@@ -185,7 +187,7 @@ impl<O: Clone> RunRecord<O> {
         self.parts.iter().find(|(until, _)| call < *until).map_or(&self.oracle, |(_, o)| o).clone()
     }
 
-    /// The disk and the oracle after this end.
+    /// The disk and the oracle as they are if the run ends with `end`.
     pub fn ended(&self, end: End) -> (SimDisk, O) {
         match end {
             End::PowerOff(call) => match self.disk.before(call) {

@@ -1,4 +1,4 @@
-//! Several Raft groups in one log as a subject of the crash sweep.
+//! The crash sweep's workload ([`Subject`]) for several Raft groups in one log.
 //!
 //! The oracle accepts the state after the last acknowledged operation or, while an operation is in
 //! flight, the state after that one. It accepts nothing in between.
@@ -79,7 +79,8 @@ fn operate(log: &RaftLog, after: &mut Models, rng: &mut Rng) -> Result<()> {
         }
         1..=3 => {
             let m = Arc::make_mut(after.get_mut(&id).unwrap());
-            // Near the applied index, so that compaction finds a snapshot.
+            // Save a snapshot near the applied index, so that a later compaction has one to compact
+            // up to.
             let ahead = m.applied.0.saturating_sub(m.snapshot_index()).saturating_sub(rng.below(3));
             let size = usize::try_from(rng.below(3000)).unwrap();
             model::save(log, id, m, ahead, size)
@@ -193,8 +194,8 @@ impl Subject for Groups {
     }
 
     fn key(&self, known: &Known) -> u64 {
-        // The trail determines the acknowledged state, except for the last step, which depends on
-        // whether an operation is pending.
+        // `trail`, the hash of the steps so far, determines the acknowledged state except for
+        // whether the last step is still pending, so that is hashed too.
         Rng::new(known.trail ^ u64::from(known.pending.is_some())).draw()
     }
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use super::Subject;
 use super::sweep::{Finding, Form, Tally, sweep_seed};
 
-/// Sweeps seeds from `first` on until `enough` accepts the number of states; the first finding ends
-/// the run.
+/// Sweeps seeds from `first` on until `enough` accepts the number of states; the first violation
+/// ends the sweep.
 ///
 /// Seeds are handed out one by one, and a started seed is finished.
 pub fn run<S: Subject>(

@@ -1,5 +1,5 @@
-//! A log with a standby as a subject of the crash sweep: two directories whose disks stall, fail
-//! and fill up independently.
+//! The crash sweep's workload ([`Subject`]) for a log with a standby: two directories whose disks
+//! stall, fail and fill up independently.
 //!
 //! Both directories are on one simulated machine, so a power failure hits both at the same instant,
 //! and each keeps any subset of its unsynced writes.
@@ -60,7 +60,7 @@ enum Phase {
 #[derive(Debug)]
 struct FaultyDisk {
     rng: Rng,
-    /// Calls until the present state ends.
+    /// The number of calls until the current fault, or the current healthy period, ends.
     left: u64,
     fault_kind: Option<DiskFault>,
 }

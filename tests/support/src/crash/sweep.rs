@@ -1,5 +1,5 @@
-//! The crash sweep for one seed. It performs a run and crashes it at each call, crashes recovery at
-//! each call, then runs and crashes again. Every resulting state is opened and checked.
+//! The crash sweep for one seed. It runs a workload and crashes it at each disk call, crashes
+//! recovery at each call, then runs and crashes again. Every resulting state is opened and checked.
 //!
 //! A state with the same disk contents and the same oracle as an earlier one is skipped.
 
@@ -26,7 +26,7 @@ pub struct Form {
     pub recoveries: u64,
     /// One in this many states gets further writes and another crash.
     pub further: u64,
-    /// The number of crash points in such a follow-up run.
+    /// The number of crash points tried in each run that writes further after a crash.
     pub further_cuts: usize,
     /// One in this many calls of the first run is also tested with an I/O error.
     pub faults: u64,
@@ -36,7 +36,8 @@ pub struct Form {
     pub wipes: bool,
 }
 
-/// The average number of states per call that are explored further, when a call has more.
+/// If a disk call has more crash states than this, only about this many of them are candidates for
+/// further crashes (in recovery, or after more writes).
 const FOLLOWED: u64 = 32;
 
 impl Form {
@@ -199,7 +200,8 @@ impl<S: Subject> Sweep<'_, S> {
         self.fail_calls(&recorded, &steps)
     }
 
-    /// Executes a run to its end. While it is on the path, a panic is attributed to it.
+    /// Executes a run to its end. The run is in `self.path` meanwhile, so that it is part of the
+    /// reported case if it panics.
     fn live(
         &mut self,
         disk: &SimDisk,
@@ -293,8 +295,8 @@ impl<S: Subject> Sweep<'_, S> {
         Ok(())
     }
 
-    /// Checks that the recovered data survives the loss of all unsynced writes, then appends where
-    /// a stale tail could reappear.
+    /// Checks that the recovered data survives the loss of all unsynced writes, then appends and
+    /// crashes again, which could make a truncated tail reappear.
     fn write_on(&mut self, alive: &mut Alive<'_, S>, depth: u32) -> Result<(), Wrong> {
         self.found(
             &alive.recorded,
@@ -330,7 +332,7 @@ impl<S: Subject> Sweep<'_, S> {
         vec![Vec::new(), disk.fates(CrashStyle::KeepAll), self.any_fates(disk)]
     }
 
-    /// A random state.
+    /// A random outcome for each unsynced write.
     fn any_fates(&mut self, disk: &SimDisk) -> Vec<Fate> {
         let mut fates = disk.fates(CrashStyle::Chaos(self.rng.draw()));
         if !self.form.wipes {
@@ -343,7 +345,8 @@ impl<S: Subject> Sweep<'_, S> {
         fates
     }
 
-    /// All subsets, or a sample if there are too many, and some random states.
+    /// The crash states to try: every subset of the unsynced writes, or a sample if there are too
+    /// many, and some random states with torn sectors.
     fn all_fates(&mut self, disk: &SimDisk) -> Vec<Vec<Fate>> {
         let unsynced = disk.unsynced();
         let choices: Vec<Vec<Fate>> = unsynced.iter().map(plain_fates).collect();
@@ -392,7 +395,7 @@ fn plain_fates(unsynced: &Unsynced) -> Vec<Fate> {
     fates
 }
 
-/// The `k`-th combination of one choice from each.
+/// The `k`-th way to pick one outcome from each list in `choices`.
 fn nth_choice(choices: &[Vec<Fate>], mut k: u64) -> Vec<Fate> {
     let pick = |c: &Vec<Fate>| {
         let n = c.len() as u64;
@@ -403,7 +406,8 @@ fn nth_choice(choices: &[Vec<Fate>], mut k: u64) -> Vec<Fate> {
     choices.iter().map(pick).collect()
 }
 
-/// EIO, ENOSPC, EDQUOT, EINTR, short and empty writes, and a sync that fails one way or the other.
+/// EIO, ENOSPC, EDQUOT, EINTR, short and empty writes, and a failed sync that either drops its
+/// dirty pages or keeps them.
 fn any_fault(rng: &mut Rng) -> Fault {
     match rng.below(10) {
         0 | 1 => Fault::Os(5),

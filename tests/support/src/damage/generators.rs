@@ -66,7 +66,8 @@ fn tail(files: &Files) -> String {
     segments(files).into_iter().rfind(|n| !blocks(n, &files[n]).is_empty()).unwrap()
 }
 
-/// The last segment truncated everywhere, the others at every block's end.
+/// Truncates the newest segment that has blocks at every offset (sampled by [`one_in`]), and the
+/// other segments at every block boundary.
 pub fn truncations(sample: &Sample) -> Vec<Damage> {
     let files = &sample.files;
     let tail = tail(files);

@@ -106,7 +106,7 @@ pub enum Outcome {
     Whole,
     /// The open failed and modified nothing.
     Refused,
-    /// Opened; a read of an affected record returns an error, and so does `verify`.
+    /// The log opened, but a read of an affected record returns an error, and so does `verify`.
     Found,
     /// The open truncated the newest blocks, which nothing proves durable, and reported it.
     Cut,
@@ -114,7 +114,7 @@ pub enum Outcome {
     Unseen,
 }
 
-/// Changed files; `None` for removed ones.
+/// One corruption: a description, and the new contents of each changed file (`None` if removed).
 pub struct Damage {
     pub what: String,
     pub changes: Vec<(String, Option<Vec<u8>>)>,
@@ -238,7 +238,7 @@ fn named(file: &std::path::Path, damaged: &SimDisk) -> Result<bool, String> {
 }
 
 /// Checks that the missing records were reported, that they are only an unconfirmed tail, and that
-/// the strict policy would have refused to open the log.
+/// `TailPolicy::Refuse` would have refused to open the log.
 fn cut(options: &Options, wal: &Wal, damaged: &SimDisk, missing: &[Lsn]) -> Result<Outcome, String> {
     let proven = evidence::proven(&files_of(damaged));
     let Some(cut) = wal.recovery().cut.first() else {

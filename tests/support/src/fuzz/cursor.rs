@@ -8,7 +8,7 @@ pub struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// The whole input.
+    /// A cursor at the start of `input`.
     pub fn new(input: &'a [u8]) -> Self {
         Cursor { rest: input }
     }

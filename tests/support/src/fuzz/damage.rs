@@ -85,7 +85,7 @@ fn roll_back_all(input: &mut Cursor<'_>, log: &RealLog, files: &mut Files) {
     files.clone_from(&log.versions[input.index(log.versions.len())]);
 }
 
-/// Copies a file, or one sector of it, from the twin log.
+/// Copies a file, or one sector of it, from the twin: a different log built by the same operations.
 fn from_twin(input: &mut Cursor<'_>, log: &RealLog, name: &str, files: &mut Files) {
     let (Some(theirs), Some(ours)) = (log.twin.get(name), files.get_mut(name)) else { return };
     if input.below(4) == 0 {

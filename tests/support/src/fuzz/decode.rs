@@ -16,7 +16,7 @@ use super::cursor::Cursor;
 
 const UUID: LogUuid = LogUuid::from_bytes([7; 16]);
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let mut input = Cursor::new(input);
     let (kind, signed) = (input.below(7), input.below(4) > 0);

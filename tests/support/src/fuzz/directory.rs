@@ -53,8 +53,8 @@ pub fn difference(before: &Files, after: &Files) -> String {
     differs.map(|n| format!("{n}: {:?} -> {:?} bytes; ", size(before, n), size(after, n))).collect()
 }
 
-/// A directory of up to eight files: raw bytes under any name, and forged segments that form a
-/// chain.
+/// A directory of up to eight files: raw bytes under any name, and consecutive segments with valid
+/// checksums, built by [`Forge`].
 pub fn arbitrary(input: &mut Cursor<'_>) -> Files {
     let mut forge = Forge::new(input);
     let mut raw = Files::new();

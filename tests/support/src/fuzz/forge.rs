@@ -29,7 +29,7 @@ pub struct Forge {
     durable: Lsn,
 }
 
-/// The generation of the file being forged, and its contents so far.
+/// The segment being forged: its first page (`generation`), and its contents so far.
 struct Open {
     generation: Generation,
     identity: Identity,
@@ -56,7 +56,7 @@ impl Forge {
         }
     }
 
-    /// The next segment of the chain.
+    /// Forges the next segment of the log.
     pub fn segment(&mut self, input: &mut Cursor<'_>) {
         let generation = self.generation(input);
         let header = SegmentHeader {
@@ -159,8 +159,8 @@ impl Open {
             self.record(input, &mut body);
             first_record = if n == 0 { body.len() } else { first_record };
         }
-        // Some blocks were written as partial blocks: the header counts the first record, and a
-        // trailer counts the rest.
+        // Imitate some partial blocks, which grow by writes without a sync (`Wal::write`): the
+        // header counts the first record, and a trailer counts the rest.
         let grown = count > 1 && self.blocks % 4 == 1;
         let (kind, len, counted) = match count {
             0 => (BlockKind::Marker, 0, 0),

@@ -8,7 +8,7 @@ use super::cursor::Cursor;
 use super::directory::{Files, arbitrary, difference, disk_of, files_of, options, shared};
 use super::evidence::{Shown, show};
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     check(&arbitrary(&mut Cursor::new(input)));
 }

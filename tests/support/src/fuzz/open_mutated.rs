@@ -1,8 +1,8 @@
 //! Fuzzes `open` on a real log with structured corruption. It must either return a correct prefix
 //! that includes all provably durable data, or fail without modifying anything.
 //!
-//! Unlike the engine, this target finds the durability evidence by examining every offset of every
-//! file (`evidence::proven`).
+//! Unlike the engine, this target finds the highest LSN that the files prove durable by examining
+//! every offset of every file (`evidence::proven`).
 
 use seawall::{Error, Lsn, Wal};
 
@@ -12,7 +12,7 @@ use super::directory::{Files, difference, disk_of, files_of, options, shared};
 use super::evidence::{Shown, proven, show};
 use super::real_log::{RealLog, logs};
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let (log, files, done) = damaged(&mut Cursor::new(input));
     check(log, &files, &done);
@@ -61,7 +61,8 @@ pub fn is_a_prefix(log: &RealLog, found: &Shown, done: &[String]) {
     assert!(last_of_batch || found.damaged, "{done:?}: half a batch");
 }
 
-/// Asserts that every record below the proven LSN is either readable or reported as corrupt.
+/// Asserts that every record below `proven`, the LSN that the files prove durable, is either
+/// readable or reported as corrupt.
 pub fn assert_proven_records_present(log: &RealLog, wal: &Wal, proven: Lsn, done: &[String]) {
     for ((lsn, payload), _) in &log.records {
         if *lsn >= proven || *lsn < log.first.min(wal.first_lsn()) {

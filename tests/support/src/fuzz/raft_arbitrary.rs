@@ -12,11 +12,11 @@ use seawall::{Batch, Label, Result, SegmentId, SegmentReader, Summarizer, Summar
 use super::cursor::Cursor;
 use super::directory::{options, shared};
 
-/// The kinds of records that the layer knows.
+/// The kinds of records that the Raft layer knows.
 const KINDS: &[u8] =
     &[0xe1, 0x80, 0xc0, 0xc4, 0xd0, 0xc5, 0xc8, 0xe0, 0xe2, 0xe3, 0xa0, 0x81, 0x82, 0xd1, 0x84];
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let mut input = Cursor::new(input);
     let disk = SimDisk::new();
@@ -49,7 +49,8 @@ impl Summarizer for Forged {
     fn sealed(&self, _: SegmentId, _: &Summary) {}
 }
 
-/// Half of the summary heads get a valid prefix, so that the decoder reads the rest.
+/// Generates the head of a footer's summary. Half of the heads get a valid prefix, so that the
+/// decoder reads the rest.
 fn summary_head(input: &mut Cursor<'_>) -> Vec<u8> {
     let mut head = Vec::new();
     if input.below(2) == 0 {

@@ -21,7 +21,7 @@ pub struct Model {
     pub entries: Vec<Entry>,
     /// Term, vote and commit.
     pub hard: (u64, u64, u64),
-    /// Index and term.
+    /// Index and term of the last applied entry.
     pub applied: (u64, u64),
     /// The configuration, and the index at which it took effect.
     pub conf: (u64, ConfState),
@@ -29,7 +29,7 @@ pub struct Model {
     pub snapshot: Option<Snapshot>,
 }
 
-/// A ConfState of these voters.
+/// A ConfState with the voters `1..=voters`.
 pub fn conf(voters: u64) -> ConfState {
     let mut cs = ConfState::default();
     cs.voters = (1..=voters).collect();

@@ -13,7 +13,7 @@ use super::cursor::Cursor;
 use super::directory::{options, shared};
 use super::raft_model::{Groups, Model, Taken, conf, metadata, observe, save, stage};
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let mut input = Cursor::new(input);
     let mut node = Node::new();
@@ -23,7 +23,7 @@ pub fn run(input: &[u8]) {
         }
         node.step(&mut input);
     }
-    // The remaining state must survive as well.
+    // Restart once more, so that the state after the last operations is checked too.
     node.restart(CrashStyle::KeepAll, 0);
 }
 
@@ -39,7 +39,7 @@ struct Node {
     log: RaftLog,
     /// The states that a restart may find: the last acknowledged one, and those submitted since.
     states: Vec<Groups>,
-    /// The power may already be off, and then nothing can be read.
+    /// Whether a power failure is planned. It may already have happened, so the log cannot be read.
     failing: bool,
 }
 
@@ -127,8 +127,8 @@ impl Node {
         }
         let choice = input.u8();
         let voters = u64::from(choice % 4) + 1;
-        // All values that older seeds have here select the default, so those seeds keep their
-        // meaning.
+        // The threshold is above every value that the older committed fuzz seeds have at this byte,
+        // so those seeds still create an ordinary group.
         if choice >= 200 {
             return self.create_behind(input, id, voters);
         }
@@ -170,7 +170,7 @@ impl Node {
         self.settle(state, saved, acknowledged);
     }
 
-    /// The process dies; the cache survives.
+    /// The process dies; the page cache survives.
     fn kill(&mut self) {
         let found = self.disk.kill();
         self.reopen(found);

@@ -1,5 +1,5 @@
 //! Real logs for the fuzzer to corrupt. Each is opened several times and closed or killed, and
-//! comes with older versions and a twin.
+//! comes with older versions and a twin (a different log built by the same operations).
 
 use std::sync::OnceLock;
 
@@ -25,9 +25,9 @@ pub struct RealLog {
 /// The recipe for building a log.
 struct Plan {
     align: u32,
-    /// It is killed and opened again before each of these batches.
+    /// The log is killed and reopened before each of these batches.
     kills: &'static [u64],
-    /// It is closed and opened again before each of these.
+    /// The log is closed and reopened before each of these batches.
     closes: &'static [u64],
     /// At each of these batches, all earlier records are released.
     releases: &'static [u64],

@@ -9,7 +9,7 @@ use super::directory::{Files, arbitrary, difference, disk_of, files_of, options,
 use super::evidence::show;
 use super::open_mutated::damaged;
 
-/// One input.
+/// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let mut input = Cursor::new(input);
     match input.below(2) {

@@ -13,7 +13,8 @@ use seawall::raft::{GroupStorage, RaftOptions};
 
 use crate::raft::{entries, entry, state_at};
 
-/// Segments of about fifteen commits, and marker blocks without delay.
+/// Options with segments of about fifteen commits. The marker block, an empty block that proves the
+/// previous one durable, is written after only 1 ms of idleness.
 pub fn options() -> RaftOptions {
     let wal = Options::new().segment_size(64 << 10).idle_marker(Duration::from_millis(1));
     RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(4096)
@@ -66,7 +67,7 @@ impl View {
         self.first + self.terms.len() as u64 - 2
     }
 
-    /// The term of an index, from the one before the first on.
+    /// The term of the entry at `index`, which must be at least `first - 1`.
     pub fn at(&self, index: u64) -> u64 {
         self.terms[(index + 1 - self.first) as usize]
     }

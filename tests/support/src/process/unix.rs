@@ -16,7 +16,7 @@ const NOBODY: u32 = 65_534;
 /// Runs `work` with `handles` in a forked child, and returns while that runs.
 ///
 /// # Panics
-/// If the test may not be [`alone`](super::alone) in its process.
+/// If the test has not used [`alone`](super::alone) to get a process of its own.
 pub fn fork_and<H>(handles: H, work: impl FnOnce(H)) -> (H, Child) {
     assert!(super::is_alone(), "a test that forks calls `alone` first");
     // SAFETY: the child uses memory as the parent left it. No other test runs in this process, so
@@ -68,7 +68,7 @@ impl Child {
     }
 }
 
-/// Sends signal 0.
+/// Whether the process exists, tested by sending it signal 0.
 pub fn is_alive(pid: i32) -> bool {
     // SAFETY: sends no signal, only checks.
     unsafe { libc::kill(pid, 0) == 0 }
@@ -89,7 +89,8 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// Sets it for this process, as far as it may raise it; returns the previous value.
+    /// Sets this limit, capped at the hard limit if the process may not raise that; returns the
+    /// previous value.
     pub fn set(self, to: u64) -> u64 {
         let number = match self {
             Limit::OpenFiles => libc::RLIMIT_NOFILE,
@@ -127,8 +128,8 @@ pub fn ignore_file_size_signal() {
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
 }
 
-/// Interrupts this process's system calls every `micros` microseconds, permanently: an empty
-/// handler without `SA_RESTART`.
+/// Interrupts this process's system calls every `micros` microseconds, from now on, with a timer
+/// signal whose handler is empty and lacks `SA_RESTART`.
 pub fn interrupt_every(micros: i32) {
     extern "C" fn nothing(_: i32) {}
     let every = libc::timeval { tv_sec: 0, tv_usec: micros.into() };

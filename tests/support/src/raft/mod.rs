@@ -7,7 +7,7 @@ use raft::{GetEntriesContext, Storage};
 use seawall::Options;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 
-/// Small, so that a few hundred entries fill several segments.
+/// A small segment size, so that a few hundred entries fill several segments.
 pub const SEGMENT: u64 = 64 << 10;
 
 pub fn options() -> RaftOptions {
@@ -58,7 +58,7 @@ impl Node {
         self.commit(|batch| batch.append(id, entries));
     }
 
-    /// Entries `[from, to]` of a term, committed up to `to`.
+    /// Appends the entries `from..=to` in `term`, and sets the commit index to `to`.
     pub fn append_committed(&self, id: u64, from: u64, to: u64, term: u64) {
         let entries: Vec<Entry> = (from..=to).map(|index| entry(index, term)).collect();
         self.commit(|batch| {
@@ -222,7 +222,8 @@ pub fn recount(log: &RaftLog) -> seawall::raft::Space {
 /// Asserts that the log's space accounting agrees with a recount from the record headers.
 pub fn check_recount(log: &RaftLog) {
     let (space, recounted) = (log.space().unwrap(), recount(log));
-    // Dead bytes grow with each marker block written when the log falls idle.
+    // Compare only live bytes: dead bytes can grow between the two counts, because an idle log
+    // writes an empty (marker) block.
     let live = |s: &seawall::raft::Space| s.segments.iter().map(|s| s.live_bytes).collect::<Vec<_>>();
     assert!(space.groups == recounted.groups && live(&space) == live(&recounted), "recounted, it differs");
     assert_eq!(space.live_bytes, space.groups.iter().map(|g| g.live_bytes).sum::<u64>());

@@ -59,7 +59,7 @@ impl Model {
         self.snapshot.as_ref().map_or(0, |s| s.get_metadata().index)
     }
 
-    /// Index and term of its last entry, and its compacted and commit index: for messages.
+    /// A one-line summary of the group's state, for failure messages.
     pub fn brief(&self) -> String {
         format!(
             "compacted {:?} last {:?} hard {:?} applied {:?} conf {} snapshot {}",
@@ -240,7 +240,7 @@ fn take_install(batch: &mut WriteBatch, id: u64, m: &mut Model, step: &Step) -> 
     Ok(())
 }
 
-/// Creates a group after an entry, if that is allowed.
+/// Creates a group whose log starts after the entry `(index, term)`, if that is allowed.
 pub fn create_behind(
     log: &RaftLog,
     id: u64,

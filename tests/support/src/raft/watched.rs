@@ -38,7 +38,8 @@ impl Watched {
         }
     }
 
-    /// Entries of 200 bytes for some groups in one batch, committed or not.
+    /// Appends `count` entries of 200 bytes to each group. With `commit`, they are also marked as
+    /// committed and applied.
     pub fn append(
         &mut self,
         groups: impl Iterator<Item = u64>,
@@ -75,7 +76,7 @@ impl Watched {
         self.node.log().commit(batch).unwrap();
     }
 
-    /// A small snapshot, and compaction up to it.
+    /// Saves a small snapshot at `index`, and compacts up to it.
     pub fn compact(&mut self, id: u64, index: u64) {
         self.node.group(id).save_snapshot(index, conf(&[1, 2, 3]), b"state").unwrap();
         self.node.compact(id, index);
@@ -101,7 +102,8 @@ impl Watched {
         assert!(disk <= 2 * live + 3 * self.segment, "{disk} bytes on disk, {live} live: {:?}", self.last);
     }
 
-    /// Lists the segments once the background thread has truncated the sealed ones.
+    /// Lists the segments once the background thread has written the footers of the sealed ones,
+    /// which also truncates their files.
     fn quiet_segments(&self) -> Vec<seawall::SegmentInfo> {
         for _ in 0..500 {
             let segments = self.node.log().wal().segments();

@@ -44,7 +44,7 @@ fn create(log: &RaftLog, id: u64) -> Fallible<()> {
 }
 
 impl Worker {
-    /// The worker that has these groups; it creates them.
+    /// Creates the groups `ids`, and the worker that owns them.
     pub fn new(log: &RaftLog, ids: impl Iterator<Item = u64>, seed: u64) -> Fallible<Self> {
         let mut worker = Worker { members: Vec::new(), random: Stream::new([seed, 0, 0, 0]) };
         for id in ids {
@@ -105,7 +105,8 @@ impl Worker {
         self.random.below(self.members.len() as u64) as usize
     }
 
-    /// Entries for some groups in one batch; most of them are committed at once, and applied.
+    /// Appends `count` entries to each of some groups in one batch. All but the last few are marked
+    /// as committed and applied at once.
     fn write(&mut self, log: &RaftLog, some: &[usize], count: u64) -> Fallible<()> {
         let mut batch = log.batch();
         for at in some {
@@ -146,7 +147,7 @@ impl Worker {
         }
         let index = member.applied;
         let group = log.group(member.id).ok_or("a group is gone")?;
-        // The large ones are several chunks long.
+        // Large snapshots are several chunks long.
         let length = if large == 0 { 700 << 10 } else { 100 + index % 6000 };
         let mut state = member.state_at(index);
         if in_pieces == 0 || large == 0 {

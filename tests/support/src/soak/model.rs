@@ -6,7 +6,7 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 /// The expected state of a group.
 pub struct Member {
     pub id: u64,
-    /// The number of times a group with this id was created.
+    /// The number of times that the group with this id was removed and created again.
     pub incarnation: u64,
     /// Index and term of the last entry that was compacted.
     pub compacted: (u64, u64),
@@ -16,9 +16,9 @@ pub struct Member {
     pub term: u64,
     pub commit: u64,
     pub applied: u64,
-    /// Index, and the length of its data.
+    /// The snapshot's index, and the length of its data.
     pub snapshot: Option<(u64, u64)>,
-    /// This many entries may accumulate before it compacts.
+    /// This many entries may accumulate before the group is compacted.
     pub compact_after: u64,
 }
 
@@ -56,7 +56,8 @@ impl Member {
         hs
     }
 
-    /// `count` entries from `first` on, of the present term, replacing existing ones.
+    /// Appends and returns `count` entries of the current term, starting at `first` and replacing
+    /// existing ones.
     pub fn append(&mut self, first: u64, count: u64) -> Vec<Entry> {
         self.terms.retain(|(from, _)| *from < first);
         if self.term_of(first) != self.term {

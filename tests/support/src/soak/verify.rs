@@ -8,7 +8,7 @@ use seawall::raft::{GroupStorage, RaftLog};
 use super::Fallible;
 use super::model::{Member, Stream};
 
-/// How much is read.
+/// How much of a group [`verify`] reads and compares.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
     /// A few entries from this offset on.
@@ -61,7 +61,7 @@ fn compare(group: &GroupStorage, member: &Member, from: u64, to: u64) -> Fallibl
     }
 }
 
-/// Reads a snapshot piece by piece.
+/// Reads the group's snapshot in chunks, and compares it with the model.
 pub fn compare_snapshot(group: &GroupStorage, member: &Member) -> Fallible<()> {
     let source = group.snapshot_source()?;
     let found = source.as_ref().map(|source| (source.index(), source.len()));

@@ -82,7 +82,7 @@ fn the_term_before_the_first_entry_is_never_guessed() {
         group.truncated = Some(metadata(index, term, &[1, 2]));
         let planned = plan_from(7, &args, &group).unwrap();
         assert_eq!((planned.begins, planned.entries()), (Boundary { index, term }, entries));
-        // The members stored there take precedence over the given ones.
+        // The members stored in the truncated state take precedence over `--voters`.
         assert_eq!((planned.members.voters, planned.members_index), (vec![1, 2], index));
     }
 }
@@ -125,7 +125,7 @@ fn members_that_change_after_the_boundary_need_an_index() {
     // An uncommitted change may still be committed.
     let late = found(log(1, &[1; 6], &[5]), hard(1, 4));
     assert_eq!(plan_from(7, &args(&["--voters", "1"]), &late), Err(Reason::MembersUnclear { change: 5 }));
-    // It is used only where it is needed.
+    // `--conf-state-index` is ignored if no configuration change follows the boundary.
     let calm = found(log(1, &[1; 6], &[]), hard(1, 4));
     let planned = plan_from(7, &args(&["--voters", "1", "--conf-state-index", "3"]), &calm).unwrap();
     assert_eq!(planned.members_index, 0);
@@ -155,7 +155,8 @@ fn invalid_members_are_rejected() {
 }
 
 proptest! {
-    /// For any source, raft can start with an accepted group, and its boundary is the stored one.
+    /// For any source, raft can start with an accepted group, and the group's log begins where the
+    /// stored truncated state says.
     #[test]
     fn raft_can_start_with_every_accepted_group(
         first in 1..6u64,
