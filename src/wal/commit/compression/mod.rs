@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(
             compressed_share(&mut policy, 20, fast),
             0.0,
-            "compression is never trial on a fast device"
+            "compression is never tried on a fast device"
         );
         let no_gain = |compresses| if compresses { 990_000 } else { 1_000_000 };
         assert!(compressed_share(&mut policy, 100, no_gain) < 0.03);
