@@ -33,8 +33,8 @@ pub fn main(name: &str, run_node: impl FnOnce(NodeArgs) -> Fallible<()>) -> Exit
     exit_code(name, run(name, std::env::args().skip(1), "", run_node))
 }
 
-/// Like [`main`], for an example that has taken its own options out of `words` and describes them in
-/// `more_usage`. Returns whether the run passed.
+/// Like [`main`], for an example that has taken its own options out of `words` and describes them
+/// in `more_usage`. Returns whether the run passed.
 pub fn run(
     name: &str,
     words: impl Iterator<Item = String>,

@@ -1,7 +1,7 @@
 //! Scripted mistakes of an operator, against which `seawall-replica` must protect a cluster.
 //!
-//! Like those in [`sequences`](crate::sequences), each function requires all nodes to be running and
-//! connected, and restores that state.
+//! Like those in [`sequences`](crate::sequences), each function requires all nodes to be running
+//! and connected, and restores that state.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,8 +20,8 @@ const START_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) const FOREIGN_KEY: &str = "of the other cluster";
 
 /// The only member of another cluster has the id `twin`, and adds `victim` as a learner under the
-/// address that `victim` has in the cluster under test. Afterwards all connections break, so that the
-/// real `twin` has to call `victim` again.
+/// address that `victim` has in the cluster under test. Afterwards all connections break, so that
+/// the real `twin` has to call `victim` again.
 pub(crate) fn crossed_address(cluster: &mut Cluster, twin: u64, victim: u64) -> Fallible<()> {
     let stranger = cluster.start_stranger(twin, victim)?;
     let mut client = Client::new(&[(twin, stranger.address())].into());

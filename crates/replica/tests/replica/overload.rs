@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
-use seawall_replica::{Error, Host, HostOptions, Replica, StateMachine};
+use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
@@ -25,6 +25,23 @@ struct Slow {
     /// The time spent in `apply`. On a busy machine a sleep takes longer than `cost`.
     busy: Duration,
     is_blocked: Arc<AtomicBool>,
+    /// Only a durable state machine may block: any other can run on a worker of the runtime, and
+    /// hold up the driver's task.
+    is_durable: bool,
+}
+
+impl Durable for Slow {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl StateMachine for Slow {
@@ -51,6 +68,10 @@ impl StateMachine for Slow {
         from.read_exact(&mut bytes)?;
         self.count = u64::from_le_bytes(bytes);
         Ok(())
+    }
+
+    fn durable(&mut self) -> Option<&mut dyn Durable> {
+        if self.is_durable { Some(self) } else { None }
     }
 }
 
@@ -160,7 +181,7 @@ async fn five_times_the_capacity_for_a_minute() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_slow_to_apply_says_so_and_is_not_the_next_leader() {
-    let machines = slow();
+    let machines = slow().map(|machine| Slow { is_durable: true, ..machine });
     let blockers = machines.each_ref().map(|machine| Unblock(Arc::clone(&machine.is_blocked)));
     let (mut hosts, replicas) = start(machines, Duration::from_secs(120)).await;
     // Without a reason against it, member 2 would succeed member 1.
