@@ -1,7 +1,7 @@
-//! A small broker: topics by name, three kinds of acknowledgement, consumers with a place that
-//! survives, reading from a time, retention, and an archive from which any second can be restored.
-//! All topics share one log. Run it twice to see it continue:
-//! `cargo run --example streams -- /tmp/broker`.
+//! A small broker in one log: named topics, three acknowledgement levels, durable consumer
+//! positions, lookup by time, retention, and an archive for point-in-time recovery.
+//!
+//! Run it twice to see it resume: `cargo run --example streams -- /tmp/broker`.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -9,28 +9,26 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use seawall::groups::{Field, GroupOptions, Position};
+use seawall::groups::GroupOptions;
 use seawall::streams::{Keep, Message, Stream, Streams};
 use seawall::{Flush, Options};
 use seawall_archive::{Archiver, Directory, Moment, restore};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// What a producer waits for.
+/// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug)]
 enum Acks {
     /// Nothing.
     None,
-    /// The broker has it: it survives the end of the process, and is synced within a tenth of a
-    /// second.
+    /// The write: the record survives a process crash, and is synced within 100 ms.
     One,
-    /// It is on the device.
+    /// The sync: the record survives a power failure.
     All,
 }
 
-/// Where a partition keeps the place of its consumer: a field of its state that producers do not
-/// touch.
-const PLACE: Field = Field::ALL[4];
+/// The name under which the consumer's position is stored.
+const CONSUMER: &str = "billing";
 
 struct Broker {
     streams: Streams,
@@ -52,7 +50,7 @@ impl Broker {
             Acks::One => partition.write(payload, count)?.0,
             Acks::All => {
                 let (offsets, ticket) = partition.submit(payload, count, Flush::ByCaller)?;
-                ticket.wait()?; // one sync for all that wait at this time, whatever their topic
+                ticket.wait()?; // group commit, across all topics
                 offsets
             }
         };
@@ -64,19 +62,16 @@ impl Broker {
         self.streams.all().into_iter().filter(|stream| is_of(stream.name())).collect()
     }
 
-    /// The next messages for the partition's consumer, who has no more to do than to
-    /// [`Broker::commit`] when they are dealt with.
+    /// The consumer's next messages. It calls [`Broker::commit`] when it has processed them.
     fn consume(&self, partition: &Stream) -> Result<Vec<Message>> {
-        let place = partition.group().state()?.get(PLACE).map_or(0, |(at, _)| at.index);
-        Ok(partition.read(place, 64 << 10)?)
+        Ok(partition.read(partition.position(CONSUMER)?.unwrap_or(0), 64 << 10)?)
     }
 
-    /// Durably moves the consumer behind this message.
+    /// Durably moves the consumer past this message.
     fn commit(&self, partition: &Stream, message: &Message) -> Result<()> {
-        let mut batch = self.streams.log().batch();
-        let next = Position { index: message.offsets.end, term: 0 };
-        batch.set(partition.group().id(), PLACE, next, &[])?;
-        self.streams.log().commit(batch)?;
+        let mut batch = self.streams.batch();
+        batch.set_position(partition, CONSUMER, message.offsets.end);
+        self.streams.commit(&batch)?;
         Ok(())
     }
 }
@@ -89,7 +84,7 @@ fn main() -> Result<()> {
         println!("{}: offsets {:?}", stream.name(), stream.offsets()?);
     }
 
-    // In a bucket it would be on another continent.
+    // In production this would be a bucket in another region.
     let archive = Arc::new(Directory::open(dir.with_extension("archive"))?);
     let archiver = Archiver::new(broker.streams.log().wal(), archive.clone());
     let archiver = archiver.keep_until_saved(1 << 30)?.every(Duration::from_secs(1));
@@ -116,7 +111,7 @@ fn main() -> Result<()> {
 
     let mut consumed = 0;
     for partition in broker.partitions("orders") {
-        // The newest ones may not be durable yet, and only durable ones are given out.
+        // Reads return only durable messages, so wait for the newest.
         let end = partition.offsets()?.end;
         partition.wait_for(end - 1)?;
         while let Some(last) = broker.consume(&partition)?.last() {

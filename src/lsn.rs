@@ -127,3 +127,15 @@ pub struct StreamRange {
     /// The highest sequence number seen there.
     pub last: u64,
 }
+
+impl StreamRange {
+    /// Adds a sequence number to a list of ranges, by extending the last range if it is adjacent.
+    pub(crate) fn extend(ranges: &mut Vec<StreamRange>, stream: u64, sequence: u64) {
+        match ranges.last_mut() {
+            Some(range) if range.stream == stream && range.last.checked_add(1) == Some(sequence) => {
+                range.last = sequence;
+            }
+            _ => ranges.push(StreamRange { stream, first: sequence, last: sequence }),
+        }
+    }
+}

@@ -120,6 +120,12 @@ impl fmt::Display for Corruption {
         if self.hit.len() > 8 {
             write!(f, " and {} more streams", self.hit.len() - 8)?;
         }
+        if self.reason == CorruptionReason::Tombstone {
+            return f.write_str(
+                ". The log still opens, and other entries are not affected: restore the group from a replica or a \
+                 backup, or purge it past this entry",
+            );
+        }
         write!(
             f,
             ". Nothing was changed: keep the directory as it is, and restore this node from a replica or a backup"
@@ -166,6 +172,8 @@ pub enum CorruptionReason {
     Content,
     /// A file that a record refers to is missing.
     MissingFile,
+    /// The record is a tombstone: the original was unreadable when its segment was freed.
+    Tombstone,
 }
 
 impl fmt::Display for CorruptionReason {
@@ -186,6 +194,9 @@ impl fmt::Display for CorruptionReason {
             CorruptionReason::ShortFile => "the file is too short",
             CorruptionReason::Content => "the content contradicts itself",
             CorruptionReason::MissingFile => "the file is missing",
+            CorruptionReason::Tombstone => {
+                "a tombstone for an entry that was unreadable when its segment was freed"
+            }
         })
     }
 }

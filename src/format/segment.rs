@@ -243,6 +243,22 @@ pub fn parse_file_name(name: &str) -> Option<(SegmentId, Lsn)> {
     (file_name(parsed.0, parsed.1) == name && parsed.0.get() != 0).then_some(parsed)
 }
 
+/// The suffix of the empty file that keeps a released segment's file from being recycled.
+const QUARANTINE: &str = ".keep";
+
+/// The name of the quarantine marker of the segment file `name`.
+#[must_use]
+pub fn quarantine_marker(name: &str) -> String {
+    format!("{name}{QUARANTINE}")
+}
+
+/// The id and file name of the segment, if `name` is that of a quarantine marker.
+#[must_use]
+pub fn quarantined_by(name: &str) -> Option<(SegmentId, &str)> {
+    let segment = name.strip_suffix(QUARANTINE)?;
+    Some((parse_file_name(segment)?.0, segment))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -125,11 +125,7 @@ pub enum Error {
     },
 
     /// A record passes its checksum, but this build cannot interpret it.
-    #[error(
-        "the record at LSN {lsn} (group {group}, index {index}) cannot be interpreted: {problem}. \
-         Nothing was changed: open it with the release that wrote it; if that also refuses, restore this node from a \
-         replica or a backup"
-    )]
+    #[error("{}", content(*group, *index, *lsn, *problem))]
     Content {
         /// The group in the record's label.
         group: u64,
@@ -151,6 +147,44 @@ pub enum Error {
         /// The missing part.
         what: Missing,
     },
+
+    /// The operation would break a rule of [streams](crate::streams).
+    #[error("group {group} belongs to a stream: {problem}")]
+    Stream {
+        /// The stream's group.
+        group: u64,
+        /// The rule.
+        problem: StreamProblem,
+    },
+}
+
+fn content(group: u64, index: u64, lsn: Lsn, problem: ContentProblem) -> String {
+    let record = format!("the record at LSN {lsn} (group {group}, index {index})");
+    match problem {
+        ContentProblem::FallingOffset => format!(
+            "{record} is inconsistent: {problem}. The log still opens, but consumers may skip messages: copy \
+             them to a new stream"
+        ),
+        _ => format!(
+            "{record} cannot be interpreted: {problem}. Nothing was changed: open it with the release that \
+             wrote it; if that also refuses, restore this node from a replica or a backup"
+        ),
+    }
+}
+
+/// A rule of streams that an operation on a group would break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StreamProblem {
+    /// Another stream has the name of the one being created.
+    #[error("it has the name of the stream that is being created; open it with `Streams::stream`")]
+    NameTaken,
+    /// A stream's name can be set only when its group is created.
+    #[error("the name in field 11 is set at creation and cannot change; use another field")]
+    NameChanged,
+    /// The term would make the stream's offsets decrease or overflow.
+    #[error("this term would make its offsets decrease or overflow; use a `StreamBatch`, or term 0")]
+    Offsets,
 }
 
 /// Formats the message for an incomplete group. Protocol layers use it for their own missing parts.
@@ -203,6 +237,9 @@ pub enum ContentProblem {
     /// The order of records within one segment is impossible.
     #[error("it contradicts the records before it")]
     Order,
+    /// The offsets of a stream decrease at this entry. Only verification reports this.
+    #[error("the offsets of its stream decrease here")]
+    FallingOffset,
 }
 
 /// The part of a group that is missing after replay.

@@ -16,7 +16,7 @@ use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, Position, State};
 use crate::wal::commit::Subscriber;
-use crate::{Flush, Lsn, Ticket, Wait};
+use crate::{Batch, Flush, Lsn, Ticket, Wait};
 
 /// An entry of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,7 +132,8 @@ impl Group {
 
     fn append_with<P: AsRef<[u8]>>(&self, payloads: &[P], flush: Flush) -> Result<(Range<u64>, Ticket)> {
         loop {
-            let mut batch = self.batch()?;
+            let mut batch = WriteBatch::new(Arc::clone(self.shared.store()));
+            self.add_to(&mut batch)?;
             let first = batch.end_index(self.id())?;
             let mut appender = batch.append(self.id(), first)?;
             for payload in payloads {
@@ -148,13 +149,36 @@ impl Group {
         }
     }
 
-    /// An empty batch that is bound to this incarnation of the group. If the group has been
-    /// removed, operations on its id return [`Error::NoSuchGroup`], even if the id was reused.
-    ///
-    /// # Errors
-    /// [`Error::Log`] in a forked child of the process that opened the log.
-    pub(crate) fn batch(&self) -> Result<WriteBatch> {
-        WriteBatch::of(Arc::clone(self.shared.store()), &self.group)
+    /// Adds this incarnation of the group to a batch, and returns its slot. Fails if the group was
+    /// removed, even if its id has been reused.
+    pub(crate) fn add_to(&self, batch: &mut WriteBatch) -> Result<usize> {
+        batch.bind(self.shared.store(), &self.group)
+    }
+
+    /// Whether the group is known to be a stream.
+    pub(crate) fn is_stream(&self) -> bool {
+        self.group.is_stream()
+    }
+
+    /// Records that the application uses this group as a stream, if it has the name of one.
+    pub(crate) fn confirm_stream(&self) {
+        // The lock orders this with a batch that removes the name.
+        if !self.is_stream()
+            && let Ok(contents) = self.read()
+            && contents.state().tag().is_some_and(|tag| tag.name().is_some())
+        {
+            self.group.set_stream(true);
+        }
+    }
+
+    /// Waits until the record that created the group is durable.
+    pub(crate) fn sync_creation(&self) -> Result<()> {
+        let wal = &self.shared.store().wal;
+        let created = self.read()?.reset_lsn;
+        if created.is_some_and(|lsn| lsn >= wal.durable_lsn()) {
+            wal.commit(Batch::new())?;
+        }
+        Ok(())
     }
 
     /// Reads a consistent snapshot of the entries in `range` and verifies their checksums. Returns

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::LABEL_KINDS;
 use super::batch::ops::Staged;
@@ -27,6 +27,8 @@ pub(super) struct Store {
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
+    /// See [`GroupLog::turnstile`](super::GroupLog::turnstile).
+    pub(super) turnstile: RwLock<()>,
     /// Held during a purge, because two concurrent purges would relocate the same records.
     purging: Mutex<()>,
 }
@@ -94,7 +96,15 @@ impl Store {
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();
-        Ok(Arc::new(Store { wal, groups, limits, written, memory, purging: Mutex::new(()) }))
+        Ok(Arc::new(Store {
+            wal,
+            groups,
+            limits,
+            written,
+            memory,
+            turnstile: RwLock::default(),
+            purging: Mutex::default(),
+        }))
     }
 
     /// Whether the current process opened the log. A forked child must not take any lock.

@@ -4,14 +4,18 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::RwLock;
+
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::group::Group;
 use super::index::Accuracy;
+use super::index::contents::SharedGroup;
 use super::index::table::Groups;
 use super::inner::{Accept, Store};
 use super::options::GroupOptions;
 use super::purge::PurgeReport;
+use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
 use super::purge::space::{Space, account};
 use super::shared::{AfterPurge, Shared};
@@ -62,9 +66,9 @@ impl GroupLog {
     pub fn create_group_with(&self, id: u64, after: Option<Position>, state: State) -> Result<Group> {
         let mut batch = self.batch();
         batch.create_group(id, after, state)?;
-        let group = batch.created(id)?;
+        let group = self.created_by(&mut batch, id)?;
         self.commit(batch)?;
-        Ok(Group::new(self.shared.clone(), group))
+        Ok(group)
     }
 
     /// The group with this id.
@@ -165,16 +169,19 @@ impl GroupLog {
     ///
     /// Appends and reads continue during a purge.
     ///
+    /// An unreadable entry does not fail the purge. It pins its segment while the log is within
+    /// that bound ([`PurgeReport::unreadable`]). After that it is replaced by a tombstone, so that
+    /// the other groups' space can be freed ([`PurgeReport::tombstones`]).
+    ///
     /// # Errors
-    /// [`Error::Log`] when the WAL fails or a record to be relocated is corrupt. No record is freed
-    /// before its replacement is durable.
+    /// [`Error::Log`] when the WAL fails. No record is freed before its replacement is durable.
     pub fn purge(&self) -> Result<PurgeReport> {
         self.shared.store().check_opener()?;
-        self.shared.purge()
+        Ok(self.shared.purge()?.report)
     }
 
-    /// The error of the last background purge ([`GroupOptions::purge_in_background`]), if it
-    /// failed. No data is lost: the segments remain, and the purge will be retried.
+    /// The error of the last background purge ([`GroupOptions::purge_in_background`]), if it failed
+    /// or met an unreadable entry. A failed purge loses no data, and is retried.
     #[must_use]
     pub fn background_purge_error(&self) -> Option<Error> {
         if let Err(other_process) = self.shared.store().check_opener() {
@@ -187,7 +194,7 @@ impl GroupLog {
     /// visits every group, but reads only the records whose size is not yet known.
     ///
     /// # Errors
-    /// [`Error::Log`] when a record's header cannot be read.
+    /// [`Error::Log`] when the WAL fails. A record with an unreadable header counts as empty.
     pub fn space(&self) -> Result<Space> {
         self.shared.store().check_opener()?;
         Ok(account(self.wal(), self.shared.store().groups.all(), Accuracy::Exact)?.space(self.wal()))
@@ -257,6 +264,37 @@ impl GroupLog {
         lost: &mut dyn FnMut(u64, &State),
     ) -> Result<Option<Ticket>> {
         self.shared.submit_noting(batch, flush, wait, lost)
+    }
+
+    /// The tagged groups with this key, by ascending id.
+    pub(crate) fn named(&self, key: &[u8]) -> Vec<Group> {
+        self.handles(|groups| groups.names.get(key))
+    }
+
+    /// The tagged groups whose keys start with `prefix`, by key.
+    pub(crate) fn named_with_prefix(&self, prefix: &[u8]) -> Vec<Group> {
+        self.handles(|groups| groups.names.with_prefix(prefix))
+    }
+
+    fn handles(&self, find: impl FnOnce(&Groups) -> Vec<Arc<SharedGroup>>) -> Vec<Group> {
+        let found = if self.is_here() { find(self.all_groups()) } else { Vec::new() };
+        found.into_iter().map(|group| Group::new(self.shared.clone(), group)).collect()
+    }
+
+    /// The handle of the group that `batch` creates, for use after the batch is submitted.
+    pub(crate) fn created_by(&self, batch: &mut WriteBatch, id: u64) -> Result<Group> {
+        Ok(Group::new(self.shared.clone(), batch.created(id)?))
+    }
+
+    /// An advisory lock for optimistic writers. A batch that keeps losing conflicts takes it
+    /// exclusively, and the others then pause. Always use a timeout.
+    pub(crate) fn turnstile(&self) -> &RwLock<()> {
+        &self.shared.store().turnstile
+    }
+
+    /// Predicts the effect on the oldest segment of purging each group up to the given first index.
+    pub(crate) fn forecast(&self, planned: impl Iterator<Item = (u64, u64)>) -> Result<Forecast> {
+        forecast(self.shared.store(), &planned.collect())
     }
 
     /// The underlying WAL. The application may append its own records to it, without a label or

@@ -68,7 +68,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `error`, `ids`, `state`, `options` | errors; maps by group id; positions and fields; options |
+//! | `error`, `id_map`, `state`, `tag`, `options` | errors; maps by group id; positions and fields; the mark of a stream; options |
 //! | `codec` | the encoding of records |
 //! | `index`, `summary`, `subscribers` | groups in memory; a segment's effect on them, stored in its footer; tasks that wait for an entry |
 //! | `replay` | rebuilding the groups at open |
@@ -104,12 +104,13 @@ mod state;
 mod submit_async;
 mod subscribers;
 mod summary;
+pub(crate) mod tag;
 mod verify;
 mod view;
 
 pub use batch::{Appender, WriteBatch};
 pub use codec::LABEL_KINDS;
-pub use error::{ContentProblem, Error, Missing, Result};
+pub use error::{ContentProblem, Error, Missing, Result, StreamProblem};
 #[cfg(feature = "metrics")]
 pub use gauges::LargestGroups;
 pub use group::{Entry, Group};
@@ -121,6 +122,12 @@ pub use state::{EntryKind, Field, Position, State};
 pub use submit_async::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};
 pub use view::GroupView;
+
+// For the streams layer.
+pub(crate) use batch::ReserveUse;
+pub(crate) use find::Cutoff;
+pub(crate) use index::contents::Contents;
+pub(crate) use purge::space::Sizes;
 
 #[cfg(test)]
 mod tests {

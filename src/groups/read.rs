@@ -7,12 +7,13 @@
 use std::ops::{ControlFlow, Range};
 
 use super::codec::Kind;
+use super::codec::tombstone::Tombstone;
 use super::error::{Error, Result};
 use super::index::contents::{Contents, SharedGroup};
 use super::inner::Store;
 use super::state::EntryKind;
 use crate::error::{Corruption, CorruptionReason};
-use crate::{Label, Lsn, Reader, Record, StreamRange};
+use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
 
 /// Number of positions pass up under one lock.
 const STRIDE: usize = 256;
@@ -102,7 +103,7 @@ impl<'a> Entries<'a> {
     /// that supplied the LSN, because a corrupt summary can point anywhere, or the log's directory
     /// if that file is unknown.
     fn corruption(&self, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
-        misplaced(self.store, self.group.id, index, lsn, summary)
+        misplaced(self.store, self.group.id, index, lsn, summary).into()
     }
 
     /// Whether `lsn` is in the segment that begins at `first`, as every LSN in that segment's
@@ -153,8 +154,14 @@ impl<'a> Entries<'a> {
                 // The entry was relocated, and its old segment released, after the lookup.
                 Some(now) if now != lsn && contents.terms.get(index) == Some(term) => lsn = now,
                 Some(now) if now == lsn => {
-                    let summary = contents.positions.summarized_in(index);
+                    let (summary, tombstone) =
+                        (contents.positions.summarized_in(index), contents.tombstone(index));
                     drop(contents);
+                    if let Some((segment, record)) =
+                        tombstone.and_then(|t| read_original(self.store, &t).ok())
+                    {
+                        return self.confirmed(index, term, segment.decode(record)?);
+                    }
                     // An LSN outside its segment means that the summary is corrupt, whatever the
                     // read returned.
                     let outside_segment = summary.is_some_and(|first| !self.lies_in(first, lsn));
@@ -185,7 +192,13 @@ pub(super) fn entry_kind(label: Option<Label>, group: u64, index: u64, term: u64
 
 /// The error for a record at `lsn` that is not the expected entry. `summary` is the first LSN of
 /// the segment whose mapped summary supplied `lsn`, if any.
-pub(super) fn misplaced(store: &Store, group: u64, index: u64, lsn: Lsn, summary: Option<Lsn>) -> Error {
+pub(super) fn misplaced(
+    store: &Store,
+    group: u64,
+    index: u64,
+    lsn: Lsn,
+    summary: Option<Lsn>,
+) -> crate::Error {
     let wal = &store.wal;
     let place = summary.unwrap_or(lsn);
     let segment = wal.segments().into_iter().find(|s| (s.first_lsn..s.end_lsn).contains(&place));
@@ -193,5 +206,23 @@ pub(super) fn misplaced(store: &Store, group: u64, index: u64, lsn: Lsn, summary
     let offset =
         segment.filter(|s| lsn < s.end_lsn).and_then(|s| lsn.distance_from(s.first_lsn)).unwrap_or(0);
     let hit = StreamRange { stream: group, first: index, last: index };
-    Error::Log(Corruption::new(file, offset, lsn..lsn, CorruptionReason::Content).hitting(vec![hit]).into())
+    Corruption::new(file, offset, lsn..lsn, CorruptionReason::Content).hitting(vec![hit]).into()
+}
+
+/// Whether a failed read concerns only the record or its LSN, and not the log as a whole.
+pub(super) fn is_unreadable(error: &crate::Error) -> bool {
+    use crate::Error::{Corruption, Io, NotFound, Released};
+    matches!(error, Corruption(_) | Io { .. } | NotFound { .. } | Released { .. })
+}
+
+/// Tries to read the record that a tombstone stands for from its quarantined file. The error is
+/// `None` if there is no such file.
+pub(super) fn read_original(
+    store: &Store,
+    tombstone: &Tombstone,
+) -> Result<(SegmentReader, StoredRecord), Option<crate::Error>> {
+    let (segment, lsn) = tombstone.original().ok_or(None)?;
+    let segment = store.wal.quarantined_reader(segment).ok_or(None)?;
+    let record = segment.read_stored(lsn)?;
+    Ok((segment, record))
 }

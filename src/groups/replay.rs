@@ -51,7 +51,11 @@ pub(super) fn replay(log: &FoundLog, groups: &Groups, cores: Cores) -> Result<()
         contents.verify_complete(*id)?;
     }
     check_codec(log, &merged)?;
+    let has_tombstones = merged.iter().any(|(_, contents)| contents.live_tombstones().next().is_some());
     groups.put_all(merged.into_iter().map(|(id, contents)| SharedGroup::new(id, contents)));
+    if has_tombstones {
+        groups.list_unreadable(None);
+    }
     Ok(())
 }
 
@@ -371,6 +375,9 @@ fn apply(
             lsn: array.first_lsn,
             problem: ContentProblem::Order,
         })?;
+    }
+    for (index, lsn, tombstone) in &effect.tombstones {
+        group.tombstones.insert(*index, *lsn, *tombstone);
     }
     match &effect.suffix {
         Suffix::Unchanged => {}

@@ -6,7 +6,7 @@ use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::inner::Store;
 use super::purge::worker::Purger;
-use super::purge::{PurgeReport, purge};
+use super::purge::{Purged, purge};
 use super::state::State;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
@@ -39,18 +39,18 @@ impl Shared {
         let mut shared = Shared { purger: None, store, after_purge };
         if let Some(step) = shared.store.limits.every.filter(|_| has_threads) {
             let of_thread = shared.clone();
-            let purge = move || of_thread.purge().map(|_| ());
+            let purge = move || of_thread.purge()?.unreadable.map_or(Ok(()), |e| Err(e.into()));
             shared.purger = Some(Arc::new(Purger::start(&shared.store.wal, step, purge)?));
         }
         Ok(shared)
     }
 
-    pub(super) fn purge(&self) -> Result<PurgeReport> {
-        let report = purge(&self.store)?;
+    pub(super) fn purge(&self) -> Result<Purged> {
+        let purged = purge(&self.store)?;
         if let Some(after) = &self.after_purge {
             after(&self.store.wal);
         }
-        Ok(report)
+        Ok(purged)
     }
 
     /// Submits a batch. Returns `None` if the batch would block and `wait` does not.

@@ -14,6 +14,7 @@ use thin_vec::ThinVec;
 
 use super::codec::fields::{Cursor, Put};
 use super::error::ContentProblem;
+use super::tag::{self, Tag};
 
 /// An entry's position in its group: its index, and the term of the leader that created it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +58,9 @@ impl EntryKind {
 /// write to the same set. Fields 0 to 3 share their set with the entries (append, truncate), fields
 /// 4 to 7 with the purge position, and fields 8 to 11 form a set of their own. Threads that work on
 /// different sets never conflict.
+///
+/// A [stream](crate::streams) keeps its name in field 11. Other groups may use that field, except
+/// for the terms whose big-endian bytes begin with `SW-tag-` or spell `SWescape`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Field(u8);
 
@@ -94,7 +98,7 @@ impl Field {
 }
 
 /// The state of a group: the value of each [`Field`], as defined by its protocol.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct State {
     /// Always a valid encoding, as shown in the module documentation.
     packed: ThinVec<u8>,
@@ -108,6 +112,14 @@ struct FoundField<'a> {
     /// The byte range of its encoding.
     range: std::ops::Range<usize>,
 }
+
+impl PartialEq for State {
+    fn eq(&self, other: &State) -> bool {
+        self.fields().eq(other.fields())
+    }
+}
+
+impl Eq for State {}
 
 impl Default for State {
     fn default() -> Self {
@@ -134,12 +146,14 @@ impl State {
     /// The content of a field.
     #[must_use]
     pub fn get(&self, field: Field) -> Option<(Position, &[u8])> {
-        self.walk().find(|found| found.field == field).map(|found| (found.at, found.bytes))
+        self.walk()
+            .find(|found| found.field == field)
+            .map(|found| (tag::unescape(field, found.at), found.bytes))
     }
 
     /// The fields that are set, by ascending number.
     pub fn fields(&self) -> impl Iterator<Item = (Field, Position, &[u8])> {
-        self.walk().map(|found| (found.field, found.at, found.bytes))
+        self.walk().map(|found| (found.field, tag::unescape(found.field, found.at), found.bytes))
     }
 
     /// Whether no field is set.
@@ -150,7 +164,17 @@ impl State {
 
     /// Sets a field.
     pub fn set(&mut self, field: Field, at: Position, bytes: &[u8]) {
+        self.set_stored(field, tag::escape(field, at, bytes), bytes);
+    }
+
+    /// Sets a field to a position in its stored form: see [`tag`].
+    pub(super) fn set_stored(&mut self, field: Field, at: Position, bytes: &[u8]) {
         self.put(field, Head::of(field, at, bytes.len()).as_bytes(), bytes);
+    }
+
+    /// The tag, if the group belongs to a stream.
+    pub(crate) fn tag(&self) -> Option<Tag<'_>> {
+        self.walk().find(|found| found.field == tag::FIELD).and_then(|found| Tag::of(found.at, found.bytes))
     }
 
     /// Sets a field whose encoding is `head` followed by `bytes`.
@@ -302,11 +326,20 @@ impl Start {
 }
 
 /// Everything about a group except its entries; the content of a State record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Root {
     pub(super) start: Start,
     pub(super) state: State,
 }
+
+/// Compares the stored bytes, which can differ between states that look equal to the application.
+impl PartialEq for Root {
+    fn eq(&self, other: &Root) -> bool {
+        self.start == other.start && self.state.packed == other.state.packed
+    }
+}
+
+impl Eq for Root {}
 
 #[cfg(test)]
 mod tests {

@@ -8,9 +8,9 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::error::{Error, Result};
+use super::error::{ContentProblem, Error, Result};
 use super::view::GroupView;
-use crate::error::{Corruption, Error as LogError};
+use crate::error::{Corruption, CorruptionReason, Error as LogError};
 use crate::inspect::recheck::{Fault, Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
@@ -41,7 +41,9 @@ impl fmt::Display for GroupVerifyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\n{} groups", self.log, self.groups)?;
         for problem in &self.problems {
-            write!(f, "\nrefused: {problem}")?;
+            let opens = problem.is_tombstone()
+                || matches!(problem, Error::Content { problem: ContentProblem::FallingOffset, .. });
+            write!(f, "\n{}: {problem}", if opens { "corrupt" } else { "refused" })?;
         }
         Ok(())
     }
@@ -119,6 +121,10 @@ impl<T, E: Problem> Pass<T, E> {
 pub(crate) trait Problem: fmt::Display + From<LogError> {
     /// The underlying WAL error, if this is one.
     fn below(&self) -> Option<&LogError>;
+
+    fn is_tombstone(&self) -> bool {
+        matches!(self.below(), Some(LogError::Corruption(c)) if c.reason == CorruptionReason::Tombstone)
+    }
 }
 
 impl Problem for Error {
@@ -155,7 +161,8 @@ fn read_until_confirmed<T, E: Problem>(
 
 fn wal_corruption<E: Problem>(e: &E) -> Option<&Corruption> {
     match e.below() {
-        Some(LogError::Corruption(c)) if !c.is_beside_the_log() => Some(c),
+        // A tombstone is an intact record to the WAL.
+        Some(LogError::Corruption(c)) if !c.is_beside_the_log() && !e.is_tombstone() => Some(c),
         _ => None,
     }
 }
@@ -176,6 +183,7 @@ impl GroupFault {
         let rests_on = match (e.below(), wal_corruption(e)) {
             (None, _) => Some(oldest),
             (Some(_), Some(damage)) => Location::of(damage).rests_on(),
+            (Some(_), None) if e.is_tombstone() => Some(oldest),
             (Some(_), None) => (!is_whole).then_some(oldest),
         };
         GroupFault { what: e.to_string(), rests_on }
@@ -191,7 +199,6 @@ impl Fault for GroupFault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::CorruptionReason;
 
     #[test]
     fn missing_file_is_confirmed_only_if_all_records_were_read() {

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
-use super::error::{Error, Result};
+use super::error::{ContentProblem, Error, Result};
 use super::index::contents::Contents;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
+use crate::error::Corruption;
 use crate::{Label, LogView, RecordHead};
 
 /// A snapshot of the groups of a log.
@@ -51,8 +52,8 @@ impl GroupView {
 
     /// Like [`GroupView::of`], for a corrupt log ([`LogView::open_damaged`]). Skips unreadable
     /// records, and returns the groups as far as they are known with all problems, corruption
-    /// first. A valid footer still describes its segment. After corruption in a segment without
-    /// one, a group may appear in an older state.
+    /// first. A tombstone counts as corruption. A valid footer still describes its segment. After
+    /// corruption in a segment without one, a group may appear in an older state.
     ///
     /// # Errors
     /// As [`GroupView::of`], except for problems of the log and its groups.
@@ -60,7 +61,17 @@ impl GroupView {
         let (merged, mut wrong) = salvage(log.segments())?;
         for (id, contents) in &merged {
             wrong.extend(contents.verify_complete(*id).err());
+            wrong.extend(contents.first_falling_offset().map(|index| {
+                let lsn = contents.lsn(index).unwrap_or_default();
+                Error::Content { group: *id, index, lsn, problem: ContentProblem::FallingOffset }
+            }));
         }
+        wrong.extend(
+            merged
+                .iter()
+                .flat_map(|(id, contents)| tombstones(log, *id, contents))
+                .map(|c| Error::Log(c.into())),
+        );
         Ok((GroupView { groups: merged.into_iter().collect() }, wrong))
     }
 
@@ -132,4 +143,16 @@ impl GroupView {
     pub(crate) fn remove(&mut self, group: u64) {
         self.groups.remove(&group);
     }
+}
+
+/// The errors that reading a group's tombstones returns.
+pub(super) fn tombstones<'a>(
+    log: &'a LogView,
+    group: u64,
+    contents: &'a Contents,
+) -> impl Iterator<Item = Corruption> + 'a {
+    contents.live_tombstones().filter_map(move |(index, lsn, _)| {
+        let segment = log.segments().iter().rfind(|segment| segment.first_lsn() <= lsn)?;
+        Some(segment.tombstone_error(lsn, Label { stream: group, sequence: index, ..Label::default() }))
+    })
 }

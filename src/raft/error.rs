@@ -555,6 +555,8 @@ impl From<Below> for Error {
                 Error::TermMismatch { group, index, term, expected }
             }
             Below::Content { group, index, lsn, problem } => Error::Content { group, index, lsn, problem },
+            // A Raft group never has the tag of a stream.
+            e @ Below::Stream { .. } => Error::Log(crate::Error::internal(e.to_string())),
             Below::Incomplete { group, index, what } => {
                 let what = match what {
                     groups::Missing::State => Missing::State,

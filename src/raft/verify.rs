@@ -51,7 +51,7 @@ impl fmt::Display for RaftVerifyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\n{} groups, {} snapshots verify", self.log, self.groups, self.snapshots)?;
         for problem in &self.problems {
-            write!(f, "\nrefused: {problem}")?;
+            write!(f, "\n{}: {problem}", if problem.is_tombstone() { "corrupt" } else { "refused" })?;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! Many named streams in one log: the partitions of a broker, or an outbox for each receiver.
 //!
-//! A [`Stream`] has messages by offset. One record can hold many messages and takes as many
-//! offsets, as a producer's batch does. Whatever was appended to any stream becomes durable with
-//! one sync.
+//! A [`Stream`] holds messages that are addressed by offset. One record can hold many messages,
+//! like a producer's batch, and then takes that many offsets. One sync covers the appends to all
+//! streams.
 //!
 //! ```
 //! use std::time::{Duration, SystemTime};
@@ -12,10 +12,10 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
 //! let streams = Streams::open(dir.path())?;
-//! let orders = streams.stream("orders/0")?; // made if it is missing
+//! let orders = streams.stream("orders/0")?; // created if it is missing
 //!
 //! orders.append(b"order 17")?; // durable when it returns
-//! let (offsets, _) = orders.write(b"five hundred orders", 500)?; // survives the process, and is synced soon
+//! let (offsets, _) = orders.write(b"five hundred orders", 500)?; // written now, synced soon
 //! assert_eq!(offsets, 1..501);
 //!
 //! let since = orders.find_time(SystemTime::now() - Duration::from_secs(60))?;
@@ -29,19 +29,40 @@
 //! # }
 //! ```
 //!
-//! # How it is stored
+//! # Invariants
 //!
-//! A stream is a [group](crate::groups) with its name in the last field of its state. The term of
-//! an entry says how many offsets more than entries there are up to it. So an offset leads to its
-//! record without reading one, and nothing has to be kept beside the log.
+//! The rules are stored in the log and enforced where batches commit, so they hold for every handle
+//! and for direct writes to a stream's [group](crate::groups).
+//!
+//! 1. A name has one stream, and only groups that were created or used as streams are trimmed.
+//! 2. A stream's offsets are contiguous and increase.
+//! 3. A stream that is removed and created again has a new [`Stream::id`], and no consumer
+//!    positions.
+//! 4. [`Streams::trim`] drops only expired records, and drops them eventually, even after a wrong
+//!    clock, corruption in any stream, or a full disk.
+//! 5. A record that cannot be read is never skipped, and a read error that goes away loses nothing.
+//!
+//! # Storage
+//!
+//! A stream is a group whose field 11 holds a tag with its name and id. An entry's term is the
+//! number of offsets up to that entry minus the number of entries, so an offset is resolved without
+//! reading a record. Consumer positions are small groups of their own.
 
+mod auxiliary;
+mod batch;
+mod bulk;
+mod catalog;
 mod error;
+mod retention;
 mod stream;
-#[allow(clippy::module_inception)] // what the module is about
-mod streams;
 mod trim;
+mod untagged;
+mod view;
 
+pub use batch::StreamBatch;
+pub use catalog::Streams;
 pub use error::{Error, Result};
+pub use retention::Keep;
 pub use stream::{Message, Stream};
-pub use streams::Streams;
-pub use trim::{Keep, Trimmed};
+pub use trim::Trimmed;
+pub use view::StreamInfo;

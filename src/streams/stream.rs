@@ -1,70 +1,102 @@
-//! One stream: appending, and reading from an offset or a time.
+//! `Stream`: appending to one stream, and reading it from an offset or a time.
 
-use std::ops::Range;
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use super::error::{Error, Result};
-use crate::groups::{EntryKind, Error as GroupError, Group, Position};
+use super::auxiliary::{self, Owner, POSITION};
+use super::batch::{stage_append, submit_retrying};
+use super::error::{Result, check_name};
+use crate::groups::tag::end_offset;
+use crate::groups::{Contents, Error as GroupError, Group, Position};
 use crate::{Flush, Ticket};
 
-/// A stream of a [`Streams`](super::Streams). A clone is another handle on the same one.
+/// A handle to one stream of [`Streams`](super::Streams). Clones refer to the same stream.
+///
+/// After the stream is removed, calls fail ([`Error::is_removed`](super::Error::is_removed)), even
+/// if a new stream has its name.
 #[derive(Clone, Debug)]
 pub struct Stream {
     name: Arc<str>,
-    pub(super) group: Group,
+    id: u64,
+    group: Group,
 }
 
 /// A record of a stream: one message, or several that were appended together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The offsets that it takes.
+    /// The offsets that the record takes.
     pub offsets: Range<u64>,
-    /// Its bytes; where possible a slice of the mapped file.
+    /// The payload. Where possible it is a slice of the mapped file.
     pub payload: Bytes,
 }
 
 impl Stream {
-    pub(super) fn new(name: Arc<str>, group: Group) -> Self {
-        Stream { name, group }
+    pub(super) fn new(name: &str, id: u64, group: Group) -> Self {
+        Stream { name: name.into(), id, group }
     }
 
-    /// Its name.
+    /// The stream that a group holds, unless it holds none or was removed.
+    pub(super) fn of(group: Group) -> Option<Self> {
+        let contents = group.read().ok()?;
+        let tag = contents.state().tag()?;
+        let (name, id) = (tag.name()?.into(), tag.id);
+        drop(contents);
+        Some(Stream { name, id, group })
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        Owner { group: self.group.id(), id: self.id }
+    }
+
+    /// The stream's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The group that holds it.
+    /// A random number that is drawn when the stream is created, and stored with it. A consumer
+    /// that keeps its offset elsewhere should keep this too: if the id differs, the stream was
+    /// removed and created again, and its offsets restarted at 0. It is 0 for a stream from before
+    /// there were ids.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The group that holds the stream.
     #[must_use]
     pub fn group(&self) -> &Group {
         &self.group
     }
 
-    /// Appends a message, and returns its offset. It is durable when this returns.
+    /// Appends a message and returns its offset. The message is durable when this returns.
     ///
     /// # Errors
-    /// [`Error::Groups`]: as for [`Group::append`].
+    /// [`Error::Groups`](super::Error::Groups): as for [`Group::append`].
     pub fn append(&self, payload: impl AsRef<[u8]>) -> Result<u64> {
         let (offsets, ticket) = self.submit(payload, 1, Flush::ByCaller)?;
         ticket.wait()?;
         Ok(offsets.start)
     }
 
-    /// Appends a record that takes `count` offsets. When this returns it survives the end of the
-    /// process, and it is synced soon: see [`Wal::write`](crate::Wal::write). The ticket says when.
+    /// Appends a record that takes `count` offsets, without an immediate sync. When this returns
+    /// the record survives a process crash. It is durable when the ticket resolves: see
+    /// [`Wal::write`](crate::Wal::write).
     ///
     /// # Errors
-    /// [`Error::Count`]; [`Error::Groups`] as for [`Group::append`].
+    /// [`Error::Count`](super::Error::Count); [`Error::Groups`](super::Error::Groups) as for
+    /// [`Group::append`].
     pub fn write(&self, payload: impl AsRef<[u8]>, count: u64) -> Result<(Range<u64>, Ticket)> {
         self.submit(payload, count, Flush::Soon)
     }
 
-    /// Appends a record that takes `count` offsets, with a choice of who makes it durable. Nothing
-    /// is before the ticket says so.
+    /// Appends a record that takes `count` offsets, with a choice of flush policy. It is durable
+    /// when the ticket resolves.
     ///
     /// # Errors
     /// As [`Stream::write`].
@@ -74,81 +106,118 @@ impl Stream {
         count: u64,
         flush: Flush,
     ) -> Result<(Range<u64>, Ticket)> {
-        let refused = Error::Count { count };
-        let (log, id) = (self.group.log(), self.group.id());
-        loop {
-            let mut batch = self.group.batch()?;
-            let index = batch.end_index(id)?;
-            let last = self.group.last()?;
-            if last.map_or(0, |last| last.index + 1) != index {
-                continue;
-            }
-            let first = last.map_or(0, end_of);
-            let end = first.checked_add(count).filter(|_| count > 0).ok_or(refused.clone())?;
-            // So many more offsets than entries.
-            let term = end - (index + 1);
-            batch.append(id, index)?.push(term, EntryKind::default(), &[payload.as_ref()])?;
-            match log.submit_with(batch, flush) {
-                Ok(ticket) => return Ok((first..end, ticket)),
-                // Another thread appended first.
-                Err(GroupError::BatchConflict { .. }) => {}
-                Err(e) => return Err(e.into()),
-            }
-        }
+        submit_retrying(&self.group.log(), flush, |batch| stage_append(batch, self, payload.as_ref(), count))
     }
 
-    /// The offsets in use, durable or not.
+    /// The offsets in use, including those that are not yet durable.
     ///
     /// # Errors
-    /// [`Error::Groups`] when the stream was removed.
+    /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
     pub fn offsets(&self) -> Result<Range<u64>> {
-        let indexes = self.group.indexes()?;
-        let end = self.group.last()?.map_or(0, end_of);
-        Ok(self.first_offset(indexes.start)?.min(end)..end)
+        Ok(self.group.read()?.offsets())
     }
 
-    /// Durable records, starting with the one that has this offset, or with the first one if that
-    /// was trimmed: as many as fit into `max_bytes`, but at least one if there is any.
+    /// The offsets of the record that holds `offset`, if there is one. It reads no record, so a
+    /// consumer can use it to skip one that is corrupt.
     ///
     /// # Errors
-    /// [`Error::Groups`] when a record cannot be read, or the stream was removed.
+    /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
+    pub fn record_at(&self, offset: u64) -> Result<Option<Range<u64>>> {
+        let contents = self.group.read()?;
+        let index = index_of(&contents, offset);
+        let offsets = contents.offset_of(index)..contents.offset_of(index.saturating_add(1));
+        Ok(Some(offsets).filter(|offsets| offsets.contains(&offset)))
+    }
+
+    /// Reads durable records, starting with the one that holds `offset`, or with the first one if
+    /// that was trimmed. Returns as many as fit into `max_bytes`, but at least one if there is any.
+    /// The result ends before a record that cannot be read.
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups) when the first record cannot be read, or the stream
+    /// was removed.
     pub fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>> {
         loop {
-            let from = self.index_of(offset)?;
-            let end = self.group.durable_end()?;
-            if from >= end {
-                return Ok(Vec::new());
-            }
-            let mut first = self.first_offset(from)?;
-            match self.group.entries(from..end, max_bytes) {
-                Ok(entries) => {
-                    let messages = entries.into_iter().map(|entry| {
-                        let end = end_of(Position { index: entry.index, term: entry.term });
-                        Message { offsets: std::mem::replace(&mut first, end)..end, payload: entry.payload }
-                    });
-                    return Ok(messages.collect());
-                }
-                // It was trimmed meanwhile.
+            match self.group.read_consistent(|| self.read_once(offset, max_bytes)) {
+                // The first record was trimmed after the lookup.
                 Err(GroupError::BelowFirst { .. }) => {}
-                Err(e) => return Err(e.into()),
+                read => return Ok(read?),
             }
         }
     }
 
-    /// The first offset of a record that was appended at this time or later, if there is a durable
-    /// one. Exact to the second, and never too late: see [`Group::find_time`].
-    ///
-    /// # Errors
-    /// [`Error::Groups`] when a record cannot be read, or the stream was removed.
-    pub fn find_time(&self, time: SystemTime) -> Result<Option<u64>> {
-        let index = self.group.find_time(time)?;
-        index.map(|index| self.first_offset(index)).transpose()
+    fn read_once(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>, GroupError> {
+        let end = self.group.durable_end()?;
+        let contents = self.group.read()?;
+        let from = index_of(&contents, offset);
+        let mut first = contents.offset_of(from);
+        drop(contents);
+        let (mut messages, mut bytes) = (Vec::new(), 0u64);
+        let read = self.group.read_each(from..end, |entry| {
+            let payload = entry.record.into_bytes();
+            bytes = bytes.saturating_add(payload.len() as u64);
+            if bytes > max_bytes && !messages.is_empty() {
+                return Ok(ControlFlow::Break(()));
+            }
+            let end = end_offset(Position { index: entry.index, term: entry.term });
+            messages.push(Message { offsets: std::mem::replace(&mut first, end)..end, payload });
+            Ok(ControlFlow::Continue(()))
+        });
+        match read {
+            Err(e) if messages.is_empty() => Err(e),
+            // The next call starts at the record that failed, and reports it.
+            _ => Ok(messages),
+        }
     }
 
-    /// Waits until this offset is durable. `false` if the log was closed first.
+    /// The first offset of the first durable record that was appended at or after `time`. The
+    /// result errs towards earlier records: see [`Group::find_time`].
     ///
     /// # Errors
-    /// [`Error::Groups`] when the log fails, or the stream was removed.
+    /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
+    pub fn find_time(&self, time: SystemTime) -> Result<Option<u64>> {
+        while let Some(index) = self.group.find_time(time)? {
+            let contents = self.group.read()?;
+            // Search again if it was trimmed in the meantime.
+            if index >= contents.first_index() {
+                return Ok(Some(contents.offset_of(index)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The position that [`StreamBatch::set_position`](super::StreamBatch::set_position) stored for
+    /// this consumer, as soon as that batch is submitted.
+    ///
+    /// # Errors
+    /// [`Error::Name`](super::Error::Name); [`Error::Groups`](super::Error::Groups) when the stream
+    /// was removed.
+    pub fn position(&self, consumer: &str) -> Result<Option<u64>> {
+        check_name(consumer)?;
+        let group = self.group.log().named(&self.owner().key(POSITION, consumer)).pop();
+        let position = group.and_then(|group| Some(auxiliary::position(group.read().ok()?.state())?.2));
+        drop(self.group.read()?);
+        Ok(position)
+    }
+
+    /// The positions of all consumers, by name.
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
+    pub fn positions(&self) -> Result<BTreeMap<String, u64>> {
+        let position = |group: &Group| {
+            auxiliary::position(group.read().ok()?.state()).map(|(_, name, offset)| (name.to_owned(), offset))
+        };
+        let groups = self.group.log().named_with_prefix(&self.owner().key(POSITION, ""));
+        let positions = groups.iter().filter_map(position).collect();
+        drop(self.group.read()?);
+        Ok(positions)
+    }
+
+    /// Waits until this offset is durable. Returns `false` if the log was closed first.
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups) when the log fails, or the stream was removed.
     pub fn wait_for(&self, offset: u64) -> Result<bool> {
         while let Some(index) = self.awaited(offset)? {
             if !self.group.wait_for(index)? {
@@ -158,7 +227,7 @@ impl Stream {
         Ok(true)
     }
 
-    /// Like [`Stream::wait_for`], for a task: no thread waits, however many consumers there are.
+    /// The async form of [`Stream::wait_for`]. It blocks no thread, however many consumers wait.
     ///
     /// # Errors
     /// As [`Stream::wait_for`].
@@ -171,38 +240,25 @@ impl Stream {
         Ok(true)
     }
 
-    /// The entry that is missing before this offset is durable. What comes may take many offsets,
-    /// or one.
+    /// The next entry to wait for, unless `offset` is durable. The caller must check again
+    /// afterwards, because a future entry may take any number of offsets.
     fn awaited(&self, offset: u64) -> Result<Option<u64>> {
-        let (index, durable) = (self.index_of(offset)?, self.group.durable_end()?);
+        let durable = self.group.durable_end()?;
+        let index = index_of(&*self.group.read()?, offset);
         Ok((index >= durable).then_some(index))
-    }
-
-    /// The entry that has this offset, or the first one after it; the end if there is none.
-    fn index_of(&self, offset: u64) -> Result<u64> {
-        let indexes = self.group.indexes()?;
-        let (mut lo, mut hi) = (indexes.start, indexes.end);
-        while lo < hi {
-            let index = lo + (hi - lo) / 2;
-            match self.group.term(index)? {
-                Some(term) if end_of(Position { index, term }) > offset => hi = index,
-                // One that was trimmed meanwhile lies before it, too.
-                _ => lo = index + 1,
-            }
-        }
-        Ok(lo)
-    }
-
-    /// The first offset of the entry at `index`.
-    fn first_offset(&self, index: u64) -> Result<u64> {
-        let Some(before) = index.checked_sub(1) else { return Ok(0) };
-        let term = self.group.term(before)?;
-        Ok(term.map_or(0, |term| end_of(Position { index: before, term })))
     }
 }
 
-/// The offset after an entry: its term is the number of offsets that its stream has up to there
-/// beyond one for each entry.
-fn end_of(at: Position) -> u64 {
-    at.index.saturating_add(1).saturating_add(at.term)
+/// The first entry that holds `offset` or a later one; the end index if there is none.
+fn index_of(contents: &Contents, offset: u64) -> u64 {
+    let (mut lo, mut hi) = (contents.first_index(), contents.end_index());
+    while lo < hi {
+        let index = lo + (hi - lo) / 2;
+        if contents.offset_of(index + 1) > offset {
+            hi = index;
+        } else {
+            lo = index + 1;
+        }
+    }
+    lo
 }

@@ -1,93 +1,162 @@
-//! Retention: what is kept of each stream.
+//! `Streams::trim`: drops the expired records of all streams, and frees their segments.
+//!
+//! ```text
+//!  plan each stream ── purge records, thousands per batch ── clock marks, orphans ── free segments
+//!                                   │ disk full
+//!                                   └── use the reserve if that frees the oldest segment; repeat
+//! ```
 
-use std::time::Duration;
-
+use super::auxiliary::{self, CLOCK_MARKS};
+use super::bulk::submit_in_batches;
+use super::catalog::Streams;
 use super::error::Result;
+use super::retention::{Keep, Planner};
 use super::stream::Stream;
-use super::streams::Streams;
-use crate::groups::{Error as GroupError, Position, PurgeReport};
+use super::untagged;
+use crate::groups::{Error as GroupError, Group, GroupLog, Position, PurgeReport, ReserveUse, WriteBatch};
+use crate::util::mutant::mutant;
 
-/// What to keep of a stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Keep {
-    time: Option<Duration>,
-    bytes: Option<u64>,
-}
-
-/// What was dropped of the streams, and what that freed.
+/// The result of [`Streams::trim`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Trimmed {
     /// The number of records dropped.
     pub records: u64,
-    /// The files freed.
+    /// The segments that were freed, and any unreadable records that were in the way.
     pub purge: PurgeReport,
+    /// The names that were skipped, because the log cannot tell whether they belong to streams.
+    /// They come from a release without stream tags, where an application's own group could look
+    /// the same. Pass those that are streams to [`Streams::create_all`] once, and later trims
+    /// include them.
+    pub unconfirmed: Vec<String>,
 }
 
-impl Keep {
-    /// Everything.
-    #[must_use]
-    pub const fn all() -> Self {
-        Keep { time: None, bytes: None }
-    }
-
-    /// Nothing that was appended longer ago than this.
-    #[must_use]
-    pub const fn for_at_most(mut self, time: Duration) -> Self {
-        self.time = Some(time);
-        self
-    }
-
-    /// Only the newest records that take about this many bytes of the log: at least so many, and at
-    /// most a segment more.
-    #[must_use]
-    pub const fn about(mut self, bytes: u64) -> Self {
-        self.bytes = Some(bytes);
-        self
-    }
-
-    /// The first entry to keep.
-    fn first(self, stream: &Stream) -> Result<u64, GroupError> {
-        let group = stream.group();
-        let by_size = self.bytes.map_or(Ok(0), |bytes| group.find_size(bytes))?;
-        let Some(since) = self.time.and_then(|time| group.log().wal().now().checked_sub(time)) else {
-            return Ok(by_size);
-        };
-        // What is not durable yet is young, and so is what comes after this.
-        let durable = group.durable_end()?;
-        let by_time = group.find_time(since)?.unwrap_or(durable);
-        Ok(by_size.max(by_time))
-    }
-}
+/// A stream's group, and its last expired entry.
+type Expiry = (Group, Position);
 
 impl Streams {
-    /// Drops what need not be kept of each stream, and frees the files that only held that. Call
-    /// this regularly.
+    /// Drops the expired records of each stream, and frees the segments that held them. `keep`
+    /// gives the policy for a stream's name. Call this regularly.
+    ///
+    /// All streams share a few syncs. Corruption in one stream does not affect the others, and is
+    /// reported in [`Trimmed::purge`].
     ///
     /// # Errors
-    /// [`Error::Groups`](super::Error::Groups).
+    /// [`Error::Groups`](super::Error::Groups) when the log fails. Also when the disk is full and
+    /// the policy keeps too much of the oldest segment to free it
+    /// ([`is_full`](super::Error::is_full)): trim again with a stricter policy.
     pub fn trim(&self, keep: impl Fn(&str) -> Keep) -> Result<Trimmed> {
-        let mut records = 0;
-        for stream in self.all() {
-            records += match trim(self, &stream, keep(stream.name())) {
-                // It was removed meanwhile, or has changed: then it is trimmed the next time.
-                Err(GroupError::NoSuchGroup { .. } | GroupError::BatchConflict { .. }) => 0,
-                trimmed => trimmed?,
+        let log = self.log();
+        log.wal().opener().check()?;
+        let (mut planner, mut expiries, mut marks) = (Planner::new(log), Vec::new(), Vec::new());
+        let is_stream = |stream: &Stream| mutant!(stream.group().is_stream(), TrimsUnconfirmed => true);
+        let (streams, others): (Vec<_>, Vec<_>) = self.all().into_iter().partition(is_stream);
+        for stream in &streams {
+            let plan = match planner.plan(stream, keep(stream.name())) {
+                Err(GroupError::NoSuchGroup { .. }) => continue,
+                plan => plan?,
             };
+            expiries.extend(plan.last_expired.map(|last| (stream.group().clone(), last)));
+            marks.extend(plan.marks.map(|marks| (stream.clone(), marks)));
         }
-        Ok(Trimmed { records, purge: self.log().purge()? })
+        // It may hold a segment open.
+        drop(planner);
+
+        let unconfirmed = others.iter().map(|stream| stream.name().to_owned()).collect();
+        let mut trimmed = Trimmed { unconfirmed, ..Trimmed::default() };
+        match apply(log, &expiries, ReserveUse::Never, &mut trimmed.records) {
+            Err(e) if e.is_full() => apply_on_full_disk(log, expiries, e, &mut trimmed)?,
+            applied => applied?,
+        }
+        match update_auxiliary(log, &marks) {
+            // The next trim catches up.
+            Err(e) if e.is_full() => {}
+            updated => updated?,
+        }
+        untagged::store_tags(log, &streams);
+        // This also makes the purge records durable.
+        free_segments(log, &mut trimmed.purge)?;
+        Ok(trimmed)
     }
 }
 
-/// Returns the number of records dropped.
-fn trim(streams: &Streams, stream: &Stream, keep: Keep) -> Result<u64, GroupError> {
-    let group = stream.group();
-    let (first, indexes) = (keep.first(stream)?, group.indexes()?);
-    let Some(last) = first.checked_sub(1).filter(|last| indexes.contains(last)) else { return Ok(0) };
-    let Some(term) = group.term(last)? else { return Ok(0) };
-    let mut batch = group.batch()?;
-    batch.purge(group.id(), Position { index: last, term })?;
-    streams.log().commit(batch)?;
-    Ok(first - indexes.start)
+/// Submits the purge records, and adds the number of dropped entries to `records`.
+fn apply(
+    log: &GroupLog,
+    expiries: &[Expiry],
+    reserve: ReserveUse,
+    records: &mut u64,
+) -> Result<(), GroupError> {
+    let stage = |batch: &mut WriteBatch, (group, last): &Expiry| {
+        let nth = group.add_to(batch)?;
+        // The stream may have been truncated since it was planned.
+        if batch.term(nth, last.index) != Some(last.term) {
+            return Ok(0);
+        }
+        let first = batch.ends(nth)?.0.map_or(0, |before| before.index + 1);
+        batch.purge(group.id(), *last)?;
+        Ok((last.index + 1).saturating_sub(first))
+    };
+    submit_in_batches(log, expiries, 0, reserve, &stage, records)
+}
+
+/// Applies the expiries from the reserve, as long as each round frees a segment. A trim that spent
+/// the reserve without that would, after a few hundred calls, leave nothing for one that could.
+fn apply_on_full_disk(
+    log: &GroupLog,
+    mut expiries: Vec<Expiry>,
+    full: GroupError,
+    trimmed: &mut Trimmed,
+) -> Result<(), GroupError> {
+    loop {
+        expiries.retain(|(group, last)| group.indexes().is_ok_and(|indexes| indexes.contains(&last.index)));
+        let oldest = log.wal().first_lsn();
+        let forecast = log.forecast(expiries.iter().map(|(group, last)| (group.id(), last.index + 1)))?;
+        if mutant!(expiries.len() as u64 <= forecast.affordable.max(forecast.spare), TrimSpendsReserve => true)
+        {
+            return apply(log, &expiries, ReserveUse::All, &mut trimmed.records);
+        }
+        if forecast.needed.len() as u64 <= forecast.affordable {
+            let is_needed = |(group, _): &&Expiry| forecast.needed.binary_search(&group.id()).is_ok();
+            let needed: Vec<Expiry> = expiries.iter().filter(is_needed).cloned().collect();
+            apply(log, &needed, ReserveUse::All, &mut trimmed.records)?;
+        }
+        free_segments(log, &mut trimmed.purge)?;
+        match apply(log, &expiries, ReserveUse::Never, &mut trimmed.records) {
+            Err(e) if e.is_full() && log.wal().first_lsn() == oldest => return Err(full),
+            Err(e) if e.is_full() => {}
+            applied => return applied,
+        }
+    }
+}
+
+/// Stores the changed clock marks, and removes the auxiliary groups of removed streams.
+fn update_auxiliary(log: &GroupLog, marks: &[(Stream, Vec<u8>)]) -> Result<(), GroupError> {
+    let store = |batch: &mut WriteBatch, (stream, marks): &(Stream, Vec<u8>)| {
+        let key = stream.owner().key(CLOCK_MARKS, "");
+        if marks.is_empty() {
+            log.named(&key).iter().try_for_each(|group| auxiliary::remove(batch, group))?;
+        } else {
+            auxiliary::put(log, batch, &key, 0, marks)?;
+        }
+        Ok(0)
+    };
+    // A new auxiliary group's State also has its key and the headers of two fields.
+    let largest = marks.iter().map(|(_, marks)| marks.len()).max().unwrap_or(0) + 128;
+    submit_in_batches(log, marks, largest, ReserveUse::Never, &store, &mut 0)?;
+    let remove = |batch: &mut WriteBatch, group: &Group| auxiliary::remove(batch, group).map(|()| 0);
+    submit_in_batches(log, &auxiliary::orphans(log), 0, ReserveUse::Never, &remove, &mut 0)
+}
+
+/// Purges the log, and adds the result to the report of this trim's earlier purges.
+fn free_segments(log: &GroupLog, report: &mut PurgeReport) -> Result<(), GroupError> {
+    let earlier = std::mem::replace(report, log.purge()?);
+    report.segments_freed += earlier.segments_freed;
+    report.bytes_freed += earlier.bytes_freed;
+    report.states_rewritten += earlier.states_rewritten;
+    report.entries_relocated += earlier.entries_relocated;
+    report.bytes_relocated += earlier.bytes_relocated;
+    report.tombstones.splice(..0, earlier.tombstones);
+    Ok(())
 }

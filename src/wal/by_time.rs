@@ -8,6 +8,7 @@ use crate::format::WITH_TIMES;
 use crate::lsn::Lsn;
 use crate::util::clock::{seconds, time_of};
 use crate::wal::inner::durable_end;
+use crate::wal::segment::Remains;
 
 impl Wal {
     /// The first durable record written at or after `time`. Returns `None` if there is none, or if
@@ -90,6 +91,19 @@ impl Wal {
             return Ok(None);
         }
         Ok(segment.read_stored(lsn, durable_end(&segment, durable))?.date.and_then(time_of))
+    }
+
+    /// Like [`Wal::date_in`], for a record that fails its checksum. The result may be corrupt too.
+    pub(crate) fn unverified_date(&self, lsn: Lsn) -> Option<SystemTime> {
+        match self
+            .segment_reader(self.log.table().find(lsn)?.id())
+            .ok()?
+            .remains(lsn, |label| label.is_some())
+        {
+            Remains::Intact(record) => record.date.and_then(time_of),
+            Remains::Header(_, date) => time_of(date),
+            Remains::Nothing => None,
+        }
     }
 
     /// The current timestamp, for relocating a record whose original time is unknown. `None` if the

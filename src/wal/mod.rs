@@ -240,6 +240,11 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
     }
 
+    /// The space that batches may still take from the reserve.
+    pub(crate) fn reserve_space(&self) -> manager::ReserveSpace {
+        self.log.segments.reserve_space(self.next_lsn())
+    }
+
     /// Like [`Wal::submit`], for a layer that keeps its own index in log order.
     ///
     /// `admit` is called just before the batch is assigned its LSN, and `place` just after, with
@@ -457,6 +462,32 @@ impl Wal {
         Ok(SegmentReader::new(segment, end, self.log.decoder().clone()))
     }
 
+    /// Keeps the file of this segment after its release, until [`Wal::end_quarantine`].
+    pub(crate) fn quarantine(&self, id: SegmentId) -> Result<()> {
+        self.log.pipeline.check_usable()?;
+        let _at_work = self.log.pipeline.begin_work();
+        self.log.segments.quarantine(&*self.segment(id)?)
+    }
+
+    /// The segments in quarantine, released or not.
+    pub(crate) fn quarantined(&self) -> Vec<SegmentId> {
+        self.log.segments.quarantined()
+    }
+
+    /// A reader for the file of a quarantined segment, if it can be opened.
+    pub(crate) fn quarantined_reader(&self, id: SegmentId) -> Option<SegmentReader> {
+        let segment = self.log.segments.open_quarantined(id)?;
+        let end = segment.limit();
+        Some(SegmentReader::new(segment, end, self.log.decoder().clone()))
+    }
+
+    /// Deletes the file of a quarantined segment, if it has been released.
+    pub(crate) fn end_quarantine(&self, id: SegmentId) -> Result<()> {
+        self.log.pipeline.check_usable()?;
+        let _at_work = self.log.pipeline.begin_work();
+        self.log.segments.end_quarantine(id)
+    }
+
     fn segment(&self, id: SegmentId) -> Result<Arc<Segment>> {
         self.log.opener.check()?;
         let first = self.first_lsn();
@@ -560,7 +591,7 @@ impl Wal {
                 let health = self.log.monitor.health(self.log.segments.table().without_mapping());
                 let on_standby = self.log.dirs.pair().and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();
-                Health { on_standby, standby_failed, ..health }
+                Health { on_standby, standby_failed, unreadable: self.log.segments.unreadable(), ..health }
             }
             Err(other_process) => Health::of_another_process(other_process),
         }

@@ -402,6 +402,7 @@ impl Monitor {
             without_mapping,
             on_standby: None,
             standby_failed: None,
+            unreadable: Vec::new(),
             slow: self.limit,
         }
     }

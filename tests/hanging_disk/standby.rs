@@ -1181,7 +1181,9 @@ fn lost_superblock_on_full_primary_is_not_an_empty_log() {
     machine.set_space(Some(u64::MAX / 2 - machine.free_space().unwrap()));
     let until_full = || while wal.append([1; 3000]).is_ok() {};
     until_full();
-    assert!(wal.submit_from_reserve(batch(&[2; 3000])).unwrap().wait().is_ok());
+    while wal.stats().reserve_bytes > 0 {
+        wal.submit_from_reserve(batch(&[2; 3000])).unwrap().wait().unwrap();
+    }
     until_full();
     assert_eq!(wal.stats().reserve_bytes, 0);
     drop(wal);

@@ -180,3 +180,91 @@ fn seventy_thousand_segments() {
     let error = small.open(dir.path()).unwrap_err();
     assert!(error.to_string().contains("`ulimit -n`"), "{error}");
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc, and a limit on the address space")]
+fn oversized_input_is_rejected_without_being_copied() {
+    use seawall::groups::{Field, Position, State};
+
+    if !alone("limits::oversized_input_is_rejected_without_being_copied") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let log = seawall::groups::GroupOptions::new().wal(options()).open(dir.path()).unwrap();
+    let streams = seawall::streams::Streams::of(log.clone()).unwrap();
+    let (wal, stream, group) = (log.wal(), streams.stream("s").unwrap(), log.create_group(9, None).unwrap());
+    let huge = vec![0; 200 << 20];
+    let state = State::new().with(Field::ALL[0], Position::default(), &huge);
+    let pieces = vec![&huge[..100_000]; 3000];
+    Limit::AddressSpace.set(address_space() + (100 << 20));
+
+    let has_size =
+        |error: &dyn std::fmt::Display, size: &str| assert!(error.to_string().contains(size), "{error}");
+    has_size(&wal.append(&huge).unwrap_err(), "209715200");
+    has_size(&group.append(&[&huge]).unwrap_err(), "209715200");
+    has_size(&stream.append(&huge).unwrap_err(), "209715200");
+    has_size(&group.append(&pieces).unwrap_err(), "300120000");
+    has_size(&log.create_group_with(10, None, state).unwrap_err(), "2097152");
+    // That has freed the state's memory.
+    Limit::AddressSpace.set(address_space() + (50 << 20));
+    let mut batch = log.batch();
+    batch.set(9, Field::ALL[0], Position::default(), &huge).unwrap();
+    has_size(&log.commit(batch).unwrap_err(), "209715200");
+    let mut batch = streams.batch();
+    pieces.iter().for_each(|piece| batch.append(&stream, piece, 1));
+    has_size(&streams.commit(&batch).unwrap_err(), "300120000");
+    has_size(&group.write(&[&huge]).unwrap_err(), "209715200");
+    let (name, mut batch) = (std::str::from_utf8(&huge).unwrap(), streams.batch());
+    batch.set_position(&stream, name, 0);
+    has_size(&streams.commit(&batch).unwrap_err(), "209715200");
+    has_size(&streams.stream(name).unwrap_err(), "209715200");
+    // A batch from `Batch::new` knows no limit, so it grows until an allocation fails.
+    for mut batch in [wal.batch(), seawall::Batch::new()] {
+        pieces.iter().for_each(|piece| _ = batch.push(piece));
+        assert!(matches!(wal.commit(&batch), Err(Error::BatchTooLarge { size: 300_048_000, .. })));
+        batch.clear();
+        batch.push(&huge);
+        assert!(matches!(wal.commit(&batch), Err(Error::RecordTooLarge { size: 209_715_200, .. })));
+        batch.clear();
+        batch.push(b"small");
+        wal.commit(&batch).unwrap();
+    }
+    assert_eq!(stream.append("small").unwrap(), 0);
+}
+
+#[test]
+#[cfg(feature = "raft")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc, and a limit on the address space")]
+fn an_oversized_raft_entry_is_rejected_without_being_copied() {
+    use seawall::raft::{Error as RaftError, RaftOptions};
+
+    if !alone("limits::an_oversized_raft_entry_is_rejected_without_being_copied") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftOptions::new().wal(options()).open(dir.path()).unwrap();
+    let mut conf = raft::eraftpb::ConfState::default();
+    conf.voters = vec![1];
+    let next = log.create_group(1, conf).unwrap().recovered().last_index + 1;
+    let mut entry = raft::eraftpb::Entry::default();
+    (entry.index, entry.term) = (next, 9);
+    entry.data = std::iter::repeat_n(0, 200 << 20).collect();
+    Limit::AddressSpace.set(address_space() + (100 << 20));
+    let mut batch = log.batch();
+    batch.append(1, std::slice::from_ref(&entry)).unwrap();
+    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. }))));
+    entry.context = std::mem::take(&mut entry.data);
+    let mut batch = log.batch();
+    batch.append(1, std::slice::from_ref(&entry)).unwrap();
+    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. }))));
+
+    // Each entry is within the limit, and the batch is not.
+    (entry.context, entry.data) = (Default::default(), vec![0; 20_000].into());
+    Limit::AddressSpace.set(address_space() + (50 << 20));
+    let mut batch = log.batch();
+    for index in next..next + 10_000 {
+        entry.index = index;
+        batch.append(1, std::slice::from_ref(&entry)).unwrap();
+    }
+    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::BatchTooLarge { .. }))));
+}

@@ -47,7 +47,10 @@ fn every_replay_failure_reason_is_covered() {
     let reasons =
         |all: Vec<(Error, String)>| all.into_iter().filter_map(|(e, _)| reason(&e)).collect::<BTreeSet<_>>();
     let below = include_str!("../../src/groups/error.rs");
-    assert_eq!(reasons(malformed_record_errors()), variants(below, "ContentProblem").into_iter().collect());
+    // Replay never fails with these two. Only verification reports them: see the tests of streams.
+    let is_of_replay = |name: &String| !["Tombstone", "FallingOffset"].contains(&name.as_str());
+    let problems = variants(below, "ContentProblem").into_iter().filter(is_of_replay);
+    assert_eq!(reasons(malformed_record_errors()), problems.collect());
     assert_eq!(reasons(incomplete_group_errors()), variants(source, "Missing").into_iter().collect());
 }
 

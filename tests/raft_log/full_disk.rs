@@ -159,12 +159,14 @@ fn without_reserve_log_is_stuck() {
 fn oversized_snapshot_is_cleaned_up() {
     let disk = SimDisk::new();
     let (log, _) = full_log(&disk, 600 << 10);
-    let before = disk.files();
+    let snapshots =
+        || disk.files().into_iter().filter(|name| name.starts_with("snapshots/")).collect::<Vec<_>>();
+    let before = snapshots();
     let group = log.group(1).unwrap();
     let (last, old) = (group.recovered().last_index, snapshot_of(&group));
     let e = group.save_snapshot(last, conf(&[1]), vec![1; 100_000]).unwrap_err();
     assert!(is_full(&e), "{e}");
     assert_eq!(snapshot_of(&group), old);
     log.purge().unwrap();
-    assert!(disk.files().len() <= before.len(), "{before:?} {:?}", disk.files());
+    assert_eq!(snapshots(), before);
 }

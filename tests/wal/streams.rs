@@ -67,8 +67,7 @@ fn check(stream: &Stream, known: &[Known]) {
     }
 }
 
-/// A busy stream fills segments, so that the few records of a quiet one are written again and again
-/// by purges.
+/// A busy stream fills segments, so that purges relocate the few records of a quiet one repeatedly.
 #[test]
 fn offsets_and_times_are_right_after_restarts_trims_and_relocations() {
     let place = Place::new();
@@ -119,8 +118,8 @@ fn offsets_and_times_are_right_after_restarts_trims_and_relocations() {
     assert!(relocated > 10, "only {relocated} entries were written again");
 }
 
-/// The clock is two days behind for a while. What was written meanwhile comes behind records that
-/// are known to be young.
+/// The clock is two days behind for a while. The records written then follow records that are known
+/// to be young.
 #[test]
 fn a_purge_makes_no_record_older_than_those_before_it() {
     let place = Place::new();
@@ -166,8 +165,7 @@ fn a_stream_keeps_about_as_many_bytes_as_it_should() {
     assert_eq!(stream.offsets().unwrap().end, 2000);
 }
 
-/// What was trimmed before leaves a part of a segment's records, and it must be known how long
-/// those are.
+/// An earlier trim leaves part of a segment's records, whose size must then be measured.
 #[test]
 fn a_stream_is_trimmed_to_the_same_size_each_time() {
     let streams = Place::new().open();

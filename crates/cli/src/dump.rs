@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use seawall::error::Corruption;
-use seawall::{Error, SegmentReader};
+use seawall::{Error, Lsn, SegmentReader};
 use serde_json::json;
 
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::records::{DisplayRecord, Filter};
+use crate::streams::Streams;
 use crate::usage::{self, Kind};
 use crate::{style, view};
 
@@ -30,6 +31,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let log = view::open_damaged(&args.dir)?;
     let kind = usage::likely_kind(&args.dir, &log);
+    let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(args.from))).flatten();
     let mut health = Health::Good;
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
     for segment in log.segments() {
@@ -40,7 +42,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         if segment.end_lsn().get() <= args.from || segment.first_lsn().get() >= args.to {
             continue;
         }
-        for line in lines(args, kind, segment, as_json) {
+        for line in lines(args, kind, streams.as_ref(), segment, as_json) {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
@@ -80,19 +82,22 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 fn lines<'a>(
     args: &'a Args,
     kind: Kind,
+    streams: Option<&'a Streams>,
     segment: &'a SegmentReader,
     as_json: bool,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     segment.salvage().filter_map(move |head| match head {
         Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !args.filter.matches(&head) => None,
-        Ok(head) => Some(
-            DisplayRecord::read(segment, head.lsn).map(|record| args.filter.line(&record, kind, as_json)),
-        ),
+        Ok(head) => {
+            let entry = streams.and_then(|streams| streams.entry(&head));
+            let line = |record| args.filter.line(&record, kind, entry.as_ref(), as_json);
+            Some(DisplayRecord::read(segment, head.lsn).map(line))
+        }
         Err(Error::Corruption(c)) if c.lsns.end.get() <= args.from || c.lsns.start.get() >= args.to => None,
         Err(e) => Some(Err(e)),
     })
 }
 
-fn damage(c: &Corruption, as_json: bool) -> String {
+pub(crate) fn damage(c: &Corruption, as_json: bool) -> String {
     if as_json { json!({ "damage": c }).to_string() } else { style::wrong(&format!("corrupt: {c}")) }
 }

@@ -1,11 +1,13 @@
 //! `seawall groups`: lists each group's state and the segments that it pins.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use seawall::LogView;
 use seawall::groups::GroupView;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 use seawall::raft::Recovered;
+use seawall::streams::StreamInfo;
 use serde_json::{Value, json};
 
 use crate::corruption::Damage;
@@ -13,7 +15,7 @@ use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::usage::{self, Part, Segment};
-use crate::{style, view};
+use crate::{streams, style, view};
 
 /// The state of a group.
 pub(crate) enum State {
@@ -55,6 +57,11 @@ impl State {
 pub(crate) struct Row {
     pub(crate) id: u64,
     pub(crate) state: State,
+    /// The stream that the group holds, if any.
+    pub(crate) stream: Option<StreamInfo>,
+    /// Whether the group holds data about a stream, such as a consumer position. The tables omit
+    /// it.
+    pub(crate) is_auxiliary: bool,
     pub(crate) total: Part,
     /// Live bytes by segment, oldest first.
     pub(crate) pins: Vec<(u64, u64)>,
@@ -89,6 +96,7 @@ impl Row {
         });
         if let (Some(row), Value::Object(of_state)) = (row.as_object_mut(), of_state) {
             row.extend(of_state);
+            row.extend(self.stream.iter().map(|stream| ("stream".to_owned(), streams::json(stream))));
         }
         row
     }
@@ -111,6 +119,12 @@ impl Field {
 }
 
 pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
+    let mut streams = match groups {
+        #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+        usage::Groups::Raft(_) => Default::default(),
+        usage::Groups::Plain(view) => StreamInfo::all(view),
+    };
+    let auxiliary: BTreeSet<u64> = streams.values().flat_map(|s| s.auxiliary_groups.clone()).collect();
     let row = |id: u64| {
         let mut total = Part::default();
         let mut pins = Vec::new();
@@ -126,7 +140,14 @@ pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
             usage::Groups::Raft(view) => State::Raft(Box::new(view.recovered(id)?)),
             usage::Groups::Plain(view) => State::plain(view, id)?,
         };
-        Some(Row { id, state, total, pins })
+        Some(Row {
+            id,
+            state,
+            stream: streams.remove(&id),
+            is_auxiliary: auxiliary.contains(&id),
+            total,
+            pins,
+        })
     };
     groups.ids().into_iter().filter_map(row).collect()
 }
@@ -156,11 +177,15 @@ pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
 }
 
 fn print(rows: &[Row], damage: &Damage) {
-    match rows.first() {
-        Some(first) => say!("{}", heading(first)),
-        None => say!("no groups"),
+    if rows.is_empty() {
+        say!("no groups");
     }
-    rows.iter().for_each(|row| say!("{}", line(row)));
+    let (streams, others): (Vec<_>, Vec<_>) =
+        rows.iter().filter(|row| !row.is_auxiliary).partition(|row| row.stream.is_some());
+    for table in [others, streams] {
+        table.iter().take(1).for_each(|first| say!("{}", heading(first)));
+        table.iter().for_each(|row| say!("{}", line(row)));
+    }
     rows.iter().filter_map(recovered).for_each(|line| say!("{line}"));
     damage.print();
     if !damage.places.is_empty() {
@@ -196,6 +221,9 @@ const BEHIND: &str = "the groups are shown as far as they can be read; after cor
 /// The heading for rows like this one.
 pub(crate) fn heading(row: &Row) -> String {
     style::heading(&match row.state {
+        _ if row.stream.is_some() => {
+            format!("{:>8} {:<24} {:>24} {:>11}  pins", "group", "stream", "offsets", "live bytes")
+        }
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         State::Raft(_) => format!(
             "{:>8} {:>6} {:>6} {:>9} {:>9} {:>9} {:>9} {:>11} {:>9}  pins",
@@ -216,6 +244,15 @@ pub(crate) fn line(row: &Row) -> String {
             format!("segments {oldest} to {newest}, {bytes} bytes in the oldest")
         }
     };
+    if let Some(stream) = &row.stream {
+        let (id, live, name, offsets) =
+            (row.id, row.total.live, streams::quoted(&stream.name), format!("{:?}", stream.offsets));
+        let consumer = |(name, offset): (&String, _)| {
+            format!("\n{:10} consumer {} at {offset}", "", streams::quoted(name))
+        };
+        let consumers: String = stream.positions.iter().map(consumer).collect();
+        return format!("{id:>8} {name:<24} {offsets:>24} {live:>11}  {pins}{consumers}");
+    }
     match &row.state {
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         State::Raft(s) => {

@@ -32,6 +32,7 @@ mod records;
 mod recover;
 mod repair;
 mod report;
+mod streams;
 mod style;
 mod tail;
 mod time;

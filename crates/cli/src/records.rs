@@ -7,6 +7,7 @@ use seawall::groups::GroupView;
 use seawall::{Error, Label, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
+use crate::streams::Entry;
 use crate::usage::Kind;
 
 #[derive(clap::Args)]
@@ -43,7 +44,13 @@ impl Filter {
     }
 
     /// Formats one line, without a line break, of a log that `kind` writes.
-    pub(crate) fn line(&self, record: &DisplayRecord, kind: Kind, as_json: bool) -> String {
+    pub(crate) fn line(
+        &self,
+        record: &DisplayRecord,
+        kind: Kind,
+        stream: Option<&Entry<'_>>,
+        as_json: bool,
+    ) -> String {
         let payload = record.payload.as_slice();
         let (lsn, label) = (record.lsn, record.label);
         let value = if self.messagepack { messagepack(payload) } else { None };
@@ -58,9 +65,15 @@ impl Filter {
             if let (Some(value), Some(line)) = (value, line.as_object_mut()) {
                 line.insert("messagepack".to_owned(), value);
             }
+            if let (Some(entry), Some(line)) = (stream, line.as_object_mut()) {
+                line.insert("stream".to_owned(), entry.json());
+            }
             return line.to_string();
         }
-        let (about, payload) = record.describe(kind);
+        let (about, payload) = match stream.zip(label) {
+            Some((entry, label)) => (format!("group {}: {}, ", label.stream, entry.describe()), payload),
+            None => record.describe(kind),
+        };
         let text = match value {
             Some(value) => value.to_string(),
             None if self.hex => hex(payload),

@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use seawall::error::CorruptionReason;
 use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 
 use crate::exit::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::records::{DisplayRecord, Filter};
+use crate::streams::Streams;
 use crate::usage::{self, Kind};
-use crate::view;
+use crate::{dump, view};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
 /// they are durable.
@@ -38,20 +40,18 @@ const AT_ONCE: usize = 32 << 20;
 struct Progress {
     /// Records that begin below were shown or skipped.
     next: Lsn,
-    /// The layer that wrote the records so far.
-    kind: Kind,
     /// Whether more records are already available.
     is_behind: bool,
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let end = view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
-    let mut at = Progress { next: args.from.map_or(end, Lsn::new), kind: Kind::Records, is_behind: false };
+    let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
-        let (records, seen) =
-            match view::read(&args.dir, |log| read_new_records(args, log, &at, left), |_| false) {
+        let (lines, seen) =
+            match view::read(&args.dir, |log| read_new_records(args, log, &at, left, as_json), |_| false) {
                 // Retry once: a read that races with the writer may fail spuriously.
                 Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
                     std::thread::sleep(Duration::from_millis(args.every));
@@ -61,8 +61,8 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             };
         is_doubtful = false;
         at = seen;
-        for record in &records {
-            say!("{}", args.filter.line(record, at.kind, as_json));
+        for line in &lines {
+            say!("{line}");
             left -= 1;
         }
         if !output::flush() {
@@ -93,14 +93,15 @@ fn heads(segment: &SegmentReader, lsn: Lsn) -> impl Iterator<Item = Result<Recor
     segment.heads_from(Lsn::new(lsn.get().saturating_sub(1)))
 }
 
-/// Reads up to `most` new records and about [`AT_ONCE`] bytes. Also returns the position after
-/// them.
+/// Reads up to `most` new records and about [`AT_ONCE`] bytes. Returns a line for each, and the
+/// position after them.
 fn read_new_records(
     args: &Args,
     log: &LogView,
     at: &Progress,
     most: u64,
-) -> Result<(Vec<DisplayRecord>, Progress), Failure> {
+    as_json: bool,
+) -> Result<(Vec<String>, Progress), Failure> {
     let (mut records, mut next, mut bytes, mut is_behind) = (Vec::new(), at.next, 0, false);
     'all: for segment in whole(log)?.segments().iter().filter(|s| s.end_lsn() > at.next) {
         for head in heads(segment, at.next) {
@@ -114,12 +115,23 @@ fn read_new_records(
             }
             next = head.lsn.plus(1);
             if args.filter.matches(&head) {
-                let record = DisplayRecord::read(segment, head.lsn)?;
-                bytes += record.size();
-                records.push(record);
+                let record = match DisplayRecord::read(segment, head.lsn) {
+                    Err(Error::Corruption(c)) if c.reason == CorruptionReason::Tombstone => Err(c),
+                    read => Ok(read?),
+                };
+                bytes += record.as_ref().map_or(0, DisplayRecord::size);
+                records.push((head, record));
             }
         }
     }
-    let kind = if records.is_empty() { at.kind } else { usage::likely_kind(&args.dir, log) };
-    Ok((records, Progress { next, kind, is_behind }))
+    let kind = if records.is_empty() { Kind::Records } else { usage::likely_kind(&args.dir, log) };
+    let streams = (kind == Kind::Groups).then(|| Streams::of(log, at.next)).flatten();
+    let lines = records.into_iter().map(|(head, record)| match record {
+        Ok(record) => {
+            let entry = streams.as_ref().and_then(|streams| streams.entry(&head));
+            args.filter.line(&record, kind, entry.as_ref(), as_json)
+        }
+        Err(tombstone) => dump::damage(&tombstone, as_json),
+    });
+    Ok((lines.collect(), Progress { next, is_behind }))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use seawall::error::Corruption;
-use seawall::groups::{Error as GroupError, Field, GroupView, LABEL_KINDS};
+use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LABEL_KINDS};
 use seawall::repair::Layer;
 use seawall::{Batch, Error, LogView, RecordHead, SegmentReader};
 
@@ -185,8 +185,15 @@ pub(crate) fn groups(kind: Kind, log: &LogView) -> Result<(Option<Groups>, Vec<S
         Kind::Raft => groups_of_raft(log),
         Kind::Groups => {
             let (groups, wrong) = GroupView::salvage(log)?;
-            // Corruption is reported later, when the segments are read.
-            let told = |e: &&GroupError| !matches!(e, GroupError::Log(Error::Corruption(_)));
+            // Corruption is reported later, when the segments are read. Falling offsets do not keep
+            // the log from opening.
+            let told = |e: &&GroupError| {
+                !matches!(
+                    e,
+                    GroupError::Log(Error::Corruption(_))
+                        | GroupError::Content { problem: ContentProblem::FallingOffset, .. }
+                )
+            };
             let wrong = wrong.iter().filter(told).map(ToString::to_string).collect();
             Ok((Some(Groups::Plain(groups)), wrong))
         }

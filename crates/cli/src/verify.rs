@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anstyle::AnsiColor;
-use seawall::error::{Corruption, StandbyProblem};
+use seawall::error::{Corruption, CorruptionReason, StandbyProblem};
 use seawall::io::Disk;
 use seawall::{LogView, Verdict, VerifyProgress, VerifyReport, open_log, open_log_with_standby};
 use serde::Serialize;
@@ -34,7 +34,7 @@ pub(crate) struct OfGroups {
 
 /// A problem of the layer above the log.
 pub(crate) enum Problem {
-    /// Corruption in a snapshot file.
+    /// Corruption in a snapshot file, or a tombstone.
     File(Box<Corruption>),
     /// An incomplete group: the missing part, and the full error message with its advice.
     Incomplete {
@@ -42,6 +42,8 @@ pub(crate) enum Problem {
         what: String,
         message: String,
     },
+    /// An inconsistency that does not keep the log from opening.
+    Inconsistent(String),
     Other(String),
 }
 
@@ -49,15 +51,20 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Problem::File(c) => c.fmt(f),
-            Problem::Incomplete { message, .. } | Problem::Other(message) => f.write_str(message),
+            Problem::Incomplete { message, .. }
+            | Problem::Inconsistent(message)
+            | Problem::Other(message) => f.write_str(message),
         }
     }
 }
 
 impl From<&seawall::groups::Error> for Problem {
     fn from(e: &seawall::groups::Error) -> Self {
-        use seawall::groups::Error;
+        use seawall::groups::{ContentProblem, Error};
         match e {
+            Error::Content { problem: ContentProblem::FallingOffset, .. } => {
+                Problem::Inconsistent(e.to_string())
+            }
             Error::Log(seawall::Error::Corruption(c)) => Problem::File(c.clone()),
             Error::Incomplete { group, index, what } => Problem::incomplete(*group, *index, what, e),
             other => Problem::Other(other.to_string()),
@@ -78,6 +85,15 @@ impl From<&seawall::raft::Error> for Problem {
 }
 
 impl Problem {
+    /// The problem after a word that says whether the log still opens.
+    fn line(&self) -> String {
+        match self {
+            Problem::File(c) if c.reason == CorruptionReason::Tombstone => format!("corrupt: {self}"),
+            Problem::Inconsistent(_) => format!("corrupt: {self}"),
+            _ => format!("refused: {self}"),
+        }
+    }
+
     fn incomplete(group: u64, index: u64, what: &impl ToString, message: &impl ToString) -> Problem {
         let what = format!("{} at index {index}", what.to_string());
         Problem::Incomplete { group, what, message: message.to_string() }
@@ -106,7 +122,7 @@ pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<H
                 Some(snapshots) => say!("{} groups, {snapshots} snapshots verify", of.groups),
                 None => say!("{} groups", of.groups),
             }
-            of.problems.iter().for_each(|problem| say!("{}", style::wrong(&format!("refused: {problem}"))));
+            of.problems.iter().for_each(|problem| say!("{}", style::wrong(&problem.line())));
         }
         let colour = match found.verdict {
             Verdict::Whole => AnsiColor::Green,

@@ -63,6 +63,13 @@ pub trait Codec: Send + Sync + 'static {
         Self::encode(value, to)?;
         Self::decode::<T>(tail(to, start)).map(drop).map_err(undecodable)
     }
+
+    /// The length of the encoding of `value`, if it exceeds `max` and the codec can tell without
+    /// allocating it. The store then refuses the entry without encoding it. By default it cannot.
+    fn length_above<T: Serialize>(value: &T, max: u64) -> Option<u64> {
+        let _ = (value, max);
+        None
+    }
 }
 
 fn tail(bytes: &[u8], start: usize) -> &[u8] {
@@ -144,6 +151,20 @@ fn histogram(bytes: &[u8]) -> [usize; 256] {
     counts
 }
 
+/// A writer that only counts.
+struct Counter(u64);
+
+impl io::Write for Counter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 fn encode_compact<T: Serialize>(value: &T, to: &mut Vec<u8>) -> io::Result<()> {
     rmp_serde::encode::write_named(to, value).map_err(io::Error::other)
 }
@@ -174,6 +195,14 @@ impl Codec for MessagePack {
             ))),
             _ => rmp_serde::from_slice(bytes).map_err(invalid),
         }
+    }
+
+    fn length_above<T: Serialize>(value: &T, max: u64) -> Option<u64> {
+        let mut counter = Counter(0);
+        value
+            .serialize(&mut rmp_serde::Serializer::new(&mut counter).with_struct_map().with_human_readable())
+            .ok()?;
+        Some(counter.0).filter(|len| *len > max)
     }
 
     fn encode_verified<T: Serialize + DeserializeOwned>(value: &T, to: &mut Vec<u8>) -> io::Result<()> {

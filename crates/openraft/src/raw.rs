@@ -101,6 +101,10 @@ impl RawLog {
         self.group.id()
     }
 
+    pub(crate) fn max_record_size(&self) -> u64 {
+        self.log.wal().max_record_size()
+    }
+
     /// Fails if the log is poisoned, so that a group that only reads also learns of the failure.
     fn check(&self) -> Result<()> {
         self.log.wal().poisoned().map_or(Ok(()), |why| Err(why.into()))

@@ -279,9 +279,12 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         &self,
         entries: impl IntoIterator<Item = E>,
     ) -> Result<NewEntries> {
-        let mut new = NewEntries::default();
+        let (mut new, max) = (NewEntries::default(), self.reader.raw.max_record_size());
         for entry in entries {
             let entry: &EntryOf<C> = entry.borrow();
+            if let Some(size) = K::length_above(entry, max) {
+                return Err(seawall::Error::RecordTooLarge { size, max }.into());
+            }
             K::encode_verified(entry, &mut new.bytes).map_err(self.reader.failed("entries"))?;
             new.ends.push((position_of_entry::<C>(entry), new.bytes.len()));
         }

@@ -6,10 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::groups::error::{Error, Result};
+use crate::groups::error::{Error, Result, StreamProblem};
 use crate::groups::index::contents::{Seen, SharedGroup};
 use crate::groups::index::terms::Terms;
 use crate::groups::state::{Position, Start};
+use crate::groups::tag::end_offset;
+use crate::util::mutant::mutant;
 
 /// The subset of [`Contents`](crate::groups::index::contents::Contents) that validation needs.
 /// Copying the whole group would cost time proportional to its length.
@@ -85,6 +87,23 @@ impl Draft {
         Ok(())
     }
 
+    /// The term to store for a new entry at `index`. In a stream the term encodes the offset, so it
+    /// must not decrease, and 0 stands for an entry with a single offset.
+    #[inline]
+    pub(in crate::groups) fn term_to_store(&self, index: u64, term: u64) -> Result<u64> {
+        if !mutant!(self.group.is_stream(), StreamOffsets => false) {
+            return Ok(term);
+        }
+        let group = self.id();
+        let before = index.checked_sub(1).map_or(Some(0), |before| self.term(before));
+        let before = before.ok_or(Error::BatchConflict { group })?;
+        let term = if term == 0 { before } else { term };
+        if term < before || term.checked_add(index + 1).is_none() {
+            return Err(Error::Stream { group, problem: StreamProblem::Offsets });
+        }
+        Ok(term)
+    }
+
     /// Appends an entry at `index`, after [`Draft::check_append`].
     #[inline]
     pub(in crate::groups) fn append(&mut self, index: u64, term: u64) -> Result<()> {
@@ -145,6 +164,10 @@ impl Draft {
                 return Err(Error::TermMismatch { group, index, term, expected });
             }
             _ => {}
+        }
+        let keeps_offsets = |last| term.checked_add(index + 1).is_some_and(|end| end >= end_offset(last));
+        if index >= self.end && self.group.is_stream() && !self.last.is_none_or(keeps_offsets) {
+            return Err(Error::Stream { group, problem: StreamProblem::Offsets });
         }
         self.start = Start::after(Some(to));
         if self.end <= self.start.first {

@@ -7,22 +7,40 @@ pub(super) mod draft;
 pub(super) mod ops;
 pub(super) mod prefetch;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
-use super::error::{Error, Result};
+use super::error::{Error, Result, StreamProblem};
 use super::index::contents::{ConflictSet, Contents, SharedGroup, Touched};
 use super::inner::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
 use super::summary::changes::Change;
+use super::tag::{self, Role, Tag};
+use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
 use draft::{Draft, check_start};
 use ops::{InBatch, Replaces, Staged, push_state};
 
 /// The largest field that may be written from the reserve, in a batch that frees space.
 const SMALL: usize = 1 << 10;
+
+/// A batch of at least this size wastes at most half of its block on padding.
+const DENSE: u64 = 2 << 10;
+
+/// How much of the reserve a batch may use on a full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReserveUse {
+    Never,
+    /// Only if the batch frees space: see [`WriteBatch::may_use_reserve`].
+    IfFreeing,
+    /// The same, but the protocol vouches that the batch leads to freeing space.
+    Precondition,
+    /// All of it. The caller has checked that a segment can then be freed.
+    All,
+}
 
 /// Operations on groups that become durable atomically.
 ///
@@ -37,7 +55,7 @@ const SMALL: usize = 1 << 10;
 pub struct WriteBatch {
     store: Arc<Store>,
     staged: Staged,
-    allows_reserve: bool,
+    reserve: ReserveUse,
     /// The number of batches that had been applied before this one read any group.
     begun_after: u64,
 }
@@ -52,15 +70,23 @@ impl WriteBatch {
     pub(super) fn new(store: Arc<Store>) -> Self {
         let begun_after = store.groups.applied();
         let staged = store.memory.take().unwrap_or_else(|| Staged::of(store.wal.batch()));
-        WriteBatch { store, staged, allows_reserve: false, begun_after }
+        WriteBatch { store, staged, reserve: ReserveUse::IfFreeing, begun_after }
     }
 
-    /// An empty batch that is bound to this incarnation of the group, even if its id is reused.
-    pub(super) fn of(store: Arc<Store>, group: &Arc<SharedGroup>) -> Result<Self> {
+    /// Binds the group's id to this incarnation of the group, and returns its slot. Fails if the
+    /// group was removed, even if its id has been reused.
+    pub(super) fn bind(&mut self, store: &Arc<Store>, group: &Arc<SharedGroup>) -> Result<usize> {
         store.check_opener()?;
-        let mut batch = WriteBatch::new(store);
-        batch.staged.add_existing(Arc::clone(group), 0);
-        Ok(batch)
+        if !Arc::ptr_eq(store, &self.store) {
+            return Err(Error::ForeignBatch);
+        }
+        let nth =
+            self.staged.nth_of(group.id).unwrap_or_else(|| self.staged.add_existing(Arc::clone(group), 0));
+        let draft = self.draft(nth)?;
+        if draft.is_removed() || !Arc::ptr_eq(&draft.group, group) {
+            return Err(Error::NoSuchGroup { group: group.id });
+        }
+        Ok(nth)
     }
 
     /// Whether nothing is staged.
@@ -92,6 +118,9 @@ impl WriteBatch {
         let root = Root { start: Start::after(after), state };
         let record = push_state(&mut self.staged.records, StateKind::Created, group, &root);
         let nth = self.staged.create(group, &root, replaces);
+        if let Some(tag) = root.state.tag().filter(|tag| tag.role != Role::UntaggedStream) {
+            self.staged.names.push((nth, tag.key.into()));
+        }
         let change = Change::State(StateKind::Created, record, Arc::new(root));
         self.staged.note(nth, &change, Touched::ALL)
     }
@@ -167,10 +196,30 @@ impl WriteBatch {
     /// Stages a new value of a field of the group's state.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`].
+    /// [`Error::NoSuchGroup`]; [`Error::Stream`] if it would change a stream's name.
     pub fn set(&mut self, group: u64, field: Field, at: Position, bytes: &[u8]) -> Result<()> {
         let nth = self.existing(group)?;
+        let at = tag::escape(field, at, bytes);
+        if field == tag::FIELD {
+            self.check_tag(nth, Tag::of(at, bytes))?;
+        }
+        self.set_stored(nth, field, at, bytes)
+    }
+
+    /// Stages a tag for the group in slot `nth`, if it is a stream from before there were tags.
+    pub(crate) fn tag_stream(&mut self, nth: usize) -> Result<()> {
+        let untagged = |contents: &Contents| {
+            contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream).map(|tag| tag.key.to_vec())
+        };
+        let name = untagged(&self.draft(nth)?.group.contents.read());
+        name.map_or(Ok(()), |name| self.set_stored(nth, tag::FIELD, Tag::position(0), &name))
+    }
+
+    fn set_stored(&mut self, nth: usize, field: Field, at: Position, bytes: &[u8]) -> Result<()> {
+        let group = self.draft(nth)?.group.id;
         self.staged.records.push_labelled(label(Kind::Field(field), group, at), &[bytes]);
+        // An oversized batch is never applied, so do not copy the value here either.
+        let bytes = if self.staged.records.is_complete() { bytes } else { &[] };
         self.staged.note(nth, &Change::Set(field, at, bytes), Touched::only(ConflictSet::of(field)))
     }
 
@@ -178,14 +227,30 @@ impl WriteBatch {
     /// removed, and this state replaces the present one.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::IndexExhausted`].
+    /// [`Error::NoSuchGroup`]; [`Error::IndexExhausted`]; [`Error::Stream`] if `state` would change
+    /// a stream's name.
     pub fn reset(&mut self, group: u64, after: Option<Position>, state: State) -> Result<()> {
         let nth = self.existing(group)?;
+        self.check_tag(nth, state.tag())?;
         self.staged.at_mut(nth)?.draft.reset(after)?;
         let root = Root { start: Start::after(after), state };
         let record = push_state(&mut self.staged.records, StateKind::Reset, group, &root);
         let change = Change::State(StateKind::Reset, record, Arc::new(root));
         self.staged.note(nth, &change, Touched::LOG_AND_PURGE)
+    }
+
+    /// Checks that `new` may replace the tag of the group in slot `nth`: a group is tagged from its
+    /// creation to its removal, or never. An untagged stream can be turned into an ordinary group.
+    fn check_tag(&self, nth: usize, new: Option<Tag<'_>>) -> Result<()> {
+        let group = &self.draft(nth)?.group;
+        let is_tagged = |tag: &Tag<'_>| tag.role != Role::UntaggedStream;
+        let is_created_with_tag = self.staged.names.iter().any(|(created, _)| *created == nth);
+        if is_created_with_tag
+            || group.contents.read().state().tag().filter(is_tagged) != new.filter(is_tagged)
+        {
+            return Err(Error::Stream { group: group.id, problem: StreamProblem::NameChanged });
+        }
+        Ok(())
     }
 
     /// The index after the group's last entry, including the changes of this batch.
@@ -291,13 +356,34 @@ impl WriteBatch {
     /// Lets the batch use the reserve on a full disk. The protocol must ensure that it can free
     /// space once the batch is durable.
     pub(crate) fn allow_reserve(&mut self) {
-        self.allows_reserve = true;
+        self.reserve = ReserveUse::Precondition;
+    }
+
+    pub(crate) fn set_reserve_use(&mut self, reserve: ReserveUse) {
+        self.reserve = reserve;
+    }
+
+    /// Makes the batch conflict with the removal of the group in slot `nth`, without changing it.
+    pub(crate) fn depend_on(&mut self, nth: usize) -> Result<()> {
+        self.staged.at_mut(nth)?.depends.add(Touched::only(ConflictSet::Rest));
+        Ok(())
     }
 
     /// Whether the batch may use the reserve on a full disk: it is small, and it frees space or is
     /// a precondition for that.
+    ///
+    /// Each commit takes at least a block, so purging many groups one by one could exhaust the
+    /// reserve before any segment can be freed. The last part of the reserve is therefore kept for
+    /// dense batches and for relocation.
     pub(super) fn may_use_reserve(&self) -> bool {
-        self.allows_reserve && self.is_small() || self.frees_space()
+        let is_eligible = match self.reserve {
+            ReserveUse::Never => false,
+            ReserveUse::IfFreeing => self.frees_space(),
+            ReserveUse::Precondition => self.is_small(),
+            ReserveUse::All => return true,
+        };
+        let is_low = || self.store.wal.reserve_space().is_below(self.store.groups.reserve_needed());
+        is_eligible && (self.size_in_log() >= DENSE || !mutant!(is_low(), ReserveHeadroom => false))
     }
 
     /// Whether the batch is small and frees space.
@@ -333,7 +419,29 @@ impl WriteBatch {
         Ok(ticket)
     }
 
+    /// Checks that the names of the tagged groups that the batch creates are free.
+    fn admit_names(&self) -> Result<()> {
+        let is_removed = |group: &Arc<SharedGroup>| {
+            self.staged.groups().iter().any(|g| Arc::ptr_eq(&g.draft.group, group) && g.draft.is_removed())
+        };
+        let mut in_this_batch = HashMap::new();
+        for (nth, key) in &self.staged.names {
+            let draft = self.draft(*nth)?;
+            if draft.is_removed() {
+                continue;
+            }
+            let holder = self.store.groups.names.get(key).into_iter().find(|group| !is_removed(group));
+            if let Some(group) = holder.map(|group| group.id).or(in_this_batch.insert(key, draft.group.id)) {
+                return Err(Error::Stream { group, problem: StreamProblem::NameTaken });
+            }
+        }
+        Ok(())
+    }
+
     fn admit(&self) -> Result<()> {
+        if mutant!(!self.staged.names.is_empty(), StreamName => false) {
+            self.admit_names()?;
+        }
         if self.store.groups.applied() == self.begun_after {
             return Ok(());
         }
@@ -376,8 +484,15 @@ impl WriteBatch {
             }
             let group = &in_batch.draft.group;
             let mut contents = group.contents.write();
+            let may_lose_tag = in_batch.touched.has(ConflictSet::Rest);
+            let old_key = may_lose_tag.then(|| contents.state().tag().map(|tag| tag.key.to_vec())).flatten();
             self.staged.apply(in_batch, &mut contents, at, lost);
             let gone = contents.gone;
+            if let Some(key) =
+                old_key.filter(|key| gone || contents.state().tag().is_none_or(|tag| tag.key != key))
+            {
+                self.store.groups.names.remove(&key, group);
+            }
             if group.waiters.are_any() {
                 awaited.push(group);
             }
@@ -404,8 +519,11 @@ pub struct Appender<'a> {
 impl Appender<'_> {
     /// Appends an entry whose payload is the concatenation of `parts`. Returns its index.
     ///
+    /// In the group of a [stream](crate::streams), the term encodes the offset. Pass 0 for an entry
+    /// that takes the next offset.
+    ///
     /// # Errors
-    /// [`Error::IndexExhausted`].
+    /// [`Error::IndexExhausted`]; [`Error::Stream`] for a term that would lower a stream's offsets.
     #[inline]
     pub fn push(&mut self, term: u64, kind: EntryKind, parts: &[&[u8]]) -> Result<u64> {
         let index = self.next;
@@ -413,7 +531,9 @@ impl Appender<'_> {
             return Err(Error::IndexExhausted { group: self.group, index });
         }
         let staged = &mut self.batch.staged;
-        staged.at_mut(self.nth)?.draft.append(index, term)?;
+        let draft = &mut staged.at_mut(self.nth)?.draft;
+        let term = draft.term_to_store(index, term)?;
+        draft.append(index, term)?;
         let entry = Position { index, term };
         let at = staged.records.push_labelled(label(Kind::Entry(kind), self.group, entry), parts);
         staged.append(self.nth, entry, at)?;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::draft::Draft;
 use super::prefetch::{GroupAddresses, Prefetcher};
-use crate::groups::codec::state_record::encode_root;
+use crate::groups::codec::state_record::encode_header;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::id_map::ById;
@@ -21,6 +21,7 @@ use crate::groups::index::contents::{ConflictSet, Contents, Seen, SharedGroup, T
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::summary::changes::{Change, Changes};
+use crate::groups::tag::Role;
 use crate::{Batch, Placement, RecordOffset};
 
 /// The contents of a batch.
@@ -38,6 +39,8 @@ pub(in crate::groups) struct Staged {
     /// For each change, the index of the next change to the same group. Changes to different groups
     /// are independent.
     next: Vec<Option<usize>>,
+    /// The slot and the key of each tagged group that the batch creates.
+    pub(in crate::groups) names: Vec<(usize, Box<[u8]>)>,
     /// Has one item per slot of `groups`.
     pub(in crate::groups) ahead: Prefetcher,
 }
@@ -81,9 +84,12 @@ impl InBatch {
 
     /// A group that the batch creates.
     fn created(group: u64, root: &Root, replaces: Replaces) -> InBatch {
-        let contents = Contents { root: root.clone(), ..Contents::default() };
+        let contents =
+            Contents { root: Root { start: root.start, state: State::new() }, ..Contents::default() };
+        let shared = SharedGroup::new(group, Contents::default());
+        shared.set_stream(root.state.tag().is_some_and(|tag| tag.role == Role::Stream));
         InBatch {
-            draft: Draft::of(SharedGroup::new(group, Contents::default()), contents.seen()),
+            draft: Draft::of(shared, contents.seen()),
             versions: Versions::default(),
             depends: Touched::ALL,
             touched: Touched::ALL,
@@ -248,6 +254,7 @@ impl Staged {
         self.named = 0;
         self.changes.clear();
         self.next.clear();
+        self.names.clear();
         self.ahead.clear();
     }
 }
@@ -255,11 +262,11 @@ impl Staged {
 /// Adds the State record of a group to a batch.
 pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u64, root: &Root) -> Stored {
     let label = label(Kind::State(kind), group, root.start.as_position());
-    let encoded = encode_root(root);
+    let (header, fields) = (encode_header(root), root.state.as_bytes());
     let at = match kind {
-        StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&encoded]),
+        StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&header, fields]),
         // A restated State merges several records, so it may exceed the record size limit.
-        StateKind::Restated => batch.push_restated(label, &[&encoded]),
+        StateKind::Restated => batch.push_restated(label, &[&header, fields]),
     };
     Stored::last_of(batch, at)
 }

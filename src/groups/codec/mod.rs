@@ -22,6 +22,7 @@
 
 pub(super) mod fields;
 pub(super) mod state_record;
+pub(super) mod tombstone;
 
 use std::ops::RangeInclusive;
 

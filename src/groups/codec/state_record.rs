@@ -14,12 +14,15 @@ const VERSION: u8 = 1;
 
 /// Encodes a State.
 pub(in crate::groups) fn encode_root(root: &Root) -> Vec<u8> {
-    let state = root.state.as_bytes();
-    let mut out = Vec::with_capacity(17 + state.len());
+    [&encode_header(root), root.state.as_bytes()].concat()
+}
+
+/// The part of a State's encoding that precedes the fields.
+pub(in crate::groups) fn encode_header(root: &Root) -> Vec<u8> {
+    let mut out = Vec::with_capacity(17);
     out.put(&[VERSION]);
     out.put_u64(root.start.first);
     out.put_u64(root.start.term_before);
-    out.put(state);
     out
 }
 

@@ -6,18 +6,22 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
 use super::location::Stored;
 use super::terms::Terms;
+use super::tombstones::Tombstones;
 use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{Error, Missing, Result};
 use crate::groups::state::{Field, Position, Root, Start, State};
 use crate::groups::subscribers::EntryWaiters;
 use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
+use crate::groups::tag::end_offset;
 use crate::{Lsn, RecordHead};
 
 /// One group, shared by the log, its batches and its handles.
@@ -26,11 +30,24 @@ pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<Contents>,
     pub(in crate::groups) waiters: EntryWaiters,
+    /// Whether the group is known to be a stream: it has the tag of one, or it has no tag and the
+    /// application has used it as one. Appends must then follow the rules of streams.
+    is_stream: AtomicBool,
 }
 
 impl SharedGroup {
     pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
-        Arc::new(SharedGroup { id, contents: RwLock::new(contents), waiters: EntryWaiters::default() })
+        let (contents, is_stream) = (RwLock::new(contents), AtomicBool::new(false));
+        Arc::new(SharedGroup { id, contents, waiters: EntryWaiters::default(), is_stream })
+    }
+
+    #[inline]
+    pub(in crate::groups) fn is_stream(&self) -> bool {
+        self.is_stream.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::groups) fn set_stream(&self, is_stream: bool) {
+        self.is_stream.store(is_stream, Ordering::Relaxed);
     }
 }
 
@@ -109,6 +126,7 @@ pub(crate) struct Contents {
     pub(in crate::groups) root: Root,
     pub(in crate::groups) terms: Terms,
     pub(in crate::groups) positions: Positions,
+    pub(in crate::groups) tombstones: Tombstones,
     /// The newest State record; `None` while replay has seen only later records.
     pub(in crate::groups) record: Option<Stored>,
     /// The LSN of the group's creation or last reset, if that happened since the log was opened.
@@ -160,12 +178,13 @@ impl Contents {
                 self.cut_for(first);
                 self.push(term, Adjacent { first, lsn, sizes });
             }
-            Change::Relocate(at, record) => {
+            Change::Relocate(at, record, tombstone) => {
+                tombstone.into_iter().for_each(|body| self.tombstones.insert(at.index, record.lsn, *body));
                 self.relocate(&[Written { index: at.index, lsn: record.lsn, size: record.bytes }]);
             }
             Change::Truncate(from) => self.cut_for(from),
             Change::Purge(to) => self.purge(to),
-            Change::Set(field, at, bytes) => self.root.state.set(field, at, bytes),
+            Change::Set(field, at, bytes) => self.root.state.set_stored(field, at, bytes),
             Change::State(kind, record, root) => {
                 let root = Root::clone(&root);
                 match kind {
@@ -383,6 +402,35 @@ impl Contents {
             Some(Kind::State(_)) => self.record.is_some_and(|record| record.lsn == head.lsn),
             _ => false,
         }
+    }
+
+    /// The tombstone that stands for this entry, if any.
+    pub(in crate::groups) fn tombstone(&self, index: u64) -> Option<Tombstone> {
+        self.tombstones.get(index, &self.positions)
+    }
+
+    /// The index, LSN and body of the entries that are tombstones, ascending.
+    pub(in crate::groups) fn live_tombstones(&self) -> impl Iterator<Item = (u64, Lsn, Tombstone)> + '_ {
+        self.tombstones.live(&self.positions).filter(|_| !self.gone)
+    }
+
+    /// The first offset of a stream's entry, or the next offset if `index` is the end.
+    pub(crate) fn offset_of(&self, index: u64) -> u64 {
+        let before = index.checked_sub(1).and_then(|index| Some(Position { index, term: self.term(index)? }));
+        before.map_or(0, end_offset)
+    }
+
+    /// The offsets of a stream's entries.
+    pub(crate) fn offsets(&self) -> Range<u64> {
+        let end = self.last().map_or(0, end_offset);
+        self.offset_of(self.first_index()).min(end)..end
+    }
+
+    /// The first entry of a stream whose offsets do not increase.
+    pub(in crate::groups) fn first_falling_offset(&self) -> Option<u64> {
+        self.state().tag()?.name()?;
+        let before = std::iter::once(self.root.start.term_before).chain(self.terms.runs().map(|run| run.1));
+        self.terms.runs().zip(before).find(|((_, term), before)| term < before).map(|((index, _), _)| index)
     }
 
     /// Checks that replay produced a complete group.

@@ -149,9 +149,12 @@ impl Positions {
     pub(super) fn within(&self, lsns: &Range<Lsn>) -> Vec<(u64, Lsn)> {
         let runs = self.runs().filter(|run| run.touches(lsns));
         let all = runs.flat_map(|run| {
-            (run.first..run.end()).filter_map(|index| run.lsn(index).map(|lsn| (index, lsn)))
+            // A mapped run belongs to its segment even if a corrupt position points elsewhere.
+            let is_within = |lsn: &Lsn| lsns.contains(&run.summarized_in().unwrap_or(*lsn));
+            (run.first..run.end())
+                .filter_map(move |index| run.lsn(index).filter(is_within).map(|lsn| (index, lsn)))
         });
-        all.filter(|(_, lsn)| lsns.contains(lsn)).collect()
+        all.collect()
     }
 
     /// The record sizes per segment, as pairs of an LSN in the segment and a byte count. `bounds`
@@ -381,9 +384,11 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
 
 pub(super) mod contents;
 pub(super) mod location;
+pub(super) mod names;
 pub(super) mod run;
 pub(super) mod table;
 pub(super) mod terms;
 #[cfg(test)]
 #[allow(clippy::cast_possible_truncation)]
 mod tests;
+mod tombstones;

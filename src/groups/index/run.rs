@@ -168,7 +168,7 @@ impl Sum {
 }
 
 /// Records whose sizes must be read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::groups) struct Uncounted {
     /// A whole run, or the prefix that was trimmed from it.
     pub(in crate::groups) part: Run,

@@ -11,13 +11,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
+use super::names::Names;
 use crate::error::{Corruption, CorruptionReason};
-use crate::groups::error::Error;
+use crate::format::PAGE;
+use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::summary::recent::Recent;
 use crate::groups::summary::{SegmentSummary, builder};
+use crate::groups::tag::{self, Role};
 use crate::util::yielding::yielding;
-use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// The groups of one log.
 #[derive(Debug, Default)]
@@ -26,6 +29,13 @@ pub(crate) struct Groups {
     pub(in crate::groups) recent: Recent,
     /// The number of batches that have been applied to groups.
     applied: AtomicU64,
+    pub(in crate::groups) names: Names,
+    /// The highest id that was used or handed out since the log was opened.
+    highest_id: AtomicU64,
+    /// The total size of the groups' State records, as of the last purge plus later creations.
+    state_bytes: AtomicU64,
+    /// See [`Health::unreadable`](crate::Health::unreadable).
+    unreadable: RwLock<Vec<StreamRange>>,
 }
 
 impl Groups {
@@ -55,11 +65,86 @@ impl Groups {
     }
 
     pub(in crate::groups) fn put(&self, group: Arc<SharedGroup>) {
+        self.register(&group);
         self.by_id.write().insert(group.id, group);
     }
 
     pub(in crate::groups) fn put_all(&self, groups: impl Iterator<Item = Arc<SharedGroup>>) {
+        let groups = groups.inspect(|group| self.register(group));
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
+    }
+
+    fn register(&self, group: &Arc<SharedGroup>) {
+        let contents = group.contents.read();
+        let tag = contents.state().tag();
+        if let Some(tag) = tag.filter(|tag| tag.role != Role::UntaggedStream) {
+            self.names.add(tag, group);
+        }
+        // Auxiliary groups have random ids, out of the application's way.
+        if tag.is_none_or(|tag| tag.role != Role::Auxiliary) {
+            self.highest_id.fetch_max(group.id, Ordering::Relaxed);
+        }
+        self.state_bytes
+            .fetch_add(contents.record.map_or(0, |record| record.bytes.into()), Ordering::Relaxed);
+    }
+
+    /// Registers the names of the groups that may be streams from before there were tags.
+    ///
+    /// # Errors
+    /// [`Error::Content`] if a group has a tag of a newer version.
+    pub(crate) fn prepare_for_streams(&self) -> Result<(), Error> {
+        for group in self.all() {
+            let contents = group.contents.read();
+            if let Some(version) = contents.state().get(tag::FIELD).and_then(|(at, _)| tag::newer_version(at))
+            {
+                let problem = ContentProblem::UnknownVersion(version.into());
+                return Err(Error::Content { group: group.id, index: 0, lsn: contents.state_lsn(), problem });
+            }
+            if let Some(tag) =
+                contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream && !contents.gone)
+            {
+                self.names.add(tag, &group);
+            }
+        }
+        Ok(())
+    }
+
+    /// An id that no group has. Concurrent callers get different ones.
+    pub(crate) fn unused_id(&self) -> u64 {
+        loop {
+            // Wraps around if the application uses the highest id.
+            let id = self.highest_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+            if !self.has(id) {
+                return id;
+            }
+        }
+    }
+
+    /// Updates the list of unreadable entries: the tombstones of all groups, and `others`.
+    pub(in crate::groups) fn list_unreadable(&self, others: Option<StreamRange>) {
+        const MAX_RANGES: usize = 100;
+        let mut ranges = Vec::from_iter(others);
+        for group in self.all() {
+            for (index, ..) in group.contents.read().live_tombstones() {
+                StreamRange::extend(&mut ranges, group.id, index);
+            }
+        }
+        ranges.truncate(MAX_RANGES);
+        *self.unreadable.write() = ranges;
+    }
+
+    pub(in crate::groups) fn set_state_bytes(&self, bytes: u64) {
+        self.state_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The part of the reserve that is kept for purging every group once and relocating every
+    /// State. A few groups need none: they cannot use up the reserve with one commit each.
+    pub(in crate::groups) fn reserve_needed(&self) -> u64 {
+        const FEW_GROUPS: u64 = 16;
+        let groups = self.by_id.read().len() as u64;
+        let needed = groups * Batch::record_size(0, true) + self.state_bytes.load(Ordering::Relaxed);
+        // The margin covers block padding, growing States, and recovery's copy of the tail.
+        if groups <= FEW_GROUPS { 0 } else { needed + needed / 4 + 6 * PAGE as u64 }
     }
 
     pub(in crate::groups) fn remove(&self, id: u64) {
@@ -129,6 +214,16 @@ impl Summarizer for GroupSummarizer {
 
     fn segment_moved(&self, segment: SegmentId) {
         self.groups.recent.forget(segment);
+    }
+
+    fn reserve_headroom(&self) -> u64 {
+        // Half as much again, so that enough is left after the first segment made from the reserve.
+        // Rounding makes resizing rare.
+        (self.groups.reserve_needed() / 2 * 3).next_multiple_of(64 << 10)
+    }
+
+    fn unreadable(&self) -> Vec<StreamRange> {
+        self.groups.unreadable.read().clone()
     }
 
     fn sealed(&self, segment: SegmentId, summary: &Summary) {

@@ -36,12 +36,13 @@
 //! needed again; if it undoes a relocation, the old record is. So nothing is released until
 //! everything submitted before the decision is durable.
 
+pub(super) mod disk_full;
 pub(super) mod recount;
 pub(super) mod relocate;
+mod salvage;
 pub(super) mod space;
 pub(super) mod worker;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -50,9 +51,10 @@ use super::index::Accuracy;
 use super::index::contents::SharedGroup;
 use super::inner::Store;
 use crate::util::mutant::mutant;
-use crate::util::trace::span;
-use crate::{Batch, Lsn, SegmentId, SegmentInfo};
-use relocate::{Relocation, earlier_times};
+use crate::util::trace::{event, span};
+use crate::{Batch, Lsn, SegmentInfo, StreamRange};
+use disk_full::{fits_in_reserve, frees_enough, is_full};
+use relocate::{Policy, Relocation, earlier_times};
 use space::{Account, GroupSpace, account, disk_bytes, span};
 
 /// A segment is always worth relocating if at most 1/`CHEAP` of it is live.
@@ -103,6 +105,12 @@ pub struct PurgeReport {
     /// Relocation stopped early because the disk is full. Segments that needed no relocation were
     /// still freed.
     pub no_room: bool,
+    /// The unreadable entry at which relocation stopped, if any. It pins its segment until it is
+    /// purged or repaired, or until the log outgrows its space bound.
+    pub unreadable: Option<StreamRange>,
+    /// The unreadable entries that this purge replaced by tombstones in order to free their
+    /// segments. Reading them fails with `Corruption`, as it did before.
+    pub tombstones: Vec<StreamRange>,
 }
 
 impl PurgeReport {
@@ -129,20 +137,61 @@ pub struct Pin {
     pub live_bytes: u64,
 }
 
-pub(super) fn purge(store: &Store) -> Result<PurgeReport> {
+/// A finished purge.
+pub(super) struct Purged {
+    pub(super) report: PurgeReport,
+    /// The error of the first unreadable entry that the purge met.
+    pub(super) unreadable: Option<crate::Error>,
+}
+
+pub(super) fn purge(store: &Store) -> Result<Purged> {
     let _one_at_a_time = store.hold_purges();
     let _span = span!(INFO, "purge");
     let wal = &store.wal;
     let before = wal.segments();
     let earlier = earlier_times(wal, &before);
     let mut report = PurgeReport { released_to: release(store)?, ..PurgeReport::default() };
-    let account = account(wal, store.groups.all(), Accuracy::ExactIfStable)?;
-    match relocate_and_release(store, &account, &earlier, &mut report) {
-        Err(Error::Log(e)) if e.is_full() => report.no_room = true,
-        done => done?,
+    let size = wal.segments().last().map_or(0, |s| s.file_bytes);
+    let mut relocation = Relocation::new(store, &earlier, size);
+    if !wal.quarantined().is_empty() && !is_full(store) {
+        match relocation.restore() {
+            // The next purge tries again.
+            Err(e) if e.is_full() => {}
+            restored => restored?,
+        }
+        report.released_to = release(store)?;
     }
+    let mut budget = None;
+    // On a full disk, each segment that is freed provides the space to relocate the next one.
+    loop {
+        let (oldest, was_full) = (wal.first_lsn(), is_full(store));
+        let account = account(wal, store.groups.all(), Accuracy::ExactIfStable)?;
+        let budget = budget.get_or_insert_with(|| Budget::new(store, account.live_bytes()));
+        report.no_room = match relocate_and_release(store, &account, budget, &mut relocation, &mut report) {
+            Err(Error::Log(e)) if e.is_full() => true,
+            done => done.map(|()| false)?,
+        };
+        if !report.no_room {
+            break;
+        }
+        report.released_to = release(store)?;
+        if wal.first_lsn() == oldest && was_full == is_full(store) {
+            break;
+        }
+    }
+    let outcome = relocation.finish();
+    report.states_rewritten = outcome.states;
+    report.entries_relocated = outcome.entries;
+    report.bytes_relocated = outcome.bytes;
+    (report.unreadable, report.tombstones) = (outcome.stopped_at, outcome.tombstones);
+    let unreadable = outcome.unreadable;
+    if let Some(e) = &unreadable {
+        let replaced = !report.tombstones.is_empty();
+        event!(warn, target: "seawall::groups", error = e.to_string(), replaced = replaced, "purge met an unreadable entry");
+    }
+    store.groups.list_unreadable(report.unreadable);
     describe(store, &before, &mut report)?;
-    Ok(report)
+    Ok(Purged { report, unreadable })
 }
 
 /// Releases all records below the lowest live LSN, and returns that LSN.
@@ -154,11 +203,13 @@ fn release(store: &Store) -> Result<Lsn> {
     let groups = store.groups.all();
     let lowest = groups.iter().filter_map(|group| group.contents.read().lowest_lsn()).min();
     let to = lowest.map_or(end, |lowest| lowest.min(end));
+    let unneeded = salvage::unneeded_quarantines(store);
     // The state in memory may not be durable yet. An empty batch's ticket resolves when all earlier
     // batches are durable.
     let everything = store.wal.submit(Batch::new())?;
     mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
+    unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
     Ok(to)
 }
 
@@ -191,23 +242,24 @@ impl Budget {
 }
 
 /// Relocates the live records of the oldest segments and releases them, while that pays off and the
-/// budget is_stable.
+/// budget lasts.
 fn relocate_and_release(
     store: &Store,
     account: &Account,
-    earlier: &BTreeMap<SegmentId, u32>,
+    budget: &Budget,
+    relocation: &mut Relocation<'_>,
     report: &mut PurgeReport,
 ) -> Result<()> {
     let Some(size) = account.segments.last().map(|s| s.file_bytes) else { return Ok(()) };
     let live = account.live_bytes();
-    let budget = Budget::new(store, live);
+    let live_by_segment = account.live_by_segment();
     let aim = live.saturating_mul(2).saturating_add(2 * size).saturating_sub(budget.ahead);
-    let mut relocation = Relocation::new(store, earlier, size);
     // Releases are batched, because each waits for a sync. `waiting` is the size of the files that
     // are relocated but not yet released, and `released_at` is the relocated byte count at the last
     // release.
-    let (mut waiting, mut released_at) = (0, 0);
-    for (n, segment) in account.segments.iter().enumerate().filter(|(_, s)| s.sealed) {
+    let (mut waiting, mut released_at) = (0, relocation.bytes());
+    let segments = account.segments.iter().zip(&live_by_segment);
+    for (n, (segment, live)) in segments.clone().enumerate().filter(|(_, (s, _))| s.sealed) {
         let now = store.wal.segments();
         if !now.iter().any(|s| s.id == segment.id) {
             continue;
@@ -216,13 +268,22 @@ fn relocate_and_release(
         if store.wal.lowest_hold().is_some_and(|held| held < segment.end_lsn) {
             break;
         }
-        let is_cheap = account.live_in(n) <= span(segment) / CHEAP;
-        if !is_cheap && disk_bytes(&now).saturating_sub(waiting) <= aim {
+        let is_cheap = *live <= span(segment) / CHEAP;
+        let is_full = is_full(store);
+        let is_urgent = disk_bytes(&now).saturating_sub(waiting) > aim
+            || (is_full && frees_enough(segments.clone().skip(n)));
+        if !is_cheap && !is_urgent {
             break;
+        }
+        if is_full && waiting > 0 && !fits_in_reserve(store, relocation.staged() + live) {
+            // Free the earlier segments first, which also refills the reserve.
+            relocation.flush()?;
+            report.released_to = release(store)?;
+            (waiting, released_at) = (0, relocation.bytes());
         }
         let groups: Vec<&Arc<SharedGroup>> = account.holders(n).into_iter().map(|(group, _)| group).collect();
         let limit = if is_cheap { budget.all } else { budget.expensive };
-        if !relocation.segment(segment, &groups, limit)? {
+        if !relocation.segment(segment, &groups, Policy { limit, live: *live, is_urgent })? {
             break;
         }
         waiting += segment.file_bytes.saturating_sub(segment.footer_bytes);
@@ -238,15 +299,15 @@ fn relocate_and_release(
     if waiting > 0 || relocation.bytes() > released_at {
         report.released_to = release(store)?;
     }
-    report.states_rewritten = relocation.moved.states;
-    report.entries_relocated = relocation.moved.entries;
-    report.bytes_relocated = relocation.moved.bytes;
     Ok(())
 }
 
 /// Fills in the report from the state after the purge.
 fn describe(store: &Store, before: &[SegmentInfo], report: &mut PurgeReport) -> Result<()> {
     let account = account(&store.wal, store.groups.all(), Accuracy::Estimate)?;
+    let state_bytes =
+        |group: &Arc<SharedGroup>| group.contents.read().record.map_or(0, |r| u64::from(r.bytes));
+    store.groups.set_state_bytes(account.groups.iter().map(|live| state_bytes(&live.group)).sum());
     let is_freed = |s: &&SegmentInfo| !account.segments.iter().any(|now| now.id == s.id);
     report.segments_freed = before.iter().filter(is_freed).count();
     report.bytes_freed = before.iter().filter(is_freed).map(|s| s.file_bytes).sum();

@@ -50,32 +50,34 @@
 //! A rewritten State also states a fact about its own LSN. It supersedes the earlier State and all
 //! deltas to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::disk_full::{fits_in_reserve, is_full};
+use super::salvage::{EntryReader, Read};
 use super::space::StateSize;
 use crate::Error as LogError;
-use crate::error::DecodeError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::DATE;
 use crate::groups::batch::ops::push_state;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::index::Written;
 use crate::groups::index::contents::SharedGroup;
 use crate::groups::index::location::Stored;
 use crate::groups::inner::Store;
-use crate::groups::read::{entry_kind, misplaced};
+use crate::groups::read::{entry_kind, read_original};
 use crate::groups::state::{EntryKind, Position, Root};
 use crate::groups::summary::changes::{Change, Changes};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::LastBlock;
 use crate::{
-    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, SubmitOptions,
-    Ticket, Wal,
+    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
+    SubmitOptions, Ticket, Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for
@@ -83,11 +85,28 @@ use crate::{
 const MAX_BATCH: u64 = 256 << 10;
 
 /// The result of a relocation.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(in crate::groups) struct Moved {
     pub(in crate::groups) entries: usize,
     pub(in crate::groups) states: usize,
     pub(in crate::groups) bytes: u64,
+    /// The error of the first unreadable entry.
+    pub(in crate::groups) unreadable: Option<LogError>,
+    /// The unreadable entry that was left in place.
+    pub(in crate::groups) stopped_at: Option<StreamRange>,
+    /// The entries that were replaced by tombstones.
+    pub(in crate::groups) tombstones: Vec<StreamRange>,
+}
+
+/// How to relocate one segment.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Policy {
+    /// Stop when the whole relocation has moved this many bytes.
+    pub(in crate::groups) limit: u64,
+    /// An estimate of the segment's live bytes.
+    pub(in crate::groups) live: u64,
+    /// The segment must be freed even if it has unreadable entries.
+    pub(in crate::groups) is_urgent: bool,
 }
 
 /// An entry being relocated.
@@ -108,8 +127,10 @@ struct Piece {
 enum Content {
     /// Re-encoded with the current codec.
     Decoded(Record),
-    /// As stored, because it does not fit otherwise or is too long to be decoded.
+    /// As stored, because it does not fit otherwise or cannot be decoded.
     Stored(StoredRecord),
+    /// The record is unreadable: see [`salvage`](super::salvage).
+    Tombstone { body: Tombstone, is_new: bool },
 }
 
 /// For each segment, the latest timestamp of the segments before it. That is a lower bound on its
@@ -134,7 +155,9 @@ pub(in crate::groups) struct Relocation<'a> {
     earlier: &'a BTreeMap<SegmentId, u32>,
     /// The batch size. Several batches fit into a segment, so little space is wasted at its end.
     batch_bytes: u64,
-    pub(in crate::groups) moved: Moved,
+    moved: Moved,
+    /// The value of `moved.bytes` at which the current segment is expected to be free.
+    goal: u64,
     pieces: Vec<Piece>,
     /// The groups whose State must be rewritten, with the State's current LSN.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
@@ -163,6 +186,7 @@ impl<'a> Relocation<'a> {
             earlier,
             batch_bytes,
             moved: Moved::default(),
+            goal: 0,
             pieces: Vec::new(),
             states: Vec::new(),
             staged: 0,
@@ -176,18 +200,31 @@ impl<'a> Relocation<'a> {
         self.moved.bytes + self.staged
     }
 
-    /// Relocates the live records of `groups` in a sealed segment, until this relocation has moved
-    /// `limit` bytes in total. Returns whether all of them were moved.
+    /// Bytes that are waiting for the next [`Relocation::flush`].
+    pub(in crate::groups) fn staged(&self) -> u64 {
+        self.staged
+    }
+
+    pub(in crate::groups) fn finish(self) -> Moved {
+        self.moved
+    }
+
+    /// Relocates the live records of `groups` in a sealed segment. Returns whether all of them were
+    /// moved.
     pub(in crate::groups) fn segment(
         &mut self,
         segment: &SegmentInfo,
         groups: &[&Arc<SharedGroup>],
-        limit: u64,
+        Policy { limit, live, is_urgent }: Policy,
     ) -> Result<bool> {
+        self.goal = self.bytes() + live;
         let lsns = segment.first_lsn..segment.end_lsn;
         let reader = self.store.wal.segment_reader(segment.id)?;
         let earlier = self.earlier.get(&segment.id).copied().unwrap_or(0);
         let (present, mut last) = (self.store.wal.present(), LastBlock::after(earlier));
+        // An upper bound on the time of an entry that was appended in this segment.
+        let last_time = Some(reader.last_time()).filter(|time| *time > 0).map_or(0, |time| time.max(earlier));
+        let mut entries = EntryReader::new(self.store, &reader);
         for group in yielding(groups) {
             let contents = group.contents.read();
             let state = contents.record.map(|record| record.lsn);
@@ -201,18 +238,36 @@ impl<'a> Relocation<'a> {
                 self.states.push((Arc::clone(group), lsn));
             }
             for (index, term, from) in yielding(live_entries(group, &lsns)) {
-                let record = reader.read_stored(from)?;
-                let date = present.map(|present| match reader.date_of(&record, &mut last) {
+                let (kind, date, content) = match entries.read(group.id, Position { index, term }, from)? {
+                    Read::Intact(kind, record) => {
+                        (kind, reader.date_of(&record, &mut last), Content::of(&reader, record))
+                    }
+                    Read::Unreadable(error, kind, new) => {
+                        // If a tombstone is unreadable itself, its body is still in memory.
+                        let old = group.contents.read().tombstone(index);
+                        let may_replace = old.is_none() && mutant!(is_urgent, CorruptionPins => false);
+                        let body = if may_replace { entries.prepare_tombstone(&error, new)? } else { old };
+                        // A relocated entry is younger than its block if the clock was behind then.
+                        let found = if matches!(error, LogError::Io { .. }) { present } else { new.date() };
+                        self.moved.unreadable.get_or_insert(error);
+                        let Some(body) = body else {
+                            self.moved.stopped_at =
+                                Some(StreamRange { stream: group.id, first: index, last: index });
+                            return Ok(false);
+                        };
+                        (
+                            kind,
+                            last_time.max(found.unwrap_or(0)),
+                            Content::Tombstone { body, is_new: old.is_none() },
+                        )
+                    }
+                };
+                let date = present.map(|present| match date {
                     // The time is unknown. Err on the young side, because retention drops entries
                     // by age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
-                let Some(kind) = entry_kind(record.label(), group.id, index, term) else {
-                    // The position may come from a mapped summary, which is not verified.
-                    return Err(misplaced(self.store, group.id, index, from, Some(segment.first_lsn)));
-                };
-                let content = Content::of(&reader, record)?;
                 if !self.reserve(content.likely_bytes(), limit)? {
                     return Ok(false);
                 }
@@ -221,6 +276,39 @@ impl<'a> Relocation<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.
+    pub(in crate::groups) fn restore(&mut self) -> Result<()> {
+        let wal = &self.store.wal;
+        // An entry is relocated into a segment at most once, so its tombstone's must be sealed.
+        let sealed = wal.segments().iter().rfind(|s| s.sealed).map_or(Lsn::ZERO, |s| s.end_lsn);
+        // Reading a bad sector can take seconds, so each file gets one failed attempt.
+        let mut failed = BTreeSet::new();
+        for group in self.store.groups.all() {
+            let tombstones: Vec<_> = group.contents.read().live_tombstones().collect();
+            for (index, from, tombstone) in tombstones.into_iter().filter(|(_, lsn, _)| *lsn < sealed) {
+                let Some((id, _)) = tombstone.original().filter(|(id, _)| !failed.contains(id)) else {
+                    continue;
+                };
+                let (reader, record) = match read_original(self.store, &tombstone) {
+                    Ok(original) => original,
+                    Err(Some(LogError::Corruption(_) | LogError::NotFound { .. })) => continue,
+                    Err(_) => {
+                        failed.insert(id);
+                        continue;
+                    }
+                };
+                let Some(term) = group.contents.read().term(index) else { continue };
+                let Some(kind) = entry_kind(record.label(), group.id, index, term) else { continue };
+                let date = Some(reader.date_of(&record, &mut LastBlock::default())).filter(|date| *date > 0);
+                let date = wal.present().map(|present| date.unwrap_or(present));
+                let content = Content::Stored(record);
+                self.reserve(content.likely_bytes(), u64::MAX)?;
+                self.pieces.push(Piece { group: Arc::clone(&group), index, term, kind, from, date, content });
+            }
+        }
+        self.flush()
     }
 
     /// Reserves space for a record in the batch, if the limit allows it. The first record is always
@@ -263,8 +351,9 @@ impl<'a> Relocation<'a> {
             return self.write(rest, other_states);
         }
         let smaller = match pieces.pop() {
-            Some(piece) if matches!(piece.content, Content::Decoded(_)) => {
-                Piece { content: Content::Stored(self.stored(piece.from)?), ..piece }
+            Some(Piece { content: Content::Decoded(record), group, index, term, kind, from, date }) => {
+                let content = Content::Stored(self.stored(record.lsn())?);
+                Piece { group, index, term, kind, from, date, content }
             }
             Some(piece) if piece.date.is_some() => Piece { date: None, ..piece },
             _ => return refused.map_or(Ok(()), |e| Err(e.into())),
@@ -300,13 +389,22 @@ impl<'a> Relocation<'a> {
                 note(pieces, &records, at);
                 restated.iter().for_each(|state| state.note(at));
             };
-            let how = SubmitOptions::new().from_reserve(true);
+            // Spend the reserve only if it is enough to free the segment.
+            let needed = self.goal.saturating_sub(self.moved.bytes).max(batch.size_in_log());
+            let may_be_full = is_full(self.store) || self.store.wal.reserve_space().is_estimate;
+            let is_hopeless = may_be_full && !fits_in_reserve(self.store, needed);
+            let how = SubmitOptions::new().from_reserve(!is_hopeless);
             let ticket = match self.store.wal.submit_with(&batch, how, admit, place) {
                 Ok(ticket) => ticket,
                 Err(Refused::Changed) if states.len() > 1 => return Ok(false),
                 Err(Refused::Changed) => continue,
                 Err(Refused::Log(e)) => return Err(e.into()),
             };
+            for piece in
+                pieces.iter().filter(|piece| matches!(piece.content, Content::Tombstone { is_new: true, .. }))
+            {
+                StreamRange::extend(&mut self.moved.tombstones, piece.group.id, piece.index);
+            }
             self.moved.entries += pieces.len();
             self.moved.states += restated.len();
             self.moved.bytes += batch.size_in_log();
@@ -340,14 +438,17 @@ impl From<LogError> for Refused {
 }
 
 impl Content {
-    fn of(segment: &SegmentReader, record: StoredRecord) -> Result<Content> {
-        match segment.decode(record.clone()) {
-            // It was written under a higher limit.
-            Err(LogError::Undecodable { source: DecodeError::TooLong { .. }, .. }) => {
-                Ok(Content::Stored(record))
-            }
-            decoded => Ok(Content::Decoded(decoded?)),
+    fn of(segment: &SegmentReader, record: StoredRecord) -> Content {
+        if let Some(body) = record.tombstone_body().and_then(|body| Tombstone::decode(body).ok()) {
+            return Content::Tombstone { body, is_new: false };
         }
+        // Decoding fails for a record that was written with another codec, key or size limit. The
+        // stored bytes are intact, so copying them loses nothing.
+        segment.decode(record.clone()).map_or(Content::Stored(record), Content::Decoded)
+    }
+
+    fn tombstone(&self) -> Option<Tombstone> {
+        if let Content::Tombstone { body, .. } = self { Some(*body) } else { None }
     }
 
     /// Estimated size of the rewritten record, decoded and encoded again, possibly with another
@@ -356,6 +457,7 @@ impl Content {
         let payload = match self {
             Content::Decoded(record) => (record.payload().len() as u64).max(record.stored_len().into()),
             Content::Stored(record) => record.bytes().len() as u64,
+            Content::Tombstone { body, .. } => body.encode().len() as u64,
         };
         Batch::record_size(payload + DATE as u64, true)
     }
@@ -418,9 +520,12 @@ fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> Stored {
         (Content::Decoded(record), Some(date)) => batch.push_dated(label, record.payload(), date),
         (Content::Decoded(record), None) => batch.push_labelled(label, &[record.payload()]),
         (Content::Stored(record), date) => batch.push_stored(label, record, date),
+        (Content::Tombstone { body, .. }, date) => {
+            batch.push_stored(label, &StoredRecord::tombstone(piece.from, &body.encode()), date)
+        }
     };
     let record = Stored::last_of(batch, at);
-    changes.push(group, &Change::Relocate(entry, record));
+    changes.push(group, &Change::Relocate(entry, record, piece.content.tombstone().map(Arc::new)));
     record
 }
 
@@ -433,12 +538,15 @@ fn is_current(piece: &Piece) -> bool {
 fn note(pieces: &[Piece], records: &[Stored], at: &Placement) {
     let mut rest = pieces.iter().zip(records).peekable();
     while let Some((first, _)) = rest.peek().copied() {
-        let mut written = Vec::new();
+        let (mut written, mut contents) = (Vec::new(), first.group.contents.write());
         while let Some((piece, record)) = rest.next_if(|(piece, _)| Arc::ptr_eq(&piece.group, &first.group)) {
             let Stored { lsn, bytes } = record.placed(at.lsn());
             written.push(Written { index: piece.index, lsn, size: bytes });
+            if let Some(body) = piece.content.tombstone() {
+                contents.tombstones.insert(piece.index, lsn, body);
+            }
         }
-        first.group.contents.write().relocate(&written);
+        contents.relocate(&written);
     }
 }
 

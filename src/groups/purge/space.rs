@@ -22,6 +22,7 @@ use crate::groups::codec::state_record::encode_root;
 use crate::groups::error::Result;
 use crate::groups::index::contents::{Contents, SharedGroup};
 use crate::groups::index::{Accuracy, Counted};
+use crate::groups::read::is_unreadable;
 use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
@@ -115,16 +116,61 @@ impl StateSize {
     }
 }
 
-/// Looks up how many bytes a record takes.
-struct Sizes<'a> {
+/// Measures groups against a snapshot of the log's segments.
+pub(crate) struct Sizes<'a> {
     wal: &'a Wal,
-    segments: &'a [SegmentInfo],
+    segments: Vec<SegmentInfo>,
+    /// The first LSN of each segment, including those that have no durable block yet.
+    bounds: Vec<Lsn>,
     /// The segment examined last.
     reader: Option<SegmentReader>,
 }
 
-impl Sizes<'_> {
-    fn size(&mut self, lsn: Lsn) -> Result<u64> {
+impl<'a> Sizes<'a> {
+    pub(crate) fn of(wal: &'a Wal) -> Self {
+        let to_come = wal.segments_to_come();
+        let segments = wal.segments();
+        let mut bounds: Vec<Lsn> = segments.iter().map(|s| s.first_lsn).collect();
+        let newest = bounds.last().copied();
+        bounds.extend(to_come.into_iter().filter(|first| Some(*first) > newest));
+        Sizes { wal, segments, bounds, reader: None }
+    }
+
+    /// The LSNs and sizes of a group's records; `None` if the group was removed. Sizes are read
+    /// from the WAL without the group's lock, because the commit path takes the group's lock while
+    /// it holds the WAL's.
+    pub(in crate::groups) fn of_group(
+        &mut self,
+        group: &SharedGroup,
+        accuracy: Accuracy,
+    ) -> Result<Option<Vec<(Lsn, u64)>>> {
+        let mut counted = Counted::default();
+        loop {
+            let mut contents = group.contents.write();
+            if contents.gone {
+                return Ok(None);
+            }
+            let uncounted = match contents.positions.measure(&self.bounds, &counted, accuracy) {
+                Ok(mut pieces) => {
+                    pieces.extend(contents.record.map(|record| (record.lsn, u64::from(record.bytes))));
+                    return Ok(Some(pieces));
+                }
+                Err(uncounted) => uncounted,
+            };
+            drop(contents);
+            for some in uncounted {
+                // Try the exact count first: it has a better fallback for a trimmed prefix.
+                if counted.add(some.clone(), |lsn| self.of_record(lsn)).is_err() {
+                    counted.add(some, |lsn| match self.of_record(lsn) {
+                        Err(e) if is_unreadable(&e) => Ok(Batch::record_size(0, true)),
+                        size => size,
+                    })?;
+                }
+            }
+        }
+    }
+
+    fn of_record(&mut self, lsn: Lsn) -> crate::Result<u64> {
         if !self.reader.as_ref().is_some_and(|r| (r.first_lsn()..r.end_lsn()).contains(&lsn)) {
             let after = self.segments.partition_point(|s| s.first_lsn <= lsn);
             let segment = after.checked_sub(1).and_then(|n| self.segments.get(n));
@@ -149,53 +195,18 @@ pub(in crate::groups) fn account(
     groups: Vec<Arc<SharedGroup>>,
     accuracy: Accuracy,
 ) -> Result<Account> {
-    let to_come = wal.segments_to_come();
-    let segments = wal.segments();
-    let mut bounds: Vec<Lsn> = segments.iter().map(|s| s.first_lsn).collect();
-    let newest = bounds.last().copied();
-    bounds.extend(to_come.into_iter().filter(|first| Some(*first) > newest));
-    let mut sizes = Sizes { wal, segments: &segments, reader: None };
+    let mut sizes = Sizes::of(wal);
     let mut live = Vec::with_capacity(groups.len());
     for group in yielding(groups) {
-        let Some(pieces) = pieces_of(&group, &bounds, &mut sizes, accuracy)? else { continue };
+        let Some(pieces) = sizes.of_group(&group, accuracy)? else { continue };
         let mut by_segment = BTreeMap::new();
         for (lsn, bytes) in pieces {
-            let n = bounds.partition_point(|bound| *bound <= lsn).saturating_sub(1);
+            let n = sizes.bounds.partition_point(|bound| *bound <= lsn).saturating_sub(1);
             *by_segment.entry(n).or_insert(0) += bytes;
         }
         live.push(GroupLive { group, by_segment });
     }
-    Ok(Account { segments, groups: live })
-}
-
-/// The LSNs and sizes of a group's records; `None` if the group was removed. Sizes are read from
-/// the WAL without the group's lock, because the commit path takes the group's lock while it holds
-/// the WAL's.
-fn pieces_of(
-    group: &SharedGroup,
-    bounds: &[Lsn],
-    sizes: &mut Sizes<'_>,
-    accuracy: Accuracy,
-) -> Result<Option<Vec<(Lsn, u64)>>> {
-    let mut counted = Counted::default();
-    loop {
-        let mut contents = group.contents.write();
-        if contents.gone {
-            return Ok(None);
-        }
-        match contents.positions.measure(bounds, &counted, accuracy) {
-            Ok(mut pieces) => {
-                pieces.extend(contents.record.map(|record| (record.lsn, u64::from(record.bytes))));
-                return Ok(Some(pieces));
-            }
-            Err(uncounted) => {
-                drop(contents);
-                for some in uncounted {
-                    counted.add(some, |lsn| sizes.size(lsn))?;
-                }
-            }
-        }
-    }
+    Ok(Account { segments: sizes.segments, groups: live })
 }
 
 impl Account {
@@ -203,9 +214,15 @@ impl Account {
         self.groups.iter().map(GroupLive::bytes).sum()
     }
 
-    /// The live bytes of segment number `n`.
-    pub(in crate::groups) fn live_in(&self, n: usize) -> u64 {
-        self.groups.iter().filter_map(|group| group.by_segment.get(&n)).sum()
+    /// The live bytes of each segment in `segments`.
+    pub(in crate::groups) fn live_by_segment(&self) -> Vec<u64> {
+        let mut live = vec![0; self.segments.len()];
+        for (n, bytes) in self.groups.iter().flat_map(|group| &group.by_segment) {
+            if let Some(sum) = live.get_mut(*n) {
+                *sum += bytes;
+            }
+        }
+        live
     }
 
     /// The groups with live bytes in segment number `n`, most first.
@@ -235,9 +252,8 @@ impl Account {
         let segments: Vec<SegmentSpace> = self
             .segments
             .iter()
-            .enumerate()
-            .map(|(n, s)| {
-                let live_bytes = self.live_in(n);
+            .zip(self.live_by_segment())
+            .map(|(s, live_bytes)| {
                 let dead_bytes = span(s).saturating_sub(live_bytes);
                 SegmentSpace { id: s.id, first_lsn: s.first_lsn, sealed: s.sealed, live_bytes, dead_bytes }
             })

@@ -137,7 +137,7 @@ impl Schedule {
         while self.wait_until_due() {
             let purged = purge();
             if let Err(e) = &purged {
-                event!(warn, target: "seawall::groups", error = e.to_string(), "purge failed; nothing is lost");
+                event!(warn, target: "seawall::groups", error = e.to_string(), "purge failed or met an unreadable entry");
             }
             let mut state = self.state.lock();
             let next = wal.next_lsn().get().saturating_add(self.step);

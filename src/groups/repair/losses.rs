@@ -60,7 +60,7 @@ pub(super) fn lost_entries(id: u64, group: &Contents, damaged: &[SegmentReader])
 
 fn is_readable(segment: &SegmentReader, lsn: Lsn, entry: (u64, u64, u64)) -> Result<bool> {
     match segment.read_stored(lsn) {
-        Ok(record) => Ok(is_entry(&record, entry)),
+        Ok(record) => Ok(is_entry(&record, entry) && record.tombstone_body().is_none()),
         Err(LogError::Corruption(_) | LogError::NotFound { .. }) => Ok(false),
         Err(e) => Err(e.into()),
     }

@@ -40,6 +40,7 @@ use super::error::Result;
 use super::index::contents::Contents;
 use super::index::table::{GroupSummarizer, Groups};
 use super::state::Position;
+use super::view::tombstones;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
@@ -149,7 +150,7 @@ impl Damage {
         let report = verify_on(disk)?;
         // Check the owner now: open would do so only after all files were copied.
         options.check_owner(disk.path(), report.owner)?;
-        let problems = report.problems;
+        let mut problems = report.problems;
         // Without a superblock it is unknown where the log begins.
         if let Some(c) = problems.iter().find(|c| c.reason == CorruptionReason::Superblock) {
             return Err(LogError::from(c.clone()).into());
@@ -157,9 +158,16 @@ impl Damage {
         let view = LogView::open_damaged_on(disk).map(|view| view.with_codecs_of(options));
         let (view, damaged) = attribute::damaged_segments(disk, view, &problems)?;
         let groups = losses::groups_of(&view)?;
+        let tombstones: Vec<Corruption> =
+            groups.iter().flat_map(|(id, contents)| tombstones(&view, *id, contents)).collect();
+        let is_affected = |s: &&SegmentReader| {
+            damaged.iter().any(|d| d.id() == s.id()) || tombstones.iter().any(|c| c.file == s.path())
+        };
+        let affected: Vec<SegmentReader> = view.segments().iter().filter(is_affected).cloned().collect();
+        problems.extend(tombstones);
         let mut lost = BTreeMap::new();
         for (id, contents) in &groups {
-            let entries = losses::lost_entries(*id, contents, &damaged)?;
+            let entries = losses::lost_entries(*id, contents, &affected)?;
             if !entries.is_empty() {
                 lost.insert(*id, entries);
             }
@@ -167,7 +175,7 @@ impl Damage {
         Ok(Damage {
             disk: Arc::clone(disk),
             options: options.clone(),
-            untouched: untouched(&view, &damaged),
+            untouched: untouched(&view, &affected),
             view,
             problems,
             groups,

@@ -1,7 +1,7 @@
 //! Builds the summary of a segment from the changes that its records make.
 //!
 //! Changes are added in commit order. When they must be read from disk, only record headers are
-//! read, plus the payloads of State and field records.
+//! read, plus the payloads of State and field records and of tombstones.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
@@ -11,6 +11,7 @@ use super::changes::{Change, Changes};
 use super::{Before, Effect, EntryRange, SegmentSummary, Suffix};
 use crate::error::Error as LogError;
 use crate::groups::codec::state_record::decode_root;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{ContentProblem, Error, Result};
 use crate::groups::id_map::ById;
@@ -21,6 +22,7 @@ use crate::groups::state::{Position, Root};
 use crate::util::mutant::mutant;
 use crate::util::size::{at_most, in_header};
 use crate::util::yielding::yielding;
+use crate::wal::segment::TOMBSTONE;
 use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 
 /// Builds the summary of a sealed segment from its cached changes.
@@ -111,6 +113,14 @@ fn add(groups: &mut ById<EffectBuilder>, segment: &SegmentReader, head: &RecordH
     let bytes = u32::try_from(Batch::record_size(u64::from(head.payload_len), true));
     let record = Stored { lsn: head.lsn, bytes: bytes.map_err(|_| content(ContentProblem::Trailing))? };
     let group = groups.entry(label.stream).or_default();
+    if matches!(kind, Kind::Relocated(_))
+        && head.codec == Some(TOMBSTONE)
+        && let Some(body) = segment.read_stored(head.lsn)?.tombstone_body()
+    {
+        let at = Position { index: label.sequence, term: label.extra };
+        let tombstone = Arc::new(Tombstone::decode(body).map_err(content)?);
+        return group.add(Change::Relocate(at, record, Some(tombstone))).map_err(content);
+    }
     group.add_record(kind, label, record, payload).map_err(content)
 }
 
@@ -136,6 +146,8 @@ fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<Segm
     for (group, mut of) in yielding(groups) {
         let mut at = body.len() / width.bytes();
         of.effect.relocated = of.relocated_ranges(at);
+        of.tombstones.retain(|(index, lsn, _)| of.relocated.get(index).is_some_and(|(at, _)| at.lsn == *lsn));
+        of.effect.tombstones = std::mem::take(&mut of.tombstones);
         at += of.relocated.len();
         of.effect.suffix = of.suffix(at);
         for place in of.relocated.values().map(|(place, _)| place).chain(&of.appended) {
@@ -166,6 +178,8 @@ struct EffectBuilder {
     appended: Vec<Stored>,
     /// The entries that were relocated, with their terms.
     relocated: BTreeMap<u64, (Stored, u64)>,
+    /// The index and LSN of each tombstone, even if its entry has been removed since.
+    tombstones: Vec<(u64, Lsn, Tombstone)>,
 }
 
 impl EffectBuilder {
@@ -181,7 +195,7 @@ impl EffectBuilder {
         let sizes = &[record.bytes];
         self.add(match kind {
             Kind::Entry(_) => Change::Append { first: at.index, term: at.term, lsn: record.lsn, sizes },
-            Kind::Relocated(_) => Change::Relocate(at, record),
+            Kind::Relocated(_) => Change::Relocate(at, record, None),
             Kind::Field(field) => Change::Set(field, at, payload),
             Kind::Purged => Change::Purge(at),
             Kind::Truncated => Change::Truncate(at.index),
@@ -197,8 +211,11 @@ impl EffectBuilder {
         }
         match change {
             Change::Append { first, term, lsn, sizes } => return self.append(first, term, lsn, sizes),
-            Change::Relocate(at, record) => return self.relocate(at, record),
-            Change::Set(field, at, bytes) => self.effect.state.set(field, at, bytes),
+            Change::Relocate(at, record, tombstone) => {
+                self.tombstones.extend(tombstone.map(|tombstone| (at.index, record.lsn, *tombstone)));
+                return self.relocate(at, record);
+            }
+            Change::Set(field, at, bytes) => self.effect.state.set_stored(field, at, bytes),
             Change::Purge(to) => return self.purge(to),
             Change::Truncate(from) => self.truncate(from),
             Change::State(kind, record, root) => self.state(kind, record, &root),

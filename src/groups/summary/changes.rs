@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::groups::codec::StateKind;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Field, Position, Root};
 use crate::{Lsn, Placement};
@@ -28,8 +29,8 @@ pub(in crate::groups) enum ChangeWith<S, B> {
         lsn: Lsn,
         sizes: S,
     },
-    /// An entry from an older segment was rewritten here.
-    Relocate(Position, Stored),
+    /// An entry from an older segment was rewritten here, possibly as a tombstone.
+    Relocate(Position, Stored, Option<Arc<Tombstone>>),
     Truncate(u64),
     Purge(Position),
     Set(Field, Position, B),
@@ -54,7 +55,9 @@ impl<S, B> ChangeWith<S, B> {
                 let (lsn, sizes) = (start.plus(lsn.get()), to_sizes(sizes));
                 ChangeWith::Append { first: *first, term: *term, lsn, sizes }
             }
-            ChangeWith::Relocate(at, record) => ChangeWith::Relocate(*at, record.placed(start)),
+            ChangeWith::Relocate(at, record, tombstone) => {
+                ChangeWith::Relocate(*at, record.placed(start), tombstone.clone())
+            }
             ChangeWith::Truncate(from) => ChangeWith::Truncate(*from),
             ChangeWith::Purge(to) => ChangeWith::Purge(*to),
             ChangeWith::Set(field, at, bytes) => ChangeWith::Set(*field, *at, to_bytes(bytes)),

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use super::{
     ALL_FLAGS, Before, CUT, Effect, EntryRange, FIELDS, FRESH, PURGED, RANGE_CUTS, RANGE_SIZED, REMOVED,
-    RESET, ROOT, SegmentSummary, Suffix, VERSION,
+    RESET, ROOT, SegmentSummary, Suffix, TOMBSTONES, VERSION, WITH_TOMBSTONES,
 };
 use crate::groups::codec::fields::Cursor;
 use crate::groups::codec::state_record::decode_root;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::ContentProblem;
 use crate::groups::index::location::Stored;
 use crate::groups::index::{SegmentPositions, Slice, Width};
@@ -38,7 +39,7 @@ impl<'a> Effects<'a> {
     ) -> Result<(Arc<SegmentPositions>, Effects<'a>), ContentProblem> {
         let mut cursor = Cursor::new(&summary.head);
         let version = cursor.u16()?;
-        if version != VERSION {
+        if !(VERSION..=WITH_TOMBSTONES).contains(&version) {
             return Err(ContentProblem::UnknownVersion(u32::from(version)));
         }
         let width = match cursor.u8()? {
@@ -148,6 +149,9 @@ fn pass_effect(cursor: &mut Cursor<'_>) -> Result<(), ContentProblem> {
     if flags & FIELDS != 0 {
         sized(cursor)?;
     }
+    if flags & TOMBSTONES != 0 {
+        take_tombstones(cursor)?;
+    }
     for _ in 0..ranges {
         let is_sized = cursor.u8()? & RANGE_SIZED != 0;
         cursor.bytes(if is_sized { 24 } else { 16 })?;
@@ -189,8 +193,22 @@ fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, Cont
             return Err(ContentProblem::Field("fields"));
         }
     }
+    if flags & TOMBSTONES != 0 {
+        effect.tombstones = take_tombstones(cursor)?;
+    }
     take_ranges(cursor, ranges, positions, &mut effect)?;
     Ok(effect)
+}
+
+#[cold]
+fn take_tombstones(cursor: &mut Cursor<'_>) -> Result<Vec<(u64, Lsn, Tombstone)>, ContentProblem> {
+    let count = cursor.count(20)?;
+    if count == 0 {
+        return Err(ContentProblem::Field("tombstones"));
+    }
+    (0..count)
+        .map(|_| Ok((cursor.u64()?, Lsn::new(cursor.u64()?), Tombstone::decode(sized(cursor)?)?)))
+        .collect()
 }
 
 /// The ranges ascend, are disjoint, and only the last one may have been appended; readers rely on

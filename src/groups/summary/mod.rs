@@ -6,18 +6,22 @@
 //! summary is rebuilt from the record headers, so there is only one replay path.
 //!
 //! ```text
-//! head   version u16 = 1 | width u8 (4 or 8) | 0 u8 | groups u32 | first LSN u64 | end LSN u64
+//! head   version u16 | width u8 (4 or 8) | 0 u8 | groups u32 | first LSN u64 | end LSN u64
 //!        then for each group, ascending:
 //!          group u64 | flags u16 | ranges u32
-//!          [ROOT]       its record: LSN u64, bytes u32 | length u32 | State   (`codec::root`)
+//!          [ROOT]       its record: LSN u64, bytes u32 | length u32 | State   (`codec::state_record`)
 //!          [CUT]        first index u64
 //!          [PURGED]     index u64 | term u64
 //!          [FIELDS]     length u32 | the fields that changed        (`state`)
+//!          [TOMBSTONES] count u32 | { index u64 | LSN u64 | length u32 | body (`codec::tombstone`) } ...
 //!          each range:  flags u8 | first index u64 | entries u32 | number of the first position u32
 //!                       [SIZED] bytes of the records u64
 //!                       term runs u32 | { first index u64 | term u64 } ...
 //! body   positions: u32 or u64 each, the distance of the record from the segment's first LSN
 //! ```
+//!
+//! The version is 2 if a group has TOMBSTONES, and otherwise 1. That section marks the relocated
+//! entries that are tombstones, so that an open knows them without reading a record.
 //!
 //! The flags say which fields are present, and what happens to the group's data in older segments
 //! (FRESH drops all of it; RESET drops its entries). The fields apply in the order State, ranges or
@@ -42,14 +46,16 @@ use std::sync::Arc;
 
 use super::codec::fields::Put;
 use super::codec::state_record::encode_root;
+use super::codec::tombstone::Tombstone;
 use super::index::location::Stored;
 use super::index::{SegmentPositions, Slice, Width};
 use super::state::{Position, Root, State};
-use crate::Summary;
+use crate::{Lsn, Summary};
 
 pub(in crate::groups) use decode::Effects;
 
 const VERSION: u16 = 1;
+const WITH_TOMBSTONES: u16 = 2;
 
 const ROOT: u16 = 1;
 const CUT: u16 = 2;
@@ -58,7 +64,8 @@ const FIELDS: u16 = 8;
 const FRESH: u16 = 16;
 const RESET: u16 = 32;
 const REMOVED: u16 = 64;
-const ALL_FLAGS: u16 = 127;
+const TOMBSTONES: u16 = 128;
+const ALL_FLAGS: u16 = 255;
 
 /// Existing entries from this range's first index on are gone.
 const RANGE_CUTS: u8 = 1;
@@ -101,6 +108,8 @@ pub(super) struct Effect {
     pub(super) state: State,
     /// The entries relocated into the segment, ascending.
     pub(super) relocated: Vec<EntryRange>,
+    /// The index and LSN of those that are tombstones.
+    pub(super) tombstones: Vec<(u64, Lsn, Tombstone)>,
     pub(super) suffix: Suffix,
 }
 
@@ -135,7 +144,8 @@ impl SegmentSummary {
     pub(super) fn encode(&self) -> Summary {
         let positions = &self.positions;
         let mut head = Vec::with_capacity(24 + 64 * self.effects.len());
-        head.put_u16(VERSION);
+        let has_tombstones = self.effects.values().any(|effect| !effect.tombstones.is_empty());
+        head.put_u16(if has_tombstones { WITH_TOMBSTONES } else { VERSION });
         head.put(&[if positions.width == Width::Four { 4 } else { 8 }, 0]);
         head.put_len(self.effects.len());
         head.put_u64(positions.first_lsn.get());
@@ -169,6 +179,16 @@ fn put_effect(out: &mut Vec<u8>, effect: &Effect) {
         let fields = effect.state.as_bytes();
         out.put_len(fields.len());
         out.put(fields);
+    }
+    if !effect.tombstones.is_empty() {
+        out.put_len(effect.tombstones.len());
+        for (index, lsn, tombstone) in &effect.tombstones {
+            let body = tombstone.encode();
+            out.put_u64(*index);
+            out.put_u64(lsn.get());
+            out.put_len(body.len());
+            out.put(&body);
+        }
     }
     for range in &effect.relocated {
         put_range(out, 0, range);
@@ -206,6 +226,7 @@ fn flags_of(effect: &Effect) -> u16 {
         (matches!(effect.suffix, Suffix::Cut(_)), CUT),
         (effect.purged.is_some(), PURGED),
         (!effect.state.is_empty(), FIELDS),
+        (!effect.tombstones.is_empty(), TOMBSTONES),
     ]
     .iter()
     .filter(|(set, _)| *set)
@@ -215,9 +236,9 @@ fn flags_of(effect: &Effect) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SegmentId;
     use crate::groups::error::ContentProblem;
     use crate::groups::state::{Field, Start};
-    use crate::{Lsn, SegmentId};
     use bytes::Bytes;
     use proptest::prelude::*;
 
@@ -234,6 +255,11 @@ mod tests {
             purged: Some(Position { index: 4, term: 2 }),
             relocated: vec![range(1, 1, 4, Some(56), vec![(1, 1)]), range(3, 2, 5, Some(120), vec![(3, 2)])],
             suffix: Suffix::Replaced(range(5, 3, 1, Some(168), vec![(5, 2), (7, 1)])),
+            tombstones: vec![(
+                3,
+                Lsn::new(384),
+                Tombstone::without_header(SegmentId::new(1), Lsn::new(8), 16),
+            )],
             removed: false,
         };
         let cut = Effect { suffix: Suffix::Cut(0), ..Effect::default() };
@@ -295,7 +321,7 @@ mod tests {
         let mut summary = sample();
         summary.effects.remove(&11);
         let effect = summary.effects.get_mut(&7).unwrap();
-        *effect = Effect { before: Before::Unchanged, root: None, ..effect.clone() };
+        *effect = Effect { before: Before::Unchanged, root: None, tombstones: Vec::new(), ..effect.clone() };
         effect.relocated.remove(0);
         assert_eq!(summary.encode().head, GOLDEN);
         let golden = Summary { head: Bytes::from_static(GOLDEN), body: summary.positions.body.clone() };

@@ -282,6 +282,12 @@ impl SimDisk {
         }
     }
 
+    /// Makes all sectors readable again, as after a transient failure of the device.
+    pub fn heal_sectors(&self) {
+        let mut world = self.world.lock();
+        world.state.inodes.iter_mut().for_each(|inode| Arc::make_mut(inode).unreadable.clear());
+    }
+
     /// The disk after the process was killed: the cache survives, locks are gone.
     #[must_use]
     pub fn kill(&self) -> SimDisk {

@@ -1,9 +1,13 @@
 //! Batches: records that are framed and checksummed on the caller's thread, before they have LSNs.
 
+use std::io::ErrorKind;
 use std::num::NonZeroU16;
+use std::path::Path;
 
+use crate::error::{Error, Result};
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
 use crate::lsn::{Label, Lsn, SegmentId};
+use crate::util::size::in_memory;
 use crate::wal::codec::Encoder;
 use crate::wal::segment::StoredRecord;
 
@@ -12,6 +16,10 @@ use crate::wal::segment::StoredRecord;
 ///
 /// Building a batch takes no lock. A batch can be submitted by value or by reference, and by
 /// reference more than once.
+///
+/// A batch from [`Wal::batch`](crate::Wal::batch) does not copy a record that exceeds the limits of
+/// its log, and no batch aborts the process when it cannot allocate memory for one. Submitting such
+/// a batch fails.
 #[derive(Clone, Debug)]
 pub struct Batch {
     /// Complete records, whose header checksums are not yet bound to an LSN.
@@ -23,6 +31,34 @@ pub struct Batch {
     encoder: Encoder,
     /// Scratch space for an encoded payload, whose length the record header needs.
     encoded: Vec<u8>,
+    limits: Limits,
+    /// The size in the log of the records that were not copied. If not 0, submitting fails.
+    omitted: u64,
+}
+
+/// The size limits of a log, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// A payload before encoding.
+    pub(crate) record: u64,
+    /// A batch in the log.
+    pub(crate) batch: u64,
+}
+
+impl Limits {
+    /// The limits of the format, which no log exceeds.
+    const FORMAT: Limits = Limits { record: u32::MAX as u64, batch: u32::MAX as u64 };
+
+    #[inline]
+    fn check(self, batch: &Batch) -> Result<()> {
+        if batch.largest > self.record {
+            return Err(Error::RecordTooLarge { size: batch.largest, max: self.record });
+        }
+        if batch.size_in_log() > self.batch {
+            return Err(Error::BatchTooLarge { size: batch.size_in_log(), max: self.batch });
+        }
+        Ok(())
+    }
 }
 
 /// The position of a record within a batch, relative to its first record. See
@@ -98,11 +134,11 @@ impl Batch {
     #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
-        Batch::with_encoder(Encoder::none())
+        Batch::for_log(Encoder::none(), Limits::FORMAT)
     }
 
-    pub(crate) const fn with_encoder(encoder: Encoder) -> Self {
-        Batch { body: Vec::new(), records: 0, largest: 0, encoder, encoded: Vec::new() }
+    pub(crate) const fn for_log(encoder: Encoder, limits: Limits) -> Self {
+        Batch { body: Vec::new(), records: 0, largest: 0, encoder, encoded: Vec::new(), limits, omitted: 0 }
     }
 
     /// Like [`Batch::new`], with capacity for `bytes` of payloads and headers.
@@ -131,7 +167,9 @@ impl Batch {
     /// [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
     pub(crate) fn push_restated(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
         let largest = self.largest;
+        let limit = std::mem::replace(&mut self.limits.record, Limits::FORMAT.record);
         let offset = self.push_labelled(label, parts);
+        self.limits.record = limit;
         if self.largest <= u64::from(u32::MAX) {
             self.largest = largest;
         }
@@ -152,18 +190,18 @@ impl Batch {
         record: &StoredRecord,
         date: Option<u32>,
     ) -> RecordOffset {
-        let offset = RecordOffset(self.body.len() as u64);
+        let offset = RecordOffset(self.size_in_log());
         self.records += 1;
         match record.date.or(date) {
             Some(date) => self.frame_dated(label, record.codec(), record.bytes(), date),
-            None => drop(frame(&mut self.body, Some(label), record.codec(), &[record.bytes()])),
+            None => self.frame(Some(label), record.codec(), &[record.bytes()]),
         }
         offset
     }
 
     /// Adds a copy of an older record that was written at `date`, in seconds since the Unix epoch.
     pub(crate) fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
-        let offset = RecordOffset(self.body.len() as u64);
+        let offset = RecordOffset(self.size_in_log());
         self.records += 1;
         let mut encoded = std::mem::take(&mut self.encoded);
         match self.encoder.encode(&[payload], &mut encoded) {
@@ -186,28 +224,52 @@ impl Batch {
 
     #[inline(always)]
     fn add(&mut self, label: Option<Label>, parts: &[&[u8]]) -> RecordOffset {
-        let offset = RecordOffset(self.body.len() as u64);
+        let offset = RecordOffset(self.size_in_log());
         self.records += 1;
-        let given = match parts {
-            // The fast path: nearly all records have one part and no codec.
-            [payload] if self.encoder.is_none() => frame(&mut self.body, label, None, &[payload]),
-            _ => self.encode_and_frame(label, parts),
-        };
+        let given = total(parts);
         self.largest = self.largest.max(given);
+        match parts {
+            _ if given > self.limits.record => self.omitted += record_len(given, label.is_some()),
+            // The fast path: nearly all records have one part and no codec.
+            [payload] if self.encoder.is_none() => self.frame(label, None, &[payload]),
+            _ => self.encode_and_frame(label, parts),
+        }
         offset
     }
 
-    /// Returns the length that the record size limit applies to, which is that of the payload
-    /// before encoding. The encoded length is returned only if it exceeds what the format can
-    /// store.
     #[inline(never)]
-    fn encode_and_frame(&mut self, label: Option<Label>, parts: &[&[u8]]) -> u64 {
-        let codec = self.encoder.encode(parts, &mut self.encoded);
-        let encoded = [self.encoded.as_slice()];
-        match frame(&mut self.body, label, codec, if codec.is_some() { &encoded } else { parts }) {
-            stored if stored > u64::from(u32::MAX) => stored,
-            _ => total(parts),
+    fn encode_and_frame(&mut self, label: Option<Label>, parts: &[&[u8]]) {
+        let mut encoded = std::mem::take(&mut self.encoded);
+        // Encoding is wasted on a batch that will be rejected.
+        match self.is_complete().then(|| self.encoder.encode(parts, &mut encoded)) {
+            Some(Some(codec)) => self.frame(label, Some(codec), &[&encoded]),
+            Some(None) => self.frame(label, None, parts),
+            None => self.omitted += record_len(total(parts), label.is_some()),
         }
+        self.encoded = encoded;
+    }
+
+    /// Appends a record to the body, unless that would exceed the batch limit or the memory.
+    #[inline(always)]
+    fn frame(&mut self, label: Option<Label>, codec: Option<NonZeroU16>, parts: &[&[u8]]) {
+        let len = total(parts);
+        let size = record_len(len, label.is_some());
+        let fits = self.size_in_log() + size <= self.limits.batch;
+        match u32::try_from(len) {
+            Ok(len) if fits && self.try_reserve(in_memory(size)) => {
+                encode_unmasked(&mut self.body, label, codec, parts, len);
+            }
+            _ => self.omitted += size,
+        }
+    }
+
+    /// Whether there is memory for a record of this size, including the slack that framing
+    /// reserves.
+    #[inline(always)]
+    fn try_reserve(&mut self, size: usize) -> bool {
+        // Framing has a faster way to make a small first allocation.
+        let is_small_first = self.body.capacity() == 0 && size <= 64 << 10;
+        is_small_first || self.body.try_reserve(size.saturating_add(RECORD_ALIGN)).is_ok()
     }
 
     /// Number of records.
@@ -225,7 +287,7 @@ impl Batch {
     /// The bytes that the batch occupies in the log, excluding the block's header and padding.
     #[must_use]
     pub fn size_in_log(&self) -> u64 {
-        self.body.len() as u64
+        self.body.len() as u64 + self.omitted
     }
 
     /// Removes all records but keeps the allocated memory.
@@ -233,6 +295,7 @@ impl Batch {
         self.body.clear();
         self.records = 0;
         self.largest = 0;
+        self.omitted = 0;
     }
 
     /// Bytes of memory that [`Batch::clear`] keeps.
@@ -251,8 +314,21 @@ impl Batch {
         &self.body
     }
 
-    pub(crate) fn largest(&self) -> u64 {
-        self.largest
+    /// Whether all records were copied. If not, submitting the batch will fail.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.omitted == 0
+    }
+
+    /// Checks that the log in `dir`, which has these limits, can take the batch.
+    #[inline]
+    pub(crate) fn check_size(&self, limits: Limits, dir: &Path) -> Result<()> {
+        limits.check(self)?;
+        if self.is_complete() {
+            return Ok(());
+        }
+        // The batch may have been built for another log.
+        self.limits.check(self)?;
+        Err(Error::io("allocate memory for a batch of", dir, ErrorKind::OutOfMemory.into()))
     }
 
     pub(crate) fn encoder(&self) -> &Encoder {
@@ -262,17 +338,6 @@ impl Batch {
 
 fn total(parts: &[&[u8]]) -> u64 {
     parts.iter().map(|p| p.len() as u64).sum()
-}
-
-/// Appends a record to `body` and returns its payload length. A payload that is too large for the
-/// format is not copied; submitting the batch reports its length.
-#[inline(always)]
-fn frame(body: &mut Vec<u8>, label: Option<Label>, codec: Option<NonZeroU16>, parts: &[&[u8]]) -> u64 {
-    let len = total(parts);
-    if let Ok(len) = u32::try_from(len) {
-        encode_unmasked(body, label, codec, parts, len);
-    }
-    len
 }
 
 impl AsRef<Batch> for Batch {
@@ -300,6 +365,6 @@ mod tests {
         assert_eq!(batch.size_in_log(), 24 + 48 + 16);
         assert_eq!(c.from_first(Lsn::new(40)), Lsn::new(40 + 72));
         batch.clear();
-        assert_eq!((batch.len(), batch.size_in_log(), batch.largest()), (0, 0, 0));
+        assert_eq!((batch.len(), batch.size_in_log(), batch.largest), (0, 0, 0));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
-use super::batch::{Batch, Placement};
+use super::batch::{Batch, Limits, Placement};
 use super::compression::BlockCompressor;
 use super::linger::WaitCounter;
 use super::state::{Attempts, BlockSeq, CommitterState, Position, State, Subscriber};
@@ -155,7 +155,12 @@ impl Pipeline {
 
     /// An empty batch that uses the log's codec.
     pub(crate) fn batch(&self) -> Batch {
-        Batch::with_encoder(self.options.encoder.clone())
+        Batch::for_log(self.options.encoder.clone(), self.limits())
+    }
+
+    #[inline]
+    fn limits(&self) -> Limits {
+        Limits { record: self.max_record_size(), batch: self.options.max_body }
     }
 
     pub(crate) fn decoder(&self) -> &Decoder {
@@ -215,14 +220,7 @@ impl Pipeline {
         if !batch.encoder().is(log) && !batch.is_empty() {
             return Err(Error::CodecMismatch { log: log.id(), batch: batch.encoder().id() });
         }
-        let max = self.max_record_size();
-        if batch.largest() > max {
-            return Err(Error::RecordTooLarge { size: batch.largest(), max });
-        }
-        if batch.size_in_log() > self.options.max_body {
-            return Err(Error::BatchTooLarge { size: batch.size_in_log(), max: self.options.max_body });
-        }
-        Ok(())
+        batch.check_size(self.limits(), self.opener.dir())
     }
 
     /// Like [`Pipeline::try_stage`], but blocks until the batch can be staged.

@@ -85,6 +85,7 @@ impl Log {
             superblock: opened.superblock,
             segments: opened.segments,
             recyclable: opened.leftovers.spare,
+            quarantined: opened.quarantined,
             obsolete: opened.leftovers.replaced,
             newest: opened.tip.segment,
             next_id: opened.next_id,

@@ -137,7 +137,9 @@ impl Jobs {
     /// Takes the work with the highest priority.
     pub(super) fn take(&self) -> Option<Work> {
         let mut queue = self.queue.lock();
-        if queue.jobs.len() > MAX_BACKLOG {
+        // Writing a footer truncates its file, and on a full disk the reserve needs that space.
+        let is_for_reserve = matches!(queue.segment_request, Some((_, SpacePool::Reserve)));
+        if queue.jobs.len() > if is_for_reserve { 0 } else { MAX_BACKLOG } {
             return queue.jobs.pop_front().map(Work::Job);
         }
         // Preparing a segment includes a file check.

@@ -12,6 +12,7 @@
 //! | [`SharedSuperblock`] | the open superblock file |
 //! | [`Preallocator`] | prepared segments without a durable block, and the size of the next one |
 //! | [`Recycler`] | released files, until they are reused or deleted |
+//! | [`Quarantine`] | released files that are kept, because they had read errors |
 //! | [`Reserve`] | the file whose space is used when the disk is full |
 //! | [`Standby`] | the results of probing the inactive directory |
 //! | [`Jobs`] | the queue of the background thread, and the next segment id |
@@ -51,6 +52,7 @@ mod jobs;
 mod model;
 mod next_segment;
 mod prepared_segments;
+mod quarantine;
 mod recycle_pool;
 mod recycler;
 mod release;
@@ -61,13 +63,14 @@ mod standby;
 mod superblock;
 mod table;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use crate::error::{Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
 use crate::io::Dirs;
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{Lsn, SegmentId, StreamRange};
 use crate::util::sync::Mutex;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
@@ -81,9 +84,11 @@ pub(crate) use hold::Holds;
 use jobs::Jobs;
 pub(crate) use next_segment::random_salt;
 use prepared_segments::Preallocator;
+use quarantine::Quarantine;
 pub(crate) use recycle_pool::ReleasedSegment;
 use recycler::Recycler;
 use reserve::Reserve;
+pub(crate) use reserve::ReserveSpace;
 use standby::Standby;
 use superblock::SharedSuperblock;
 pub(crate) use table::SegmentTable;
@@ -94,6 +99,7 @@ pub(crate) struct SegmentManager {
     superblock: SharedSuperblock,
     preallocator: Preallocator,
     recycler: Recycler,
+    quarantine: Quarantine,
     reserve: Reserve,
     standby: Standby,
     jobs: Jobs,
@@ -125,6 +131,8 @@ pub(crate) struct SegmentManagerParts {
     pub(crate) segments: Vec<Arc<Segment>>,
     /// Files that are not part of the log and can be reused.
     pub(crate) recyclable: Vec<String>,
+    /// The file names of the segments that have a quarantine marker.
+    pub(crate) quarantined: BTreeMap<SegmentId, String>,
     /// Files that are not part of the log and must be deleted.
     pub(crate) obsolete: Vec<String>,
     /// The newest segment of the log.
@@ -153,6 +161,7 @@ impl SegmentManager {
         SegmentManager {
             superblock: SharedSuperblock::new(parts.superblock),
             preallocator: Preallocator::new(parts.newest, table.newest().as_deref()),
+            quarantine: Quarantine::new(parts.quarantined),
             reserve: Reserve::new(&dirs),
             standby: Standby::default(),
             jobs: Jobs::new(parts.next_id, recycler.has_obsolete()),
@@ -205,6 +214,16 @@ impl SegmentManager {
     /// The first LSNs of the prepared segments that have no durable block yet, in ascending order.
     pub(crate) fn segments_to_come(&self) -> Vec<Lsn> {
         self.preallocator.first_lsns()
+    }
+
+    /// The space that batches may still take from the reserve, if the log ends at `end`.
+    pub(crate) fn reserve_space(&self, end: Lsn) -> ReserveSpace {
+        self.reserve.space(end)
+    }
+
+    /// See [`Summarizer::unreadable`].
+    pub(crate) fn unreadable(&self) -> Vec<StreamRange> {
+        self.summarizer.as_ref().map_or_else(Vec::new, |layer| layer.unreadable())
     }
 
     pub(crate) fn overhead(&self) -> Overhead {

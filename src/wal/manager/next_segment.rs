@@ -10,8 +10,9 @@ use super::prepared_segments::Discard;
 use super::segment_size::Demand;
 use super::standby::Retry;
 use crate::error::{Error, Result};
-use crate::format::DATA_START;
+use crate::format::block::BLOCK_HEADER;
 use crate::format::superblock::Superblock;
+use crate::format::{DATA_START, align_up};
 use crate::io::{Disk, reset_timeouts};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
@@ -166,10 +167,17 @@ impl SegmentManager {
     }
 
     fn create_from_reserve(&self, id: SegmentId, first_lsn: Lsn) -> Result<Segment> {
+        let align = u64::from(self.options.block_align);
+        let block = align_up(BLOCK_HEADER as u64 + self.progress.largest_batch(), align);
+        // Footers that were written just now may have freed the unused end of an earlier piece.
+        match self.replenish_reserve(self.next_capacity(first_lsn)) {
+            Err(e) if e.is_full() => {}
+            replenished => replenished?,
+        }
         self.unshare_superblock()?;
-        self.reserve.consume(|disk, bytes| {
-            let align = u64::from(self.options.block_align);
+        self.reserve.consume(block, &self.monitor.background, |disk, bytes| {
             let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
+            self.reserve.note_segment(first_lsn, plan.capacity);
             self.create_in(disk, &Plan { id, first_lsn, ..plan }, Some(RESERVE_FILE))
         })
     }
@@ -245,7 +253,8 @@ impl SegmentManager {
     fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.preallocator.current_capacity().max(next_capacity);
-        let wanted = DATA_START + largest.min(self.options.most_rewritten);
+        let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom());
+        let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
         let is_new_log = || self.table.oldest().is_none();

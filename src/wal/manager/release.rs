@@ -44,11 +44,12 @@ impl SegmentManager {
             sb.newest = sb.newest.max(newest);
         };
         mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());
-        let released = self.table.remove_oldest(count);
+        let mut released = self.table.remove_oldest(count);
         drop(superblock);
         event!(debug, segments = count, oldest = oldest.get(), "segments released");
         self.counters.segments_released.add(count as u64);
         let ids = released.iter().map(|segment| segment.id()).collect();
+        released.retain(|segment| mutant!(!self.quarantine.has(segment.id()), NoQuarantine => true));
         self.recycler.add_released(released);
         let deleted = self.recycler.delete_obsolete(&self.monitor.release);
         mutant!(ReleaseOrder => self.superblock.lock().update(record_remaining)?);

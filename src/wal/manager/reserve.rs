@@ -1,4 +1,8 @@
 //! Tracks the reserve: a file in each directory whose space the log can use when the disk is full.
+//!
+//! The reserve is spent in pieces, one segment at a time. A reopened log cannot append to its last
+//! segment, and gets that segment's unused space back only after it has written to the next one. If
+//! the whole reserve became one segment, a restart on a full disk would therefore be a dead end.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -7,10 +11,15 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Dirs, Disk, Side};
+use crate::lsn::Lsn;
+use crate::util::mutant::mutant;
 use crate::util::sync::Mutex;
-use crate::util::sync::atomic::{AtomicU64, Ordering};
-use crate::wal::segment::{RESERVE_FILE, empty_reserve, make_reserve};
+use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::wal::segment::{RESERVE_FILE, empty_reserve, make_reserve, size_of};
 use crate::wal::stall_detector::CallTracker;
+
+/// The smallest piece that is split off the reserve, or left of it.
+const MIN_PIECE: u64 = DATA_START + 4 * PAGE as u64;
 
 /// The reserve files of a log. Methods act on the one in the active directory.
 pub(super) struct Reserve {
@@ -20,11 +29,52 @@ pub(super) struct Reserve {
     bytes: [AtomicU64; 2],
     /// Held while a reserve file is created, resized or consumed.
     lock: Mutex<()>,
+    /// The size that the reserve should have.
+    target: AtomicU64,
+    /// Whether the reserve was allocated since the log was opened, as far as there was space.
+    is_allocated: AtomicBool,
+    /// The largest size that the reserve has had since the log was opened.
+    peak: AtomicU64,
+    /// The first LSN and the limit of the last segment that was made from the reserve.
+    segment: [AtomicU64; 2],
+}
+
+/// The space that batches may still take from the reserve.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReserveSpace {
+    /// The capacity of the segments that the reserve file yields, plus the rest of the last one.
+    pub(crate) left: u64,
+    /// The value of `left` when the reserve is whole.
+    pub(crate) size: u64,
+    /// The log has just been opened and has not yet tried to allocate the reserve, so it does not
+    /// know whether the disk is full either.
+    pub(crate) is_estimate: bool,
+    /// The part of `left` that a restart would find after one more small batch.
+    after_restart: u64,
+    /// The value of `left` when the reserve was largest, since the log was opened.
+    peak: u64,
+}
+
+impl ReserveSpace {
+    /// Whether one more small batch would leave less than the layer needs to free a segment, if
+    /// the log were then reopened. A reserve that has been far too small since the open is better
+    /// spent than kept.
+    pub(crate) fn is_below(self, needed: u64) -> bool {
+        self.after_restart < needed && self.peak >= needed / 3
+    }
 }
 
 impl Reserve {
     pub(super) fn new(dirs: &Dirs) -> Self {
-        Reserve { dirs: dirs.clone(), bytes: Default::default(), lock: Mutex::default() }
+        Reserve {
+            dirs: dirs.clone(),
+            bytes: Default::default(),
+            lock: Mutex::default(),
+            target: Default::default(),
+            is_allocated: AtomicBool::new(false),
+            peak: AtomicU64::new(0),
+            segment: Default::default(),
+        }
     }
 
     /// The active directory and the size of its reserve.
@@ -35,6 +85,48 @@ impl Reserve {
 
     pub(super) fn bytes(&self) -> u64 {
         self.active().1.load(Ordering::Relaxed)
+    }
+
+    /// Records that the reserve becomes the segment with these LSNs.
+    pub(super) fn note_segment(&self, first: Lsn, capacity: u64) {
+        let [start, limit] = &self.segment;
+        start.store(first.get(), Ordering::Relaxed);
+        limit.store(first.plus(capacity).get(), Ordering::Relaxed);
+    }
+
+    /// The space that is left if the log ends at `end`.
+    pub(super) fn space(&self, end: Lsn) -> ReserveSpace {
+        let [start, limit] = self.segment.each_ref().map(|lsn| lsn.load(Ordering::Relaxed));
+        let in_segment = limit.saturating_sub(start.max(end.get()));
+        let is_allocated = self.is_allocated.load(Ordering::Relaxed);
+        let bytes = if is_allocated { self.bytes() } else { size_of(&self.active().0, RESERVE_FILE) };
+        let next_piece = if in_segment >= PAGE as u64 { 0 } else { self.piece_of(bytes, 0) };
+        ReserveSpace {
+            left: in_segment + self.capacity_of(bytes),
+            size: self.capacity_of(self.target.load(Ordering::Relaxed)),
+            after_restart: self.capacity_of(bytes - next_piece),
+            peak: self.capacity_of(self.peak.load(Ordering::Relaxed).max(bytes)),
+            is_estimate: !is_allocated,
+        }
+    }
+
+    /// The file size of the next segment from a reserve of `bytes`, for a block of `block` bytes.
+    /// If possible, the rest is at least as large, so that recovery can copy that segment's tail.
+    fn piece_of(&self, bytes: u64, block: u64) -> u64 {
+        let usual =
+            (self.target.load(Ordering::Relaxed).max(bytes) / 4).min(bytes / 2) / PAGE as u64 * PAGE as u64;
+        let piece = usual.max(MIN_PIECE).max(DATA_START + block);
+        if piece + MIN_PIECE > bytes { bytes } else { piece }
+    }
+
+    /// The total capacity of the segments that a reserve of `bytes` yields.
+    fn capacity_of(&self, mut bytes: u64) -> u64 {
+        let mut capacity = 0;
+        while bytes > DATA_START {
+            let piece = self.piece_of(bytes, 0);
+            (capacity, bytes) = (capacity + piece - DATA_START, bytes - piece);
+        }
+        capacity
     }
 
     /// Grows the reserve to `wanted` bytes. With `shrink`, a larger reserve is cut to that size.
@@ -49,21 +141,22 @@ impl Reserve {
         dir_sync_follows: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
+        self.target.store(wanted, Ordering::Relaxed);
         let (disk, bytes) = self.active();
         if shrink && bytes.load(Ordering::Relaxed) > wanted {
             bytes.store(0, Ordering::Relaxed);
         }
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
-            // A failed attempt may leave no reserve at all.
-            bytes.store(0, Ordering::Relaxed);
             let made = make_reserve(&disk, wanted, dir_sync_follows(), tracker);
-            let allocated = match &made {
-                Ok(allocated) => *allocated,
-                Err(e) if e.is_full() => 0,
-                Err(e) => return Err(e.clone()),
-            };
+            // A failed attempt may leave no reserve at all.
+            let allocated = made.as_ref().map_or(0, |allocated| *allocated);
             bytes.store(allocated, Ordering::Relaxed);
+            if let Some(e) = made.as_ref().err().filter(|e| !e.is_full()) {
+                return Err(e.clone());
+            }
+            self.peak.fetch_max(allocated, Ordering::Relaxed);
+            self.is_allocated.store(true, Ordering::Relaxed);
             drop(locked);
             if allocated < wanted && !free_space()? {
                 let full =
@@ -74,18 +167,29 @@ impl Reserve {
         Ok(())
     }
 
-    /// Passes the reserve's directory and size to `convert`, which turns the file into a segment.
-    /// The reserve counts as used up even if `convert` fails.
-    pub(super) fn consume<T>(&self, convert: impl FnOnce(&Arc<dyn Disk>, u64) -> Result<T>) -> Result<T> {
+    /// Passes the reserve's directory and a file size to `convert`, which turns the file into a
+    /// segment of that size, for a block of `block` bytes. The space that this frees becomes the
+    /// new reserve. The reserve counts as used up if `convert` fails.
+    pub(super) fn consume<T>(
+        &self,
+        block: u64,
+        tracker: &CallTracker,
+        convert: impl FnOnce(&Arc<dyn Disk>, u64) -> Result<T>,
+    ) -> Result<T> {
         let _locked = self.lock.lock();
         let (disk, bytes) = self.active();
-        match bytes.swap(0, Ordering::Relaxed) {
-            0 => {
-                let path = disk.path().join(RESERVE_FILE);
-                Err(Error::io("use the reserve, which is used up:", path, ErrorKind::StorageFull.into()))
-            }
-            bytes => convert(&disk, bytes),
+        let had = bytes.load(Ordering::Relaxed);
+        if had == 0 {
+            let path = disk.path().join(RESERVE_FILE);
+            return Err(Error::io("use the reserve, which is used up:", path, ErrorKind::StorageFull.into()));
         }
+        let piece = mutant!(self.piece_of(had, block), WholeReserve => had);
+        let converted = convert(&disk, piece);
+        // After a failure, the request for the next segment tries again, and reports it.
+        let rest =
+            (converted.is_ok() && piece < had).then(|| make_reserve(&disk, had - piece, false, tracker));
+        bytes.store(rest.and_then(Result::ok).unwrap_or(0), Ordering::Relaxed);
+        converted
     }
 
     /// Frees all of the reserve's space. Returns whether it had any.

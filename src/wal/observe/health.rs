@@ -7,6 +7,7 @@
 //!   full --------------------------------------->  Condition::Full
 //!   on_standby --------------------------------->  Condition::OnStandby
 //!   standby_failed ----------------------------->  Condition::StandbyFailed
+//!   unreadable, if not empty ------------------->  Condition::Unreadable
 //!   without_mapping, if not 0 ------------------>  Condition::WithoutMapping
 //!   oldest_write
 //! ```
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::error::Error;
+use crate::lsn::StreamRange;
 
 /// An I/O call of the log. It is still in progress, unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +81,11 @@ pub struct Health {
     /// it is being written to, and keeps probing after a failure.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub standby_failed: Option<Error>,
+    /// The live entries of groups that a purge has found unreadable, as of the open or the last
+    /// purge; at most 100 ranges. Entries that were replaced by tombstones are listed after a
+    /// restart too. Corruption that no purge has met is not listed: `verify` finds it.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
+    pub unreadable: Vec<StreamRange>,
     /// Duration from which a call makes the log busy.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) slow: Duration,
@@ -100,6 +107,8 @@ pub enum Condition<'a> {
     OnStandby(&'a Path),
     /// The standby is unusable, for this reason. Writes to the primary continue.
     StandbyFailed(&'a Error),
+    /// These entries of groups are unreadable. Writes and all other reads continue.
+    Unreadable(&'a [StreamRange]),
     /// Number of segments that are read without the mapping that the options ask for.
     WithoutMapping(u64),
     /// Nothing is wrong.
@@ -117,6 +126,7 @@ impl Health {
             without_mapping: 0,
             on_standby: None,
             standby_failed: None,
+            unreadable: Vec::new(),
             slow: Duration::MAX,
         }
     }
@@ -146,6 +156,7 @@ impl Health {
             (None, None, None) => match (&self.on_standby, &self.standby_failed) {
                 (Some(dir), _) => Condition::OnStandby(dir),
                 (None, Some(why)) => Condition::StandbyFailed(why),
+                (None, None) if !self.unreadable.is_empty() => Condition::Unreadable(&self.unreadable),
                 (None, None) if self.without_mapping > 0 => Condition::WithoutMapping(self.without_mapping),
                 (None, None) => Condition::Healthy,
             },
@@ -174,6 +185,14 @@ impl fmt::Display for Condition<'_> {
             Condition::Full(why) => write!(f, "full: {why}"),
             Condition::OnStandby(dir) => write!(f, "on its standby {}", dir.display()),
             Condition::StandbyFailed(why) => write!(f, "its standby is unusable: {why}"),
+            Condition::Unreadable(ranges) => {
+                f.write_str("unreadable entries:")?;
+                ranges
+                    .iter()
+                    .take(8)
+                    .try_for_each(|r| write!(f, " group {} [{}..={}]", r.stream, r.first, r.last))?;
+                f.write_str(if ranges.len() > 8 { " and more" } else { "" })
+            }
             Condition::WithoutMapping(segments) => {
                 write!(f, "{segments} segments are read without a mapping")
             }
@@ -204,6 +223,7 @@ mod tests {
             without_mapping: 7,
             on_standby: Some(PathBuf::from("standby")),
             standby_failed: Some(full),
+            unreadable: vec![StreamRange { stream: 4, first: 8, last: 9 }],
             slow: Duration::from_secs(2),
         };
         assert!(matches!(health.condition(), Condition::Poisoned(_)));
@@ -219,6 +239,8 @@ mod tests {
         health.on_standby = None;
         assert!(matches!(health.condition(), Condition::StandbyFailed(_)));
         health.standby_failed = None;
+        assert_eq!(health.condition().to_string(), "unreadable entries: group 4 [8..=9]");
+        health.unreadable.clear();
         assert!(matches!(health.condition(), Condition::WithoutMapping(7)) && !health.is_healthy());
         health.without_mapping = 0;
         assert!(health.is_healthy());

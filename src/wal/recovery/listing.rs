@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::failover_block::overlay;
 use super::own_files::{First, is_foreign, is_log_name, is_temporary, open_named};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
-use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name};
+use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name, quarantined_by};
 use crate::format::superblock::Superblock;
 use crate::format::{Invalid, VERSION, failover_block, legacy};
 use crate::io::{Access, Disk, File, names};
@@ -34,6 +34,8 @@ pub(super) struct Listing {
     pub(super) contradictions: Vec<(String, Corruption)>,
     /// Files of released segments, which can be reused.
     pub(super) recyclable: Vec<String>,
+    /// The file names of the segments that have a quarantine marker, released or not.
+    pub(super) quarantined: BTreeMap<SegmentId, String>,
     /// Unfinished files of an interrupted open.
     pub(super) temporaries: Vec<String>,
     /// Files that do not belong to the log, whatever their names.
@@ -55,7 +57,10 @@ impl Listing {
         let mut listing = Listing::default();
         let mut block_copies = Vec::new();
         // Sorted names list the segments in id order.
-        for name in names(&**disk)? {
+        let names = names(&**disk)?;
+        let marked = names.iter().filter_map(|name| quarantined_by(name));
+        listing.quarantined = marked.map(|(id, name)| (id, name.to_owned())).collect();
+        for name in names {
             let Some((id, first_lsn)) = parse_file_name(&name) else {
                 match is_temporary(&name) {
                     true => listing.temporaries.push(name),
@@ -67,7 +72,9 @@ impl Listing {
             };
             listing.highest_id = listing.highest_id.max(id);
             if id < sb.oldest {
-                listing.add_released(disk, sb, name);
+                if listing.quarantined.get(&id) != Some(&name) {
+                    listing.add_released(disk, sb, name);
+                }
                 continue;
             }
             match open(disk, sb, (id, first_lsn), &name, access)? {

@@ -47,6 +47,7 @@ mod standby;
 mod tail;
 mod tail_verdict;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -93,6 +94,8 @@ pub(crate) struct Opened {
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
     pub(crate) leftovers: Leftovers,
+    /// See [`Catalog::quarantined`].
+    pub(crate) quarantined: BTreeMap<SegmentId, String>,
     /// Files replaced by an empty segment that is itself being dropped. They must be removed first,
     /// or they would rejoin the log once it is gone.
     excluded: Vec<String>,
@@ -231,6 +234,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         report,
         ends: catalog.sealed().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
+        quarantined: catalog.quarantined,
         excluded: Vec::new(),
         temporaries: catalog.temporaries,
         left_standby: evacuated.to_clear,
@@ -364,7 +368,7 @@ impl Tail {
                 remove_files(disk, &std::mem::take(&mut opened.leftovers).all())?;
                 match rewrite.run(SpacePool::Ordinary) {
                     // Report the full disk, rather than the reason why the reserve did not help.
-                    Err(e) if e.is_full() => rewrite.run(SpacePool::Reserve).map_err(|_| e)?,
+                    Err(e) if e.is_full() => rewrite.run_from_reserve().map_err(|_| e)?,
                     done => done?,
                 }
             }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name};
+use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name, quarantined_by};
 use crate::format::superblock::FILE_NAME;
 use crate::format::{PAGE, TEMPORARY, UNDO, failover_block};
 use crate::io::{Access, Disk, File, read_full_at};
@@ -51,6 +51,7 @@ pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
+        || quarantined_by(name).is_some()
         || failover_block::segment_of(name).is_some()
 }
 

@@ -21,7 +21,10 @@ use crate::io::{
 };
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size::in_memory;
-use crate::wal::segment::{RESERVE_FILE, Segment, SpacePool, check_block, decompress_block, move_block};
+use crate::wal::segment::{
+    RESERVE_FILE, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block, size_of,
+};
+use crate::wal::stall_detector::CallTracker;
 
 /// The source range and the target segment of a tail rewrite.
 pub(crate) struct Rewrite<'a> {
@@ -86,6 +89,16 @@ impl Rewrite<'_> {
     /// The copy's temporary file name.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
+    }
+
+    /// Makes the copy from the reserve, and a new reserve from the space that is left.
+    pub(crate) fn run_from_reserve(&self) -> Result<Copied> {
+        let had = size_of(self.disk, RESERVE_FILE);
+        let copied = self.run(SpacePool::Reserve)?;
+        // Best effort: the request for the first segment tries again, and reports a failure.
+        let rest = had.saturating_sub(copied.segment.file_bytes());
+        drop(make_reserve(self.disk, rest, true, &CallTracker::default()));
+        Ok(copied)
     }
 
     /// Makes the copy. On a full disk it may be made from the reserve.

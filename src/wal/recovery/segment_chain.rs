@@ -49,6 +49,8 @@ pub(crate) struct Catalog {
     /// Former segments that were replaced. They may be removed but not renamed, because their
     /// header would still claim the old position under the new name.
     pub(crate) replaced: Vec<String>,
+    /// The file names of the segments that have a quarantine marker, released or not.
+    pub(crate) quarantined: BTreeMap<SegmentId, String>,
     /// Unfinished files of an interrupted open.
     pub(crate) temporaries: Vec<String>,
     /// Files that do not belong to the log, whatever their names.
@@ -96,12 +98,14 @@ impl Catalog {
         for (_, damage) in listing.contradictions {
             refuse_overlap(damage)?;
         }
-        let Listing { mut candidates, recyclable, temporaries, foreign, highest_id, .. } = listing;
+        let Listing { mut candidates, recyclable, quarantined, temporaries, foreign, highest_id, .. } =
+            listing;
         let mut catalog = Catalog {
             members: Vec::new(),
             strays: Vec::new(),
             recyclable,
             replaced: Vec::new(),
+            quarantined,
             temporaries,
             foreign,
             highest_id,

@@ -34,6 +34,7 @@ mod manager_interface;
 mod preallocate;
 mod reader;
 mod record;
+mod remains;
 mod reserve;
 mod salvage;
 mod superblock;
@@ -71,8 +72,10 @@ pub(crate) use manager_interface::SegmentSource;
 pub(crate) use preallocate::{Plan, Unprepared, prepare, size_of};
 pub(crate) use reader::Blocks;
 pub use reader::{SegmentReader, Summarizer};
+pub(crate) use record::TOMBSTONE;
 use record::is_intact;
 pub use record::{Record, RecordHead, StoredRecord};
+pub(crate) use remains::Remains;
 pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
@@ -380,6 +383,9 @@ impl Segment {
 
     /// A record of this segment with its payload, decoded if necessary.
     pub(crate) fn decode(&self, record: StoredRecord, decoder: &Decoder) -> Result<Record> {
+        if record.tombstone_body().is_some() {
+            return Err(self.tombstone_error(record.lsn, record.label).into());
+        }
         let StoredRecord { lsn, label, codec, bytes, date } = record;
         let stored_len = in_header(bytes.len() + date.map_or(0, |_| DATE));
         let payload = match codec {

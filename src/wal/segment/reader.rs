@@ -7,7 +7,7 @@ use super::locate::Located;
 use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{Lsn, SegmentId, StreamRange};
 use crate::util::yielding::yielding;
 use crate::wal::codec::Decoder;
 
@@ -35,6 +35,17 @@ pub trait Summarizer: Send + Sync + 'static {
     /// move out, or others move in.
     fn segment_moved(&self, segment: SegmentId) {
         let _ = segment;
+    }
+
+    /// The bytes by which the reserve should exceed its basic size, so that the layer can free a
+    /// segment on a full disk. Called whenever a segment is created.
+    fn reserve_headroom(&self) -> u64 {
+        0
+    }
+
+    /// The records that the layer needs and knows to be unreadable, for the log's health.
+    fn unreadable(&self) -> Vec<StreamRange> {
+        Vec::new()
     }
 
     /// The footer of `segment` is durable; `summary.body` is the mapping.

@@ -63,7 +63,25 @@ pub struct StoredRecord {
     pub(crate) date: Option<u32>,
 }
 
+/// The codec id of a tombstone: a record that stands for one which was unreadable when its segment
+/// was freed. A reader that does not know tombstones lacks this codec, and so fails on it too.
+pub(crate) const TOMBSTONE: NonZeroU16 = NonZeroU16::MIN.saturating_add(254);
+
+/// The start of a tombstone's payload. The codec id is reserved, but that was never enforced.
+const TOMBSTONE_MAGIC: &[u8] = b"SWTB";
+
 impl StoredRecord {
+    /// A tombstone for the record that was at `lsn`. The layer above defines `body`.
+    pub(crate) fn tombstone(lsn: Lsn, body: &[u8]) -> Self {
+        let bytes = [TOMBSTONE_MAGIC, body].concat().into();
+        StoredRecord { lsn, label: None, codec: Some(TOMBSTONE), bytes, date: None }
+    }
+
+    /// The body, if this record is a tombstone.
+    pub(crate) fn tombstone_body(&self) -> Option<&[u8]> {
+        self.bytes.strip_prefix(TOMBSTONE_MAGIC).filter(|_| self.codec == Some(TOMBSTONE))
+    }
+
     /// Builds a record from its header and stored payload.
     pub(crate) fn new(lsn: Lsn, header: &RecordHeader, mut bytes: Bytes) -> Self {
         let date = if header.dated { take_date(&mut bytes) } else { None };

@@ -11,8 +11,8 @@
 //!      +------------------- recreated before the next ordinary segment -------------+
 //! ```
 //!
-//! The unused part of its space becomes a smaller reserve. The reserve is restored to full size
-//! before any ordinary segment is allocated.
+//! The part of its space that is not needed yet becomes a smaller reserve. The reserve is restored
+//! to full size before any ordinary segment is allocated.
 //!
 //! A crash may lose or resurrect the file's directory entry; the next open creates or finds the
 //! file. If there is no space for it, an empty file remains. If the superblock is lost, that file
@@ -65,7 +65,8 @@ pub(crate) fn make_reserve(
         }
         opened => opened?,
     };
-    let was_whole = caller.call("stat", &path, || file.len())? == bytes;
+    let had = caller.call("stat", &path, || file.len())?;
+    let was_whole = had == bytes;
     // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
     while let Err(e) =
@@ -77,7 +78,11 @@ pub(crate) fn make_reserve(
             drop(caller.call("truncate", &path, || file.set_len(0)));
             return Err(e);
         }
-        want /= 2;
+        // A reserve that cannot grow keeps its size.
+        want = if (want / 2..want).contains(&had) { had } else { want / 2 };
+    }
+    if want < bytes {
+        want = caller.call("allocate", &path, || grow(&*file, want, bytes))?;
     }
     if is_synced_soon || was_whole && want == bytes {
         return Ok(want);
@@ -85,6 +90,19 @@ pub(crate) fn make_reserve(
     caller.call("fsync", &path, || file.sync_all())?;
     caller.call(SYNC_NAMES, disk.path(), || disk.sync())?;
     Ok(want)
+}
+
+/// Grows an allocated file of `bytes` by most of the free space, to less than `limit`, and returns
+/// its size. Halving alone could leave out half of the space that the reserve has had.
+fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
+    let span = bytes.min(limit - bytes);
+    for step in (1..=4).map(|n| (span >> n) / PAGE as u64 * PAGE as u64).filter(|step| *step > 0) {
+        match allocate(file, bytes + step) {
+            Ok(()) => bytes += step,
+            Err(_) => file.set_len(bytes)?,
+        }
+    }
+    Ok(bytes)
 }
 
 /// Frees the reserve's space. Returns whether it had any.

@@ -43,6 +43,8 @@ const FOOTER: Suite = at("raft_log", &["crashes::torn_footer_is_ignored"]);
 const BITS: Suite = at("lib", &["format::"]);
 const GOLDEN: Suite = at("wal", &["golden_files::"]);
 const WRITTEN: Suite = at("wal", &["unsynced_writes::kill_at_any_call_keeps_written_batches"]);
+const STREAMS: Suite = at("wal", &["streams_model::"]);
+const CLOCK: Suite = at("wal", &["streams_retention::records_expire_after"]);
 const MODEL: Suite = at("model", &["commit::model"]);
 
 /// The mutants that a disk wrapper implements: name, description, and the suite that detects it.
@@ -97,6 +99,19 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("GrowEarly", "a segment's first block is written before its predecessor is durable", MODEL),
     ("TimeFalls", "block timestamps go backwards when the clock is set back", at("wal", &["timestamps::clock_set_back_keeps_times_monotonic"])),
     ("CopyUndated", "records that a purge relocates get a new timestamp", at("wal", &["streams::offsets"])),
+    ("StreamName", "two streams can have one name", STREAMS),
+    ("StreamTag", "an application's group is taken for a stream", STREAMS),
+    ("StreamOffsets", "a write to a stream's group can lower its offsets", STREAMS),
+    ("StreamIncarnation", "a consumer position is not tied to one stream", STREAMS),
+    ("TrimsUnconfirmed", "an application's group in an old log is trimmed", at("wal", &["streams_rules::trim_skips"])),
+    ("FutureTime", "timestamps in the future are believed", CLOCK),
+    ("ClockMarks", "records with a timestamp in the future never expire in an idle log", CLOCK),
+    ("TrimsEarly", "a trim drops a record that has not expired", STREAMS),
+    ("CorruptionPins", "a corrupt record keeps all later segments from being freed", at("wal", &["streams_corruption::a_corrupt_record_does"])),
+    ("NoQuarantine", "a read error that goes away costs a record", at("wal", &["streams_corruption::a_bad_sector"])),
+    ("TrimSpendsReserve", "trims that free nothing use up the reserve", at("wal", &["streams_retention::trims_that_free"])),
+    ("ReserveHeadroom", "single commits use up the reserve", at("wal", &["streams_retention::single_"])),
+    ("WholeReserve", "a restart on a full disk loses the rest of the reserve", at("wal", &["streams_retention::restarts_after"])),
     ("CodecUnchecked", "a log is opened without its codec", at("wal", &["codec::without"])),
     ("Payload", "a payload's checksum is not compared", DAMAGE),
     ("Piece", "the checksum of compressed records is not compared", at("wal", &["compression::corruption_is_"])),

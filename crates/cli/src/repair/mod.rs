@@ -15,7 +15,7 @@ use seawall::repair::{Choice, Layer, Plan, Repaired};
 pub(crate) use self::args::Args;
 use self::directories::{open_both, undo_dir};
 pub(crate) use self::drop_groups::{Cost, cost};
-use self::print::{document, print_end, print_plan};
+use self::print::{document, print_end, print_plan, print_problems};
 use self::remaining_groups::RemainingGroups;
 use self::undo::{undo, with_undo_hint};
 use crate::exit::Health;
@@ -37,6 +37,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     }
     let mut plan = Plan::of(&disk, choice(args))?;
     let groups = RemainingGroups::of(&args.dir, &plan);
+    let problems = [plan.problems(), groups.as_ref().map_or(&[], RemainingGroups::tombstones)].concat();
     if let Some(Layer { directory, ending }) = usage::files_of_raft(&args.dir) {
         plan = plan.with_directory(directory, ending);
     }
@@ -48,15 +49,16 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         false => None,
     };
     if as_json {
-        say!("{:#}", document(&plan, groups.as_ref(), done.as_ref()));
+        say!("{:#}", document(&plan, &problems, groups.as_ref(), done.as_ref()));
     } else {
+        print_problems(&problems);
         print_plan(&plan, args);
         if let Some(groups) = &groups {
             groups.print(plan.loss().is_some());
         }
-        print_end(args, &plan, done.as_ref());
+        print_end(args, &plan, &problems, done.as_ref());
     }
-    Ok(health(done.as_ref(), plan.problems()))
+    Ok(health(done.as_ref(), &problems))
 }
 
 fn choice(args: &Args) -> Choice {

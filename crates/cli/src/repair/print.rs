@@ -21,7 +21,6 @@ pub(super) fn print_problems(problems: &[Corruption]) {
 }
 
 pub(super) fn print_plan(plan: &Plan, args: &Args) {
-    print_problems(plan.problems());
     if args.cut && plan.loss().is_some() && plan.opens_as_it_is() {
         say!(
             "{}",
@@ -92,10 +91,10 @@ fn print_loss(plan: &Plan, loss: &Loss) {
     say!("the rest ends at LSN {}", plan.remaining().end_lsn());
 }
 
-pub(super) fn print_end(args: &Args, plan: &Plan, done: Option<&Repaired>) {
+pub(super) fn print_end(args: &Args, plan: &Plan, problems: &[Corruption], done: Option<&Repaired>) {
     match done {
         Some(done) if done.undo_dir.is_some() => print_done(args, done),
-        _ if plan.is_empty() && !plan.problems().is_empty() => {
+        _ if plan.is_empty() && !problems.is_empty() => {
             say!("this option repairs none of it; nothing was changed");
         }
         _ if plan.is_empty() => {}
@@ -114,10 +113,15 @@ pub(super) fn print_done(args: &Args, done: &Repaired) {
     say!("  {}", undo::command(&args.dir, undo_dir));
 }
 
-pub(super) fn document(plan: &Plan, groups: Option<&RemainingGroups>, done: Option<&Repaired>) -> Value {
+pub(super) fn document(
+    plan: &Plan,
+    problems: &[Corruption],
+    groups: Option<&RemainingGroups>,
+    done: Option<&Repaired>,
+) -> Value {
     json!({
         "done": done.is_some_and(|d| d.undo_dir.is_some()),
-        "problems": plan.problems(),
+        "problems": problems,
         "opens_as_it_is": plan.opens_as_it_is(),
         "end_lsn": plan.remaining().end_lsn().get(),
         "footers": plan.footers_to_rebuild(),

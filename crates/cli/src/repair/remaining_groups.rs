@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use seawall::groups::GroupView;
+use seawall::error::{Corruption, CorruptionReason};
+use seawall::groups::{Error, GroupView};
 use seawall::repair::Plan;
 use serde_json::{Value, json};
 
@@ -22,6 +23,8 @@ pub(super) struct RemainingGroups {
     last: Vec<(u64, u64)>,
     /// Why the records do not form groups.
     unread: Option<String>,
+    /// The entries that a purge has replaced by tombstones.
+    tombstones: Vec<Corruption>,
 }
 
 impl RemainingGroups {
@@ -35,12 +38,15 @@ impl RemainingGroups {
             Kind::Records => return None,
         };
         let is_raft = usage::are_replicas(kind, &log);
-        Some(match read {
-            Ok((last, incomplete)) => RemainingGroups { is_raft, incomplete, last, unread: None },
-            Err(why) => {
-                RemainingGroups { is_raft, incomplete: Vec::new(), last: Vec::new(), unread: Some(why) }
-            }
-        })
+        let ((last, incomplete), unread) = match read {
+            Ok(read) => (read, None),
+            Err(why) => (Default::default(), Some(why)),
+        };
+        Some(RemainingGroups { is_raft, incomplete, last, unread, tombstones: tombstones(&log) })
+    }
+
+    pub(super) fn tombstones(&self) -> &[Corruption] {
+        &self.tombstones
     }
 
     pub(super) fn print(&self, loses: bool) {
@@ -74,6 +80,15 @@ impl RemainingGroups {
 /// The last index of each complete group, and the problems of the others; or why there are no
 /// groups.
 type Read = Result<(Vec<(u64, u64)>, Vec<String>), String>;
+
+fn tombstones(log: &seawall::LogView) -> Vec<Corruption> {
+    let problems = GroupView::salvage(log).into_iter().flat_map(|(_, problems)| problems);
+    let tombstone = |problem| match problem {
+        Error::Log(seawall::Error::Corruption(c)) if c.reason == CorruptionReason::Tombstone => Some(*c),
+        _ => None,
+    };
+    problems.filter_map(tombstone).collect()
+}
 
 fn of_groups(log: &seawall::LogView) -> Read {
     let (view, incomplete) = GroupView::with_incomplete(log).map_err(|e| e.to_string())?;

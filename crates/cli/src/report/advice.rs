@@ -94,7 +94,7 @@ fn hit(facts: &Facts) -> Vec<u64> {
         match problem {
             Problem::File(c) => groups.extend(of(c)),
             Problem::Incomplete { group, .. } => groups.extend([*group]),
-            Problem::Other(_) => {}
+            Problem::Inconsistent(_) | Problem::Other(_) => {}
         }
     }
     groups.into_iter().collect()

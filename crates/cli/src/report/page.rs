@@ -107,7 +107,7 @@ fn problems(facts: &Facts) -> Markup {
                 @match problem {
                     Problem::File(c) => (damage(c)),
                     Problem::Incomplete { group, what, .. } => li { strong { "group " (group) " is incomplete" } ": " (what) },
-                    Problem::Other(message) => li { (message) },
+                    Problem::Inconsistent(message) | Problem::Other(message) => li { (message) },
                 }
             }
             @if of_groups.len() > GROUPS {
@@ -157,20 +157,25 @@ fn tables(facts: &Facts, contents: &Contents) -> Markup {
 }
 
 fn groups(dir: &Path, rows: &[Row]) -> Markup {
-    let mut largest: Vec<&Row> = rows.iter().collect();
+    let mut largest: Vec<&Row> = rows.iter().filter(|row| !row.is_auxiliary).collect();
     largest.sort_by_key(|row| std::cmp::Reverse(row.total.live));
+    let has_streams = rows.iter().any(|row| row.stream.is_some());
     let is_raft = !rows.iter().any(|row| matches!(row.state, State::Plain { .. }));
     html! {
         div.wide { table {
             tr {
                 th { "group" } th { "live" } th { "oldest segment" } th { "first" } th { "last" }
                 @if is_raft { th { "term" } th { "commit" } th { "applied" } th { "snapshot" } }
+                @if has_streams { th.text { "stream" } th { "offsets" } }
             }
             @for row in largest.iter().take(GROUPS) {
                 tr {
                     td { (row.id) } td { (HumanBytes(row.total.live)) }
                     td { @if let Some((segment, _)) = row.pins.first() { (segment) } @else { "-" } }
                     (state(&row.state))
+                    @if let Some(stream) = &row.stream {
+                        td.text { (crate::streams::quoted(&stream.name)) } td { (format!("{:?}", stream.offsets)) }
+                    }
                 }
             }
         } }

@@ -78,6 +78,15 @@ impl Logs {
         let codec = State::new().with(Field::ALL[9], Position::default(), b"openraft/messagepack");
         batch.create_group(4, None, codec).unwrap();
         log.commit(batch).unwrap();
+        let streams = seawall::streams::Streams::of(log.clone()).unwrap();
+        let (stream, mut batch) = (streams.stream("orders").unwrap(), streams.batch());
+        batch.append(&stream, "trimmed", 1);
+        batch.append(&stream, "kept", 9);
+        batch.set_position(&stream, "billing", 1);
+        streams.commit(&batch).unwrap();
+        let mut batch = log.batch();
+        batch.purge(stream.group().id(), Position::default()).unwrap();
+        log.commit(batch).unwrap();
         log.close().unwrap();
 
         let wal =

@@ -33,5 +33,7 @@ mod restore;
 #[cfg(feature = "raft-protobuf")]
 mod standby;
 #[cfg(feature = "raft-protobuf")]
+mod streams;
+#[cfg(feature = "raft-protobuf")]
 mod undo;
 mod upgrade;

@@ -16,7 +16,7 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogId, Vote};
 use seawall::Options;
 use seawall::groups::GroupLog;
-use seawall_openraft::{Codec, Error, GroupStore, Log, LogOptions};
+use seawall_openraft::{Codec, Error, GroupStore, Log, LogOptions, MessagePack};
 
 use crate::support::{Nodes, Terms};
 
@@ -348,4 +348,33 @@ async fn an_entry_is_acknowledged_only_if_it_decodes() {
     drop(store);
     let mut store = Log::open(dir.path()).unwrap().group::<Commands>(1).await.unwrap();
     assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap(), [join]);
+}
+
+/// The default codec, except that it must never be asked to encode an entry that is too large.
+enum Watched {}
+
+impl Codec for Watched {
+    const NAME: &'static str = "watched";
+
+    fn encode<T: serde::Serialize>(value: &T, to: &mut Vec<u8>) -> std::io::Result<()> {
+        MessagePack::encode(value, to).inspect(|()| assert!(to.len() < 1000, "it was encoded"))
+    }
+
+    fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> std::io::Result<T> {
+        MessagePack::decode(bytes)
+    }
+
+    fn length_above<T: serde::Serialize>(value: &T, max: u64) -> Option<u64> {
+        MessagePack::length_above(value, max)
+    }
+}
+
+#[tokio::test]
+async fn an_oversized_entry_is_refused_without_being_encoded() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = LogOptions::new().wal(Options::new().max_record_size(1000)).open(dir.path()).unwrap();
+    let mut store = log.group_with_codec::<Nodes, Watched>(1).await.unwrap();
+    let error = store.append([entry(1, 1, 0, 1000)], IOFlushed::noop()).await.unwrap_err();
+    assert!(error.to_string().contains("exceeds the limit of 1000"), "{error}");
+    store.blocking_append([entry(1, 1, 0, 800)]).await.unwrap();
 }

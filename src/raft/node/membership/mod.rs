@@ -26,7 +26,9 @@ impl Node {
     pub fn propose_conf_change(&mut self, change: ConfChangeV2, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
         self.check_change(&change)?;
-        let size = encode_change(&change).len();
+        // Encoding would copy an oversized context.
+        let is_oversized = change.context.len() as u64 > self.config.max_entry_size;
+        let size = if is_oversized { change.context.len() } else { encode_change(&change).len() };
         self.propose_entry(size, timeout, |raft, context| raft.propose_conf_change(context, change))
     }
 

@@ -1,0 +1,71 @@
+//! Decisions about spending the reserve on a full disk.
+//!
+//! The reserve comes back only when a segment is freed. Writes that use it without getting that far
+//! leave the log unable to free anything, so each spender first checks that its goal is in reach.
+
+use super::space::{Sizes, span};
+use crate::SegmentInfo;
+use crate::format::PAGE;
+use crate::groups::error::Result;
+use crate::groups::id_map::ById;
+use crate::groups::index::Accuracy;
+use crate::groups::index::contents::SharedGroup;
+use crate::groups::inner::Store;
+
+/// Whether the last attempt to create a segment found the disk full.
+pub(super) fn is_full(store: &Store) -> bool {
+    store.wal.health().full.is_some()
+}
+
+/// Whether the rest of the reserve can take this many bytes of records, with their block padding.
+pub(super) fn fits_in_reserve(store: &Store, bytes: u64) -> bool {
+    bytes + bytes / 16 + PAGE as u64 <= store.wal.reserve_space().left
+}
+
+/// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a
+/// full disk that is worth relocating, whatever the size of the log.
+pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, &'a u64)>) -> bool {
+    let (mut live, mut all) = (0, 0);
+    segments.take_while(|(segment, _)| segment.sealed).any(|(segment, bytes)| {
+        (live, all) = (live + bytes, all + span(segment));
+        live <= all / 2
+    })
+}
+
+/// The effect that some planned purges would have on the oldest segment.
+#[derive(Debug)]
+pub(crate) struct Forecast {
+    /// The groups whose planned purge removes entries from that segment, by ascending id.
+    pub(crate) needed: Vec<u64>,
+    /// The number of purge records that the reserve can take, and still relocate the rest of the
+    /// segment.
+    pub(crate) affordable: u64,
+    /// The number of purge records that may be written even if they free nothing: those that fit
+    /// into the first quarter of the reserve, and leave what a later attempt may need.
+    pub(crate) spare: u64,
+}
+
+/// `planned` has the new first index of each group.
+pub(in crate::groups) fn forecast(store: &Store, planned: &ById<u64>) -> Result<Forecast> {
+    let mut sizes = Sizes::of(&store.wal);
+    let end = store.wal.segments().first().map(|oldest| oldest.end_lsn).unwrap_or_default();
+    let (mut needed, mut rest) = (Vec::new(), 0);
+    for group in store.groups.all() {
+        let mut contents = group.contents.read().clone();
+        if contents.lowest_lsn().is_none_or(|lsn| lsn >= end) {
+            continue;
+        }
+        if let Some(first) = planned.get(&group.id) {
+            needed.extend(contents.positions.lowest().filter(|lsn| *lsn < end).map(|_| group.id));
+            contents.positions.drop_below(*first);
+        }
+        let pieces = sizes.of_group(&SharedGroup::new(group.id, contents), Accuracy::Exact)?;
+        rest += pieces.iter().flatten().filter(|(lsn, _)| *lsn < end).map(|(_, bytes)| bytes).sum::<u64>();
+    }
+    // The inverse of `fits_in_reserve`, with a page for the block of the purge records.
+    let reserve = store.wal.reserve_space();
+    let records = |bytes: u64| bytes / crate::Batch::record_size(0, true);
+    let usable = reserve.left.saturating_sub(2 * PAGE as u64) / 17 * 16;
+    let spare = reserve.left.saturating_sub((reserve.size / 4 * 3).max(store.groups.reserve_needed()));
+    Ok(Forecast { needed, affordable: records(usable.saturating_sub(rest)), spare: records(spare) })
+}

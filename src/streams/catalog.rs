@@ -1,0 +1,144 @@
+//! `Streams`: creating, finding and removing streams by name.
+//!
+//! The handle has no state of its own. The name table belongs to the log, which checks a new name
+//! when the creating batch commits. No lock is held during a sync.
+
+use std::path::Path;
+
+use super::auxiliary::random_id;
+use super::error::{Result, check_name, is_conflict};
+use super::stream::Stream;
+use super::untagged;
+use crate::groups::tag::{self, Tag};
+use crate::groups::{Error as GroupError, GroupLog, State};
+use crate::{Batch, Flush};
+
+/// The named streams of a log. All handles on one log see the same streams.
+#[derive(Clone, Debug)]
+pub struct Streams {
+    log: GroupLog,
+}
+
+impl Streams {
+    /// Opens the streams in this directory with the default options, creating it if it is missing.
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups): as for [`GroupLog::open`].
+    pub fn open(dir: impl AsRef<Path>) -> Result<Self> {
+        Self::of(GroupLog::open(dir)?)
+    }
+
+    /// The streams of an open log. Groups that are not streams are left alone.
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups) if a newer release wrote the streams, and in a
+    /// forked child of the process that opened the log.
+    pub fn of(log: GroupLog) -> Result<Self> {
+        log.wal().opener().check()?;
+        log.all_groups().prepare_for_streams()?;
+        Ok(Streams { log })
+    }
+
+    /// The stream with this name, which is created if it is missing. The stream is durable when
+    /// this returns. Concurrent creations share a sync.
+    ///
+    /// # Errors
+    /// [`Error::Name`](super::Error::Name); [`Error::Groups`](super::Error::Groups).
+    pub fn stream(&self, name: &str) -> Result<Stream> {
+        loop {
+            let stream = self.find_or_create(name, Flush::ByCaller)?;
+            match stream.group().sync_creation() {
+                Ok(()) => return Ok(stream),
+                // Another thread has removed it already.
+                Err(GroupError::NoSuchGroup { .. }) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+    }
+
+    /// Like [`Streams::stream`] for each name, with shared syncs. It is not atomic: after an error
+    /// or a crash, some of the streams may exist.
+    ///
+    /// # Errors
+    /// As [`Streams::stream`].
+    pub fn create_all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<Vec<Stream>> {
+        let streams = names.into_iter().map(|name| self.find_or_create(name.as_ref(), Flush::WithNext));
+        let streams = streams.collect::<Result<Vec<_>>>()?;
+        self.sync()?;
+        Ok(streams)
+    }
+
+    /// The stream may not be durable yet.
+    fn find_or_create(&self, name: &str, flush: Flush) -> Result<Stream> {
+        check_name(name)?;
+        self.log.wal().opener().check()?;
+        loop {
+            if let Some(found) = self.find(name) {
+                untagged::store_tags(&self.log, std::slice::from_ref(&found));
+                return Ok(found);
+            }
+            let (group_id, id) = (self.log.all_groups().unused_id(), random_id());
+            let state = State::new().with(tag::FIELD, Tag::position(id), name.as_bytes());
+            let mut batch = self.log.batch();
+            let created = batch.create_group(group_id, None, state).and_then(|()| {
+                let group = self.log.created_by(&mut batch, group_id)?;
+                let ticket = self.log.submit_with(batch, flush)?;
+                if flush == Flush::ByCaller {
+                    ticket.wait()?;
+                }
+                Ok(group)
+            });
+            match created {
+                Ok(group) => return Ok(Stream::new(name, id, group)),
+                Err(e) if is_conflict(&e) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+    }
+
+    /// The stream with this name, if there is one. That includes a stream whose creation by another
+    /// thread is not yet durable.
+    #[must_use]
+    pub fn find(&self, name: &str) -> Option<Stream> {
+        let found = self.log.named(name.as_bytes()).into_iter().rev().find_map(Stream::of);
+        found.inspect(|stream| stream.group().confirm_stream())
+    }
+
+    /// All streams, sorted by name.
+    #[must_use]
+    pub fn all(&self) -> Vec<Stream> {
+        self.log.named_with_prefix(&[]).into_iter().filter_map(Stream::of).collect()
+    }
+
+    /// Durably removes a stream with its records and consumer positions. Returns `false` if there
+    /// is no such stream. To remove many, use a [`StreamBatch`](super::StreamBatch).
+    ///
+    /// # Errors
+    /// [`Error::Groups`](super::Error::Groups).
+    pub fn remove(&self, name: &str) -> Result<bool> {
+        loop {
+            let Some(found) = self.find(name) else {
+                // Another thread's removal may not be durable yet.
+                return self.sync().map(|()| false);
+            };
+            let mut batch = self.batch();
+            batch.remove(&found);
+            match self.commit(&batch) {
+                Err(e) if e.is_removed() => {}
+                removed => return removed.map(|_| true),
+            }
+        }
+    }
+
+    /// The underlying log: for backups, statistics and closing it.
+    #[must_use]
+    pub fn log(&self) -> &GroupLog {
+        &self.log
+    }
+
+    /// Waits until everything submitted so far is durable.
+    pub(super) fn sync(&self) -> Result<()> {
+        self.log.wal().commit(Batch::new())?;
+        Ok(())
+    }
+}

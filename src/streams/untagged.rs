@@ -1,0 +1,29 @@
+//! Streams from before there were tags.
+//!
+//! Their bytes equal those of an application's group with text in field 11, so the log cannot prove
+//! that they are streams. The application can: it *confirms* one by looking it up by name, or by
+//! appending to it through a [`Stream`]. Until then the group is listed and can be read, but is
+//! never trimmed. A confirmed stream gets a tag, so that the confirmation survives a restart.
+
+use super::bulk::submit_in_batches;
+use super::stream::Stream;
+use crate::groups::tag::{MAX_NAME, Role};
+use crate::groups::{GroupLog, ReserveUse, State, WriteBatch};
+
+/// Submits a tag for each of these streams that is confirmed and has none.
+pub(super) fn store_tags(log: &GroupLog, streams: &[Stream]) {
+    let lacks_tag = |stream: &&Stream| {
+        let is_untagged = |state: &State| state.tag().is_some_and(|tag| tag.role == Role::UntaggedStream);
+        let group = stream.group();
+        stream.id() == 0
+            && group.is_stream()
+            && group.read().is_ok_and(|contents| is_untagged(contents.state()))
+    };
+    let streams: Vec<&Stream> = streams.iter().filter(lacks_tag).collect();
+    let tag = |batch: &mut WriteBatch, stream: &&Stream| {
+        let nth = stream.group().add_to(batch)?;
+        batch.tag_stream(nth).map(|()| 0)
+    };
+    // The caller may only want to read, which works on a full disk. The next trim tries again.
+    drop(submit_in_batches(log, &streams, MAX_NAME, ReserveUse::Never, &tag, &mut 0));
+}
