@@ -124,6 +124,20 @@ pub enum Error {
         expected: u64,
     },
 
+    /// A replacement for a corrupt entry differs from the part of the original that survives.
+    #[error(
+        "group {group}: the replacement for entry {index} was refused, because {why}. Nothing was changed; take it \
+         from another member of the same group"
+    )]
+    WrongReplacement {
+        /// The group.
+        group: u64,
+        /// The entry's index.
+        index: u64,
+        /// The difference.
+        why: &'static str,
+    },
+
     /// A record passes its checksum, but this build cannot interpret it.
     #[error("{}", content(*group, *index, *lsn, *problem))]
     Content {

@@ -74,7 +74,7 @@
 //! | `replay` | rebuilding the groups at open |
 //! | `inner`, `batch`, `read` | the WAL with its groups; writing; reading |
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
-//! | `shared`, `group`, `find`, `log`, `submit_async` | the public handles |
+//! | `shared`, `group`, `find`, `corrupt`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `protocol` | crate-private API for the Raft layer |
 
@@ -83,6 +83,7 @@
 
 mod batch;
 mod codec;
+mod corrupt;
 mod error;
 mod find;
 #[cfg(feature = "metrics")]

@@ -9,6 +9,7 @@
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind` |
 //! | extend verification and repair | `verify_for`, `Damage` |
+//! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | report an incomplete group | `incomplete` |
 
@@ -19,6 +20,7 @@ pub(crate) use super::index::contents::{Contents, Versions};
 pub(crate) use super::index::table::Groups;
 pub(crate) use super::index::terms::Terms;
 pub(crate) use super::inner::Accept;
+pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::Damage;
 pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::verify::{Problem, verify_for};

@@ -210,7 +210,7 @@ pub(super) fn misplaced(
 }
 
 /// Whether a failed read concerns only the record or its LSN, and not the log as a whole.
-pub(super) fn is_unreadable(error: &crate::Error) -> bool {
+pub(crate) fn is_unreadable(error: &crate::Error) -> bool {
     use crate::Error::{Corruption, Io, NotFound, Released};
     matches!(error, Corruption(_) | Io { .. } | NotFound { .. } | Released { .. })
 }

@@ -476,6 +476,20 @@ pub enum Error {
         commit: u64,
     },
 
+    /// A replacement for a corrupt entry differs from the part of the original that survives.
+    #[error(
+        "group {group}: the replacement for entry {index} was refused, because {why}. Nothing was changed; take it \
+         from another member of the same group"
+    )]
+    WrongReplacement {
+        /// The group.
+        group: u64,
+        /// The entry's index.
+        index: u64,
+        /// The difference.
+        why: &'static str,
+    },
+
     /// A record passes its checksum, but this build cannot decode it.
     #[error("{}", Below::Content { group: *group, index: *index, lsn: *lsn, problem: *problem })]
     Content {
@@ -554,6 +568,7 @@ impl From<Below> for Error {
             Below::TermMismatch { group, index, term, expected } => {
                 Error::TermMismatch { group, index, term, expected }
             }
+            Below::WrongReplacement { group, index, why } => Error::WrongReplacement { group, index, why },
             Below::Content { group, index, lsn, problem } => Error::Content { group, index, lsn, problem },
             // A Raft group never has the tag of a stream.
             e @ Below::Stream { .. } => Error::Log(crate::Error::internal(e.to_string())),

@@ -162,7 +162,7 @@ impl RaftShared {
     }
 
     /// Durably makes a complete file the group's newest snapshot, or removes the file on failure.
-    /// The snapshot field has its own conflict set, so this never makes another batch conflict.
+    /// The snapshot field has its own conflict set, so a newer one makes no other batch conflict.
     pub(crate) fn commit_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
         let saved = self.submit_snapshot_reference(group, conf, file);
         if saved.is_err() {
@@ -187,10 +187,16 @@ impl RaftShared {
             batch.set(id, fields::SNAPSHOT, value.at, &value.bytes)?;
             // A newer one may have been installed or saved while the file was being written. If
             // that happens from here on, the batch is refused and this check is repeated.
+            let is_corrupt = group.corrupt_file().is_some();
             let now = group.read()?;
-            validate_batch::save_snapshot(id, &now, file.at.index, conf)?;
-            let old = fields::fixed_of(now.state()).snapshot();
+            validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
+            let fixed = fields::fixed_of(now.state());
             drop(now);
+            let old = fixed.snapshot();
+            if old.is_some_and(|old| old.at.index > file.at.index) {
+                // Conflict with a compaction that relies on the later snapshot.
+                batch.set(id, fields::APPLIED, fixed.applied, &[])?;
+            }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
             let how = SubmitOptions::new().from_reserve(true);
             match Wait::block(|wait| batch.submit(how, wait, &mut |_, _| {})) {

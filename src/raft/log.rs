@@ -364,6 +364,10 @@ impl RaftLog {
         log.wal().if_restored(|| log.declare_restored().map(drop))?;
         Ok(log)
     }
+
+    pub(super) fn shared(&self) -> &RaftShared {
+        &self.shared
+    }
 }
 
 impl Source for RaftLog {

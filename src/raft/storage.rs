@@ -138,6 +138,10 @@ impl GroupStorage {
         &self.shared
     }
 
+    pub(super) fn as_group(&self) -> &Group {
+        &self.group
+    }
+
     /// The stored state that a node needs to start this group.
     #[must_use]
     pub fn recovered(&self) -> Recovered {
@@ -322,7 +326,7 @@ impl GroupStorage {
     }
 
     /// The snapshot that the group refers to.
-    fn snapshot_ref(&self) -> Result<Option<SnapshotRef>> {
+    pub(super) fn snapshot_ref(&self) -> Result<Option<SnapshotRef>> {
         Ok(fields::fixed_of(self.read()?.state()).snapshot())
     }
 

@@ -325,7 +325,14 @@ pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Resu
 }
 
 /// Checks that the application may save a snapshot at `index`. Returns the position of that entry.
-pub(crate) fn save_snapshot(id: u64, contents: &Contents, index: u64, conf: &ConfState) -> Result<Position> {
+/// If the newest snapshot `is_corrupt`, any snapshot that the log continues may replace it.
+pub(crate) fn save_snapshot(
+    id: u64,
+    contents: &Contents,
+    index: u64,
+    conf: &ConfState,
+    is_corrupt: bool,
+) -> Result<Position> {
     let Fixed { applied, snapshots, .. } = fields::fixed_of(contents.state());
     let current = match snapshots {
         Snapshots::Kept(file) => file.map_or(0, |file| file.at.index),
@@ -337,7 +344,7 @@ pub(crate) fn save_snapshot(id: u64, contents: &Contents, index: u64, conf: &Con
     if index > applied.index {
         return Err(Error::SnapshotBeyondApplied { group: id, index, applied: applied.index });
     }
-    if index <= current {
+    if index <= current && (!is_corrupt || index == 0) {
         return Err(Error::SnapshotNotNewer { group: id, index, current });
     }
     // Below the first index there is no term: the group began after it and has no snapshot yet.

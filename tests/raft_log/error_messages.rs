@@ -25,6 +25,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     wrong_directory,
     interrupted_migration,
     corrupt_snapshot,
+    wrong_replacement,
     newer_snapshot_format,
     missing_snapshot,
     failing_disk,
@@ -518,4 +519,21 @@ fn incomplete_group_errors() -> Vec<(Error, String)> {
         whole((0xc0, 7, 5, 1), &[0; 8], "committed entries are missing at index 1"),
         whole((0xc4, 7, 3, 1), b"", "the applied index lies outside the log at index 3"),
     ]
+}
+
+fn wrong_replacement() -> Vec<Met> {
+    use seawall_test_support::bit_rot::{self, GROUP};
+    let disk = SimDisk::new();
+    let log = bit_rot::open(&disk, 1, bit_rot::options());
+    bit_rot::create(&log, &[1], &[1], 1);
+    bit_rot::seal(&log);
+    let mut copy = bit_rot::entry(1, 1);
+    bit_rot::corrupt(&disk, &copy.data);
+    copy.data = Vec::new().into();
+    let refused = log.group(GROUP).unwrap().replace_entry(&copy);
+    vec![met(
+        refused.unwrap_err(),
+        "group 7: the replacement for entry 1 was refused, because its length differs from the original's. Nothing was \
+         changed; take it from another member of the same group",
+    )]
 }

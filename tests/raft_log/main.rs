@@ -18,6 +18,7 @@ mod read_only;
 mod refused_opens;
 mod repair;
 mod repair_properties;
+mod replacement;
 mod snapshot_streaming;
 mod snapshots;
 mod snapshots_on_demand;

@@ -71,6 +71,14 @@ impl Tombstone {
         (self.flags & QUARANTINED != 0).then_some((self.segment, self.lsn))
     }
 
+    /// The original's header with this label, and its date. If the header was lost, the error is
+    /// an upper bound of the stored length.
+    pub(in crate::groups) fn header(&self, label: Option<crate::Label>) -> Result<(RecordHeader, u32), u64> {
+        let (codec, dated) = (NonZeroU16::new(self.codec), self.flags & DATED != 0);
+        let header = RecordHeader { label, codec, dated, payload_len: self.len, payload_crc: self.checksum };
+        if self.flags & HAS_HEADER == 0 { Err(self.len.into()) } else { Ok((header, self.date)) }
+    }
+
     pub(in crate::groups) fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION, self.flags];
         out.put_u16(self.codec);

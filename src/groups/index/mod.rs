@@ -383,6 +383,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
 }
 
 pub(super) mod contents;
+pub(super) mod corrupt;
 pub(super) mod location;
 pub(super) mod names;
 pub(super) mod run;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
+use super::corrupt::KnownCorruption;
 use super::names::Names;
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;
@@ -36,6 +37,7 @@ pub(crate) struct Groups {
     state_bytes: AtomicU64,
     /// See [`Health::unreadable`](crate::Health::unreadable).
     unreadable: RwLock<Vec<StreamRange>>,
+    pub(in crate::groups) corrupt: KnownCorruption,
 }
 
 impl Groups {
@@ -223,7 +225,9 @@ impl Summarizer for GroupSummarizer {
     }
 
     fn unreadable(&self) -> Vec<StreamRange> {
-        self.groups.unreadable.read().clone()
+        let mut ranges = self.groups.unreadable.read().clone();
+        self.groups.corrupt.list(&self.groups, &mut ranges);
+        ranges
     }
 
     fn sealed(&self, segment: SegmentId, summary: &Summary) {

@@ -16,7 +16,7 @@
 //! Live records in the oldest segments are relocated (`relocate`), oldest segment first, so that
 //! the releasable range is always a prefix. Relocation costs writes, so it is done only
 //!
-//! * if at most an eighth of the segment is live, or
+//! * if at most an eighth of the segment is live, if it or a later one has corrupt bytes, or
 //! * while the files exceed twice the live bytes plus two segments, minus the bytes expected to be
 //!   appended during relocation (at most a quarter of the live bytes).
 //!
@@ -39,6 +39,7 @@
 pub(super) mod disk_full;
 pub(super) mod recount;
 pub(super) mod relocate;
+pub(super) mod replace;
 mod salvage;
 pub(super) mod space;
 pub(super) mod worker;
@@ -189,6 +190,11 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
         let replaced = !report.tombstones.is_empty();
         event!(warn, target: "seawall::groups", error = e.to_string(), replaced = replaced, "purge met an unreadable entry");
     }
+    if let Some(StreamRange { stream, first, .. }) = report.unreadable
+        && let Some(lsn) = store.groups.get(stream).and_then(|group| group.contents.read().lsn(first))
+    {
+        store.groups.corrupt.add_entry(stream, first, lsn);
+    }
     store.groups.list_unreadable(report.unreadable);
     describe(store, &before, &mut report)?;
     Ok(Purged { report, unreadable })
@@ -268,7 +274,7 @@ fn relocate_and_release(
         if store.wal.lowest_hold().is_some_and(|held| held < segment.end_lsn) {
             break;
         }
-        let is_cheap = *live <= span(segment) / CHEAP;
+        let is_cheap = *live <= span(segment) / CHEAP || store.groups.corrupt.should_free(segment.first_lsn);
         let is_full = is_full(store);
         let is_urgent = disk_bytes(&now).saturating_sub(waiting) > aim
             || (is_full && frees_enough(segments.clone().skip(n)));

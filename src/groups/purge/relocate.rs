@@ -311,6 +311,21 @@ impl<'a> Relocation<'a> {
         self.flush()
     }
 
+    /// Submits `record` as the entry that the group has at `from`. Returns `false` if the entry
+    /// has moved or ended since.
+    pub(super) fn one(
+        mut self,
+        group: &Arc<SharedGroup>,
+        Position { index, term }: Position,
+        (segment, from): (&SegmentReader, Lsn),
+        (kind, record): (EntryKind, StoredRecord),
+        date: Option<u32>,
+    ) -> Result<bool> {
+        let (group, content) = (Arc::clone(group), Content::of(segment, record));
+        self.write(vec![Piece { group, index, term, kind, from, date, content }], &[])?;
+        Ok(self.moved.entries > 0)
+    }
+
     /// Reserves space for a record in the batch, if the limit allows it. The first record is always
     /// accepted; otherwise a record larger than the limit would pin the log forever.
     fn reserve(&mut self, size: u64, limit: u64) -> Result<bool> {

@@ -283,11 +283,17 @@ impl EffectBuilder {
     }
 
     /// A relocated entry comes from an older segment, so it was neither appended in this one nor
-    /// already relocated into it.
+    /// already relocated into it, except as a tombstone.
     fn relocate(&mut self, at: Position, record: Stored) -> Result<(), ContentProblem> {
         check_index(at.index)?;
         let replaced = self.cut.is_some_and(|first| at.index >= first);
-        if replaced || self.relocated.insert(at.index, (record, at.term)).is_some() {
+        let is_tombstone = |old: Lsn| self.tombstones.iter().rev().any(|(_, lsn, _)| *lsn == old);
+        if replaced
+            || self
+                .relocated
+                .insert(at.index, (record, at.term))
+                .is_some_and(|(old, _)| !is_tombstone(old.lsn))
+        {
             return Err(ContentProblem::Order);
         }
         Ok(())

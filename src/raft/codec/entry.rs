@@ -65,6 +65,14 @@ pub(crate) fn push(appender: &mut Appender<'_>, entry: &Entry) -> GroupsResult<u
     }
 }
 
+/// The kind and payload that [`push`] stores.
+pub(crate) fn encode(entry: &Entry) -> (EntryKind, Vec<u8>) {
+    let (shape, len) =
+        (Shape::of(entry), u32::try_from(entry.context.len()).unwrap_or(u32::MAX).to_le_bytes());
+    let len = if shape.has_context { &len[..] } else { &[] };
+    (shape.to_kind(), [len, &entry.context, &entry.data].concat())
+}
+
 /// The data of an entry of this kind, without its context.
 pub(crate) fn data_of_payload(kind: EntryKind, payload: &[u8]) -> Result<&[u8], ContentProblem> {
     if !Shape::of_kind(kind)?.has_context {

@@ -46,7 +46,8 @@ impl fmt::Debug for SnapshotSink {
 
 impl SnapshotSink {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, index: u64, conf: &ConfState) -> Result<Self> {
-        let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf)?;
+        let is_corrupt = group.corrupt_file().is_some();
+        let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf, is_corrupt)?;
         let writer = FileWriter::create(shared.snapshots(), &Meta { group: group.id(), at, conf })?;
         Ok(SnapshotSink { writer, group: group.clone(), index, conf: conf.clone(), shared: shared.clone() })
     }

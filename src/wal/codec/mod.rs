@@ -140,6 +140,10 @@ impl Decoder {
         true
     }
 
+    pub(crate) fn codecs(&self) -> &[Arc<dyn Codec>] {
+        &self.codecs
+    }
+
     pub(crate) fn knows(&self, id: NonZeroU16) -> bool {
         self.codecs.iter().any(|codec| codec.id() == id)
     }

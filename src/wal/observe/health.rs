@@ -81,9 +81,9 @@ pub struct Health {
     /// it is being written to, and keeps probing after a failure.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub standby_failed: Option<Error>,
-    /// The live entries of groups that a purge has found unreadable, as of the open or the last
-    /// purge; at most 100 ranges. Entries that were replaced by tombstones are listed after a
-    /// restart too. Corruption that no purge has met is not listed: `verify` finds it.
+    /// The live entries of groups that are known to be unreadable and have not been replaced; at
+    /// most 100 ranges. A corrupt Raft snapshot is listed by its index. After a restart, only
+    /// entries that have tombstones are known until the others are found again.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
     pub unreadable: Vec<StreamRange>,
     /// Duration from which a call makes the log busy.

@@ -35,6 +35,7 @@ mod preallocate;
 mod reader;
 mod record;
 mod remains;
+mod reread;
 mod reserve;
 mod salvage;
 mod superblock;

@@ -6,6 +6,8 @@
 #![allow(missing_docs, clippy::new_without_default)]
 
 #[cfg(feature = "raft")]
+pub mod bit_rot;
+#[cfg(feature = "raft")]
 pub mod cluster;
 pub mod codec;
 #[cfg(feature = "sim")]

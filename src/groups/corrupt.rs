@@ -1,0 +1,137 @@
+//! Lists and replaces the corrupt entries of a [`Group`].
+
+use std::ops::{ControlFlow, Range};
+
+use super::error::{Error, Result};
+use super::group::Group;
+use super::index::corrupt::{FileReference, KnownCorruption};
+use super::log::GroupLog;
+use super::purge::replace::{Rewrite, rewrite};
+use super::read::is_unreadable;
+use super::state::{EntryKind, Position};
+use crate::Batch;
+use crate::util::trace::event;
+
+impl Group {
+    /// The entries that are known to be corrupt or on an unreadable sector, ascending. Reads
+    /// nothing: it lists the tombstones and the findings since the log was opened.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`].
+    pub fn corrupt_entries(&self) -> Result<Vec<Position>> {
+        let contents = self.read()?;
+        let at = |index| Some(Position { index, term: contents.term(index)? });
+        let mut found: Vec<Position> =
+            contents.live_tombstones().filter_map(|(index, ..)| at(index)).collect();
+        drop(contents);
+        found.extend(self.known_corrupt(0..u64::MAX, usize::MAX));
+        found.sort_unstable_by_key(|at| at.index);
+        found.dedup();
+        Ok(found)
+    }
+
+    /// Reads all entries of the group, and then returns [`Group::corrupt_entries`].
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`]; [`Error::Log`] for corruption in the active segment, which cannot be
+    /// repaired.
+    pub fn find_corrupt_entries(&self) -> Result<Vec<Position>> {
+        self.scan(self.indexes()?, u64::MAX)?;
+        self.corrupt_entries()
+    }
+
+    /// Replaces a corrupt entry with an intact copy. The copy is checked against all that survives
+    /// of the original: index and term, and kind, length and checksum if the record's header is
+    /// intact. It is durable when this returns, and later purges free the corrupt segment. Returns
+    /// `false`, and changes nothing, if the entry is intact.
+    ///
+    /// The protocol must ensure that entries with the same index and term are equal.
+    ///
+    /// # Errors
+    /// [`Error::TermMismatch`], [`Error::WrongReplacement`]; [`Error::BelowFirst`], [`Error::Gap`]
+    /// or [`Error::NoSuchGroup`] if there is no such entry; [`Error::Log`] for corruption in the
+    /// active segment, and when the write fails.
+    pub fn replace(&self, at: Position, kind: EntryKind, payload: &[u8]) -> Result<bool> {
+        let is_replaced = self.rewrite(at, Some((kind, payload)))? == Rewrite::Submitted;
+        self.shared().store().wal.commit(Batch::new())?;
+        Ok(is_replaced)
+    }
+
+    /// Like [`Group::replace`], but the copy is optional, and the write is only submitted.
+    pub(crate) fn rewrite(&self, at: Position, copy: Option<(EntryKind, &[u8])>) -> Result<Rewrite> {
+        let store = self.shared().store();
+        store.check_opener()?;
+        let done = rewrite(store, self.contents(), at, copy)?;
+        if let (Rewrite::Submitted, Some(purger)) = (done, self.shared().purger()) {
+            purger.submitted(store.wal.next_lsn(), true);
+        }
+        Ok(done)
+    }
+
+    fn corruption(&self) -> &KnownCorruption {
+        &self.shared().store().groups.corrupt
+    }
+
+    /// The first `most` entries in `range` that were found to be corrupt.
+    pub(crate) fn known_corrupt(&self, range: Range<u64>, most: usize) -> Vec<Position> {
+        self.corruption().entries(self.contents(), range, most)
+    }
+
+    /// Reads about `max_bytes` of the entries in `range`, and records the unreadable ones.
+    pub(crate) fn scan(&self, range: Range<u64>, max_bytes: u64) -> Result<()> {
+        let (mut next, mut bytes) = (range.start, 0u64);
+        while next < range.end && bytes <= max_bytes {
+            // A known bad sector is not read again.
+            let end = self.known_corrupt(next..range.end, 1).first().map_or(range.end, |at| at.index);
+            let read = self.read_each::<Error>(next..end, |entry| {
+                (next, bytes) = (entry.index + 1, bytes + 1 + entry.record.payload().len() as u64);
+                Ok(if bytes > max_bytes { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            });
+            match read {
+                Ok(()) => next = next.saturating_add(1),
+                Err(Error::Log(e)) if is_unreadable(&e) => {
+                    self.record_unreadable(next, e)?;
+                    (next, bytes) = (next + 1, bytes + 1024);
+                }
+                Err(Error::BelowFirst { first, .. }) => next = first,
+                Err(Error::Gap { .. }) => break,
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+
+    /// Records a failed read of an entry, or returns the error if the entry cannot be replaced.
+    fn record_unreadable(&self, index: u64, error: crate::Error) -> Result<()> {
+        let segments = self.shared().store().wal.segments();
+        let contents = self.read()?;
+        let Some(lsn) = contents.lsn(index) else { return Ok(()) };
+        let within = contents.positions.summarized_in(index).unwrap_or(lsn);
+        if contents.tombstone(index).is_none() && !segments.iter().any(|s| s.sealed && within < s.end_lsn) {
+            return Err(error.into());
+        }
+        drop(contents);
+        event!(warn, target: "seawall::groups", group = self.id(), index = index, error = error.to_string(), "found a corrupt entry");
+        self.corruption().add_entry(self.id(), index, lsn);
+        Ok(())
+    }
+
+    /// Records that the protocol's file to which this field value refers is corrupt.
+    pub(crate) fn mark_corrupt_file(&self, file: &FileReference) {
+        self.corruption().add_file(self.id(), file);
+    }
+
+    /// The position in the field that refers to a corrupt file, while that field is unchanged.
+    pub(crate) fn corrupt_file(&self) -> Option<Position> {
+        self.corruption().file(self.contents())
+    }
+}
+
+impl GroupLog {
+    /// Whether the log still has a segment with corrupt bytes that purges are to free. A purge has
+    /// a budget, so that may take several.
+    #[must_use]
+    pub fn has_corrupt_segment(&self) -> bool {
+        self.all_groups().corrupt.should_free(self.wal().first_lsn())
+    }
+}

@@ -1,0 +1,132 @@
+//! The corruption that was found since the log was opened and has not been repaired.
+//!
+//! An entry counts as corrupt while its group still has it at the LSN that failed, and a protocol's
+//! file while the field that refers to it is unchanged. Nothing else needs to update this table.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::contents::SharedGroup;
+use super::table::Groups;
+use crate::groups::state::{Field, Position};
+use crate::util::counter::Counter;
+use crate::{Lsn, StreamRange};
+
+/// Bounds the memory during an outage of the disk, when every read fails.
+const MAX_ENTRIES: usize = 1 << 16;
+
+/// The most ranges that health lists.
+const MAX_RANGES: usize = 100;
+
+/// A field and its value.
+pub(crate) type FileReference = (Field, Position, Vec<u8>);
+
+/// See the module's documentation. A group's lock may be taken while a lock here is held.
+#[derive(Debug)]
+pub(in crate::groups) struct KnownCorruption {
+    /// False until the first finding, so that an intact log takes no lock.
+    has_found: AtomicBool,
+    /// By group and index.
+    entries: Mutex<BTreeMap<(u64, u64), Lsn>>,
+    /// By group.
+    files: Mutex<BTreeMap<u64, FileReference>>,
+    /// The end of the newest segment with corrupt bytes, which a purge should free.
+    free_below: AtomicU64,
+    found: Counter,
+    pub(in crate::groups) replaced: Counter,
+}
+
+impl Default for KnownCorruption {
+    fn default() -> Self {
+        KnownCorruption {
+            has_found: AtomicBool::new(false),
+            entries: Mutex::default(),
+            files: Mutex::default(),
+            free_below: AtomicU64::new(0),
+            found: Counter::named("seawall_groups_corruptions_total"),
+            replaced: Counter::named("seawall_groups_replaced_entries_total"),
+        }
+    }
+}
+
+impl KnownCorruption {
+    pub(in crate::groups) fn add_entry(&self, group: u64, index: u64, lsn: Lsn) {
+        let mut entries = self.entries.lock();
+        let is_new = entries.len() < MAX_ENTRIES && entries.insert((group, index), lsn) != Some(lsn);
+        drop(entries);
+        self.count(is_new);
+    }
+
+    pub(in crate::groups) fn add_file(&self, group: u64, file: &FileReference) {
+        let is_new = self.files.lock().insert(group, file.clone()).as_ref() != Some(file);
+        self.count(is_new);
+    }
+
+    fn count(&self, is_new: bool) {
+        self.has_found.store(true, Ordering::Release);
+        self.found.add(is_new.into());
+    }
+
+    pub(in crate::groups) fn remove_entry(&self, group: u64, index: u64) {
+        self.entries.lock().remove(&(group, index));
+    }
+
+    /// The first `most` corrupt entries of `group` in `range`.
+    pub(in crate::groups) fn entries(
+        &self,
+        group: &SharedGroup,
+        range: Range<u64>,
+        most: usize,
+    ) -> Vec<Position> {
+        let (mut live, mut stale) = (Vec::new(), Vec::new());
+        if !self.has_found.load(Ordering::Acquire) || range.is_empty() {
+            return live;
+        }
+        let mut entries = self.entries.lock();
+        let contents = group.contents.read();
+        for (&(_, index), lsn) in entries.range((group.id, range.start)..(group.id, range.end)) {
+            match contents.term(index).filter(|_| contents.lsn(index) == Some(*lsn)) {
+                Some(_) if live.len() == most => break,
+                Some(term) => live.push(Position { index, term }),
+                None => stale.push(index),
+            }
+        }
+        stale.into_iter().for_each(|index| _ = entries.remove(&(group.id, index)));
+        live
+    }
+
+    /// The position in the field that refers to the group's corrupt file, if it has one.
+    pub(in crate::groups) fn file(&self, group: &SharedGroup) -> Option<Position> {
+        let (field, at, bytes) =
+            self.has_found.load(Ordering::Acquire).then(|| self.files.lock().get(&group.id).cloned())??;
+        (group.contents.read().state().get(field) == Some((at, &bytes))).then_some(at)
+    }
+
+    /// Adds the corrupt entries and files to the ranges that health lists.
+    pub(in crate::groups) fn list(&self, groups: &Groups, ranges: &mut Vec<StreamRange>) {
+        let mut ids: Vec<u64> = self.entries.lock().keys().map(|(group, _)| *group).collect();
+        ids.extend(self.files.lock().keys());
+        ids.sort_unstable();
+        ids.dedup();
+        for group in ids.into_iter().filter_map(|id| groups.get(id)) {
+            for at in self.entries(&group, 0..u64::MAX, usize::MAX).into_iter().chain(self.file(&group)) {
+                let has_it = |r: &StreamRange| r.stream == group.id && (r.first..=r.last).contains(&at.index);
+                if ranges.len() < MAX_RANGES && !ranges.iter().any(has_it) {
+                    StreamRange::extend(ranges, group.id, at.index);
+                }
+            }
+        }
+    }
+
+    /// Asks purges to free the segments below `end`, even if they are mostly live.
+    pub(in crate::groups) fn free_segments_below(&self, end: Lsn) {
+        self.free_below.fetch_max(end.get(), Ordering::Relaxed);
+    }
+
+    pub(in crate::groups) fn should_free(&self, lsn: Lsn) -> bool {
+        lsn.get() < self.free_below.load(Ordering::Relaxed)
+    }
+}

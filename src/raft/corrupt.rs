@@ -1,0 +1,111 @@
+//! Lists and replaces the corrupt entries and snapshots of a [`GroupStorage`].
+
+use std::io::{self, Read};
+
+use ::raft::eraftpb::{Entry, SnapshotMetadata};
+
+use super::codec::{entry, fields};
+use super::error::{Error, Result};
+use super::log::RaftLog;
+use super::state::SnapshotRef;
+use super::storage::GroupStorage;
+use crate::groups::protocol::is_unreadable;
+use crate::groups::{Group, Position};
+use crate::util::trace::event;
+
+impl GroupStorage {
+    /// Index and term of the entries that are known to be corrupt: see [`Group::corrupt_entries`].
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`].
+    pub fn corrupt_entries(&self) -> Result<Vec<(u64, u64)>> {
+        Ok(self.as_group().corrupt_entries()?.into_iter().map(|at| (at.index, at.term)).collect())
+    }
+
+    /// Reads all entries of the group, and then returns [`GroupStorage::corrupt_entries`].
+    ///
+    /// # Errors
+    /// As [`Group::find_corrupt_entries`].
+    pub fn find_corrupt_entries(&self) -> Result<Vec<(u64, u64)>> {
+        self.as_group().find_corrupt_entries()?;
+        self.corrupt_entries()
+    }
+
+    /// Replaces a corrupt entry with another member's copy: see [`Group::replace`]. The group's
+    /// node may be running.
+    ///
+    /// # Errors
+    /// As [`Group::replace`].
+    pub fn replace_entry(&self, copy: &Entry) -> Result<bool> {
+        let (kind, payload) = entry::encode(copy);
+        Ok(self.as_group().replace(Position { index: copy.index, term: copy.term }, kind, &payload)?)
+    }
+
+    /// Index and term of the newest snapshot, if it is known to be corrupt. Any snapshot that the
+    /// log continues may then be saved, even at the same or a lower index.
+    #[must_use]
+    pub fn corrupt_snapshot(&self) -> Option<(u64, u64)> {
+        let at = self.shared().is_here().then(|| self.as_group().corrupt_file())??;
+        Some((at.index, at.term))
+    }
+
+    /// Reads the newest snapshot to its end, and then returns [`GroupStorage::corrupt_snapshot`]. A
+    /// missing file and an unreadable sector count as corruption.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened.
+    pub fn find_corrupt_snapshot(&self) -> Result<Option<(u64, u64)>> {
+        if let Some(file) = self.snapshot_ref()? {
+            let verified = self.shared().snapshots().verify(self.id(), file);
+            verified.or_else(|e| record_snapshot_error(self.as_group(), file, e))?;
+        }
+        Ok(self.corrupt_snapshot())
+    }
+
+    /// Replaces a corrupt snapshot with another member's. Its last entry must be applied here, and
+    /// must be in the log or be the last compacted one. The snapshot is durable when this returns.
+    /// Returns `false`, and changes nothing, if the group's snapshot is intact.
+    ///
+    /// # Errors
+    /// [`Error::TermMismatch`], and those of [`GroupStorage::save_snapshot`]; [`Error::Log`] also
+    /// when `data` cannot be read.
+    pub fn replace_snapshot(&self, metadata: &SnapshotMetadata, mut data: impl Read) -> Result<bool> {
+        if self.corrupt_snapshot().is_none() && self.find_corrupt_snapshot()?.is_none() {
+            return Ok(false);
+        }
+        let (group, index, term) = (self.id(), metadata.index, metadata.term);
+        let mut sink = self.snapshot_sink(index, metadata.get_conf_state())?;
+        if let Some(expected) = self.read()?.term(index).filter(|expected| *expected != term) {
+            return Err(Error::TermMismatch { group, index, term, expected });
+        }
+        let dir = self.shared().wal().disk().path();
+        io::copy(&mut data, &mut sink).map_err(crate::Error::at("copy a snapshot into", dir))?;
+        sink.finish().map(|()| true)
+    }
+}
+
+/// Records that a snapshot is corrupt if `error` says so, and otherwise returns the error.
+pub(super) fn record_snapshot_error(group: &Group, file: SnapshotRef, error: crate::Error) -> Result<()> {
+    if !is_unreadable(&error) || matches!(error, crate::Error::Io { op, .. } if op != "read") {
+        return Err(error.into());
+    }
+    event!(warn, target: "seawall::raft", group = group.id(), error = error.to_string(), "found a corrupt snapshot");
+    mark_snapshot(group, file);
+    Ok(())
+}
+
+/// Records that a snapshot is corrupt, unless another one has replaced it.
+pub(super) fn mark_snapshot(group: &Group, file: SnapshotRef) {
+    if group.read().is_ok_and(|contents| fields::fixed_of(contents.state()).snapshot() == Some(file)) {
+        let value = fields::snapshot(file);
+        group.mark_corrupt_file(&(fields::SNAPSHOT, value.at, value.bytes.to_vec()));
+    }
+}
+
+impl RaftLog {
+    /// See [`GroupLog::has_corrupt_segment`](crate::groups::GroupLog::has_corrupt_segment).
+    #[must_use]
+    pub fn has_corrupt_segment(&self) -> bool {
+        self.shared().log().has_corrupt_segment()
+    }
+}
