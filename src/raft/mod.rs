@@ -66,8 +66,8 @@
 //! | `corrupt` | listing and replacing corrupt entries and snapshots |
 //! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
 //! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
-//! | `view`, `verify`, `repair`, `lost_quorum` | offline inspection and repair |
 //! | `migration` | copying a node from another store, exactly once |
+//! | `view`, `verify`, `repair`, `repair_by_copy`, `lost_quorum` | offline inspection and repair |
 //! | `node` | [`Node`], which drives raft |
 
 mod async_fetch;
@@ -90,6 +90,7 @@ pub mod recover {
 mod inner;
 mod reconcile;
 pub mod repair;
+mod repair_by_copy;
 mod safe_storage;
 mod snapshot;
 mod state;

@@ -1,5 +1,6 @@
 //! Repairs a Raft log by dropping only the groups that need a corrupt entry
-//! ([`crate::groups::repair`]) or a corrupt snapshot.
+//! ([`crate::groups::repair`]) or a corrupt snapshot. If another member has an intact copy,
+//! [`CopyPlan`] loses nothing.
 //!
 //! A group's other state (HardState, ConfState, applied index, snapshot reference) is repeated in
 //! the segment summaries, so a corrupt record of that kind loses nothing.
@@ -40,7 +41,8 @@ use crate::groups::protocol::Damage;
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 
-pub use crate::groups::repair::LostEntries;
+pub use super::repair_by_copy::CopyPlan;
+pub use crate::groups::repair::{LostEntries, Wanted};
 
 /// Describes the snapshot files of a Raft log, so that a repair includes them in its undo copies.
 #[must_use]
@@ -185,7 +187,7 @@ impl DropPlan {
 }
 
 /// Verifies every referenced snapshot in full, and returns the corrupt ones by group.
-fn lost_snapshots(
+pub(super) fn lost_snapshots(
     disk: &Arc<dyn Disk>,
     damage: &Damage,
 ) -> Result<BTreeMap<u64, (LostSnapshot, Corruption)>> {

@@ -1,4 +1,5 @@
-//! Repair that drops only the groups with unreadable entries.
+//! Repair of a closed log of groups. [`CopyPlan`] takes the unreadable entries from another
+//! member and loses nothing. [`DropPlan`] drops only the groups that have such entries.
 //!
 //! Truncation ([`crate::repair`]) discards everything after the first corruption, for all groups.
 //! Often less is enough: a valid footer lists each group's entries in the segment, and only the
@@ -28,6 +29,7 @@
 //! [`undo`](crate::repair::undo) restores every byte.
 
 mod attribute;
+mod copy;
 mod losses;
 
 use std::collections::BTreeMap;
@@ -46,6 +48,7 @@ use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 use crate::{Batch, LogView, Lsn, Options, SegmentReader, verify_on};
 
+pub use copy::{CopyPlan, Wanted};
 pub use losses::LostEntries;
 
 /// A plan for dropping groups. Creating it changes nothing.

@@ -261,7 +261,11 @@ impl SnapshotFiles {
 
     /// Checks that the file exists and has a valid header.
     pub(crate) fn check(&self, group: u64, file: SnapshotRef) -> Result<(), Error> {
-        self.here(group, file)?.open(group, file).map(drop)
+        self.open(group, file).map(drop)
+    }
+
+    pub(crate) fn open(&self, group: u64, file: SnapshotRef) -> Result<SnapshotSource, Error> {
+        self.here(group, file)?.open(group, file)
     }
 
     fn here(&self, group: u64, file: SnapshotRef) -> Result<&SnapshotDir, Error> {

@@ -2,20 +2,25 @@
 
 use std::path::PathBuf;
 
-/// Repair a corrupt log by discarding data. Without --yes it only shows what would be lost.
+/// Repair a corrupt log. Without --yes it only shows what would be done.
 ///
-/// Restoring the directory from a replica or a backup loses less: repair only what cannot be
-/// restored.
+/// Restoring the directory from a replica or a backup loses less than discarding data: discard only
+/// what cannot be restored.
 ///
-/// For a log of groups, try --drop-groups first: it keeps every group that needs no corrupt data.
-/// It works if a footer or the name of a Raft snapshot identifies the affected groups, and says so
+/// For a log of groups, try --from first: it copies the corrupt parts from another member, and
+/// loses nothing. Then try --drop-groups: it keeps every group that needs no corrupt data. Both
+/// work if a footer or the name of a Raft snapshot identifies the affected groups, and say so
 /// otherwise. The only remaining option is then --cut, which discards everything after the
 /// corruption, for all groups.
 #[derive(clap::Args)]
-#[command(group = clap::ArgGroup::new("what").required(true).args(["cut", "drop_groups", "rebuild_footers", "rebuild_superblock", "give_up_standby", "undo"]))]
+#[command(group = clap::ArgGroup::new("what").required(true).args(["from", "cut", "drop_groups", "rebuild_footers", "rebuild_superblock", "give_up_standby", "undo"]))]
 pub(crate) struct Args {
     /// The log's directory
     pub(super) dir: PathBuf,
+    /// Copy the unreadable entries and snapshots from another member's directory, which may be in
+    /// use, or from a backup. Nothing is lost, and the member keeps its id
+    #[arg(long, value_name = "OTHER")]
+    pub(super) from: Option<PathBuf>,
     /// Truncate the log at the first corruption, discarding everything after it
     #[arg(long)]
     pub(super) cut: bool,
@@ -32,15 +37,15 @@ pub(crate) struct Args {
     pub(super) rebuild_superblock: bool,
     /// With --rebuild-superblock: the owner of the log (for a Raft log: its node id); the segments
     /// do not record it
-    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
+    #[arg(long, conflicts_with_all = ["from", "cut", "drop_groups", "rebuild_footers", "undo"])]
     pub(super) owner: Option<u64>,
     /// With --rebuild-superblock: the number of the log's first segment, if the segments do not
     /// determine it. Older segments are discarded
-    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
+    #[arg(long, conflicts_with_all = ["from", "cut", "drop_groups", "rebuild_footers", "undo"])]
     pub(super) oldest: Option<u64>,
     /// With --rebuild-superblock: the log's standby directory, if it has one; only the superblock
     /// recorded it
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "cut", "drop_groups", "rebuild_footers", "undo"])]
     pub(super) standby: Option<PathBuf>,
     /// Detach the log's standby. If the standby is lost, so is the data acknowledged while the log
     /// wrote there. If it is present, its segments are moved into the log's directory. This cannot

@@ -3,6 +3,7 @@
 mod args;
 pub(crate) mod directories;
 mod drop_groups;
+mod from;
 mod print;
 mod remaining_groups;
 mod standby;
@@ -30,6 +31,9 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let disk = open_both(args)?;
     if args.undo {
         return undo(args, &disk, as_json);
+    }
+    if let Some(other) = &args.from {
+        return from::run(args, &disk, other, as_json);
     }
     if args.drop_groups {
         let (problems, done) = drop_groups::run(args, &disk, as_json)?;

@@ -246,6 +246,14 @@ fn repairing_a_log() {
 }
 
 #[test]
+fn repairing_from_another_member() {
+    let [ours, other] = crate::repair_from::corrupt_members();
+    let repair =
+        |from, args: &[&str]| documents(&[&["repair", at(&ours), "--from", at(from)], args].concat());
+    check("repair --from", [repair(&ours, &[]), repair(&other, &["--yes"])].concat(), [], &[]);
+}
+
+#[test]
 fn detaching_a_lost_standby() {
     let dirs = TempDir::new().unwrap();
     let [log, standby, copy] = ["log", "standby", "copy"].map(|name| dirs.path().join(name));

@@ -27,6 +27,8 @@ mod recover;
 #[cfg(feature = "raft-protobuf")]
 mod repair;
 #[cfg(feature = "raft-protobuf")]
+mod repair_from;
+#[cfg(feature = "raft-protobuf")]
 mod report;
 #[cfg(feature = "raft-protobuf")]
 mod restore;
