@@ -20,6 +20,7 @@ pub(crate) use super::index::contents::{Contents, Versions};
 pub(crate) use super::index::table::Groups;
 pub(crate) use super::index::terms::Terms;
 pub(crate) use super::inner::Accept;
+pub(crate) use super::purge::replace::Rewrite;
 pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::Damage;
 pub(crate) use super::shared::AfterPurge;

@@ -110,9 +110,10 @@ pub use batch::WriteBatch;
 pub use error::{ContentProblem, Error, Missing, Result};
 pub use log::RaftLog;
 pub use node::{
-    Applied, Apply, Driven, Driving, DrivingAll, IncomingSnapshot, Membership, Node, NodeConfig, NodeError,
-    NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal, ProposalError,
-    ProposalId, ReadError, ReadId, Role, SnapshotReceiving, SnapshotWriter, drive_all, drive_all_async,
+    Applied, Apply, CorruptEntry, Driven, Driving, DrivingAll, IncomingSnapshot, Membership, Node,
+    NodeConfig, NodeError, NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal,
+    ProposalError, ProposalId, ReadError, ReadId, RepairMessage, Role, SnapshotReceiving, SnapshotWriter,
+    drive_all, drive_all_async,
 };
 pub use options::RaftOptions;
 pub use reconcile::Start;

@@ -79,6 +79,34 @@ impl SafeStorage {
         answer
     }
 
+    /// The answer to raft for this result of reading entries.
+    pub(super) fn answer_entries(
+        &self,
+        read: Result<Option<Vec<Entry>>>,
+        for_member: bool,
+    ) -> ::raft::Result<Vec<Entry>> {
+        // Raft accepts "temporarily unavailable" only when it reads entries to send to a member.
+        let later = || Err(StorageError::LogTemporarilyUnavailable.into());
+        match read {
+            Ok(Some(entries)) => Ok(entries),
+            Ok(None) => later(),
+            // Raft then sends a snapshot instead.
+            Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
+            Err(e) if for_member => self.record_error(e, later()),
+            Err(e) => mutant!(self.record_error(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
+        }
+    }
+
+    /// The answer to raft for this result of reading a snapshot.
+    pub(super) fn answer_snapshot(&self, read: Result<Option<Snapshot>>) -> ::raft::Result<Snapshot> {
+        let later = || Err(StorageError::SnapshotTemporarilyUnavailable.into());
+        match read {
+            Ok(Some(snapshot)) => Ok(snapshot),
+            Ok(None) => later(),
+            Err(e) => self.record_error(e, later()),
+        }
+    }
+
     /// Locks the group for reading, even after its removal. Fails in a process that did not open
     /// the log.
     fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
@@ -103,17 +131,8 @@ impl Storage for SafeStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        // Raft accepts "temporarily unavailable" only when it reads entries to send to a member.
         let for_member = context.can_async();
-        let later = || Err(StorageError::LogTemporarilyUnavailable.into());
-        match self.group.entries_for(low..high, max_size.into(), context) {
-            Ok(Some(entries)) => Ok(entries),
-            Ok(None) => later(),
-            // Raft then sends a snapshot instead.
-            Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
-            Err(e) if for_member => self.record_error(e, later()),
-            Err(e) => mutant!(self.record_error(e, Ok(Vec::new())), ErrorToRaft => Err(e.into())),
-        }
+        self.answer_entries(self.group.entries_for(low..high, max_size.into(), context), for_member)
     }
 
     fn term(&self, idx: u64) -> ::raft::Result<u64> {
@@ -129,11 +148,6 @@ impl Storage for SafeStorage {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
-        let later = || Err(StorageError::SnapshotTemporarilyUnavailable.into());
-        match self.group.snapshot_for(request_index, to) {
-            Ok(Some(snapshot)) => Ok(snapshot),
-            Ok(None) => later(),
-            Err(e) => self.record_error(e, later()),
-        }
+        self.answer_snapshot(self.group.snapshot_for(request_index, to))
     }
 }

@@ -7,6 +7,7 @@ mod disk_stall;
 mod durability;
 mod error_messages;
 mod fault_isolation;
+mod healing;
 mod input;
 mod joining;
 mod proposals;

@@ -186,6 +186,9 @@ impl Node {
     pub fn report_applied(&mut self, index: u64) -> NodeResult<()> {
         self.alive()?;
         let Applying { applied, handed_out, .. } = self.applying;
+        if index > handed_out && index <= self.healing.already_applied {
+            return Ok(());
+        }
         if index < applied || index > handed_out {
             return Err(NodeError::AppliedOutOfOrder { group: self.group, index, applied, handed_out });
         }

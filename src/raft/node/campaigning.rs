@@ -42,7 +42,7 @@ impl Node {
     /// committed entries above `applied`, which are missing until an incoming snapshot is durable
     /// and known to raft.
     pub(super) fn may_campaign(&self) -> bool {
-        if !self.lost.may_vote() || self.is_stuck() {
+        if !self.lost.may_vote() || self.is_stuck() || self.abstains() {
             return false;
         }
         if self.persists.any_snapshot() || self.raft.raft_log.unstable_snapshot().is_some() {
@@ -76,6 +76,8 @@ impl Node {
     pub(super) fn not_now(&self) -> NodeError {
         let why = if self.is_stuck() {
             "the log is stuck: a write has been pending for an election timeout; retry when it completes, or at another member"
+        } else if self.abstains() {
+            "this node has a corrupt entry that no peer has supplied yet; campaign at another member"
         } else {
             "the log is being written; drive the node and try again"
         };

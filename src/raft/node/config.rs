@@ -31,6 +31,7 @@ pub struct NodeConfig {
     pub(super) conf_state: Option<ConfState>,
     pub(super) snapshots: SnapshotLimits,
     pub(super) is_restored: bool,
+    pub(super) repairs: bool,
     election_tick: usize,
     stuck_tick: Option<usize>,
     election_timeout: Range<usize>,
@@ -75,6 +76,7 @@ impl NodeConfig {
             conf_state: None,
             snapshots: SnapshotLimits { deadline: 100, hold_ticks: 1000, hold_bytes: 1 << 30 },
             is_restored: false,
+            repairs: false,
             election_tick: 10,
             stuck_tick: None,
             election_timeout: 0..0,
@@ -145,6 +147,19 @@ impl NodeConfig {
     /// group were restored: no leader could be elected.
     pub fn restored_from_backup(mut self) -> Self {
         self.is_restored = true;
+        self
+    }
+
+    /// Repairs corrupt entries and snapshots from the other members, instead of failing. The
+    /// application must then carry [`Output::repairs`](super::Output::repairs) to
+    /// [`Node::step_repair`](super::Node::step_repair), and save the snapshots that
+    /// [`Output::wanted_snapshot`](super::Output::wanted_snapshot) asks for. Off by default.
+    ///
+    /// If [`GroupStorage::find_corrupt_snapshot`](crate::raft::GroupStorage::find_corrupt_snapshot)
+    /// finds one at the start, pass the position of the state machine without that snapshot to
+    /// [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from the leader.
+    pub fn repair_from_peers(mut self, on: bool) -> Self {
+        self.repairs = on;
         self
     }
 
@@ -257,6 +272,10 @@ impl NodeConfig {
         self.max_unwritten_encoded = log.max_batch_size() / 2;
         self.max_message_size = self.max_message_size.min(self.max_unwritten_encoded);
         self
+    }
+
+    pub(super) fn election_ticks(&self) -> u64 {
+        self.election_tick as u64
     }
 
     pub(super) fn ticks_until_stuck(&self) -> usize {

@@ -65,6 +65,7 @@ mod data_loss;
 mod disk_stall;
 mod drive_async;
 mod error;
+mod healing;
 mod membership;
 mod output;
 mod pending_writes;
@@ -86,6 +87,8 @@ use ::raft::{SnapshotStatus, StateRole};
 use self::apply::{Applying, Configurations};
 use self::data_loss::DataLoss;
 use self::disk_stall::DiskStall;
+use self::healing::Healing;
+use self::healing::read::GuardedReads;
 use self::pending_writes::Persists;
 use self::proposal::Proposals;
 use self::raw_node::Raw;
@@ -101,6 +104,7 @@ pub use self::apply::Apply;
 pub use self::config::NodeConfig;
 pub use self::drive_async::{Driving, DrivingAll, drive_all_async};
 pub use self::error::{NodeError, NodeResult};
+pub use self::healing::RepairMessage;
 pub use self::output::Output;
 pub use self::proposal::{Applied, Proposal, ProposalError, ProposalId};
 pub use self::reads::{ReadError, ReadId};
@@ -108,7 +112,7 @@ pub use self::ready_loop::{Driven, drive_all};
 pub use self::snapshot::SnapshotWriter;
 pub use self::snapshot::incoming::{IncomingSnapshot, SnapshotReceiving};
 pub use self::snapshot::outgoing::OutgoingSnapshot;
-pub use self::status::{Membership, NodeStatus, PeerState, PeerStatus, Role};
+pub use self::status::{CorruptEntry, Membership, NodeStatus, PeerState, PeerStatus, Role};
 
 /// Maximum overhead of an entry's record beyond its data and context: header, context length and
 /// padding.
@@ -143,6 +147,8 @@ pub struct Node {
     /// disk.
     lost: DataLoss,
     stuck: DiskStall,
+    /// Repairs of corrupt entries.
+    healing: Healing,
 
     /// The output for the next `drive`, and the cause of failure. A failed node produces no output.
     out: Output,
@@ -181,16 +187,22 @@ impl Node {
         startup_checks::finish_snapshot(&config, &storage)?;
         let recovered = storage.recovered();
         let (index, term) = config.applied.unwrap_or((recovered.applied, recovered.applied_term));
-        let start = storage.start_from(index, term)?;
+        let start = match config.repairs {
+            true => healing::start::start_from(&storage, config.id, index, term)?,
+            false => storage.start_from(index, term)?,
+        };
+        let reads = config
+            .repairs
+            .then_some(GuardedReads { lacks_state: start.applied > index, is_synchronous: false });
         if config.is_restored {
             startup_checks::check_others_can_vote(&config, &recovered.conf_state, group)?;
             data_loss::declare(&storage)?;
         }
         let mut node = Node {
             group,
-            raft: Raw::start(&config.to_raft(index), &storage)?,
+            raft: Raw::start(&config.to_raft(start.applied), &storage, reads)?,
             persists: Persists::default(),
-            applying: Applying::new(index, storage.snapshot_policy() == SnapshotPolicy::OnDemand),
+            applying: Applying::new(start.applied, storage.snapshot_policy() == SnapshotPolicy::OnDemand),
             configurations: Configurations::new(start.conf_state_index, recovered.conf_state),
             install: None,
             proposals: Proposals::new(group, config.id),
@@ -199,6 +211,7 @@ impl Node {
             outgoing: Outgoing::default(),
             lost: DataLoss::of(&storage),
             stuck: DiskStall::default(),
+            healing: Healing::new(index),
             out: Output::of(group),
             failed: None,
             diverged: None,
@@ -251,11 +264,14 @@ impl Node {
         self.reads.expire(self.group, &mut self.out.failed_reads);
         self.watch_snapshots()?;
         self.tick_disk_stall()?;
+        self.tick_healing()?;
         // A leader must keep ticking to send heartbeats. A follower's ticks can start an election,
         // in which raft 0.7.0 panics if the log is not fully durable, so its clock pauses during
         // the fsync.
         if self.raft.state == StateRole::Leader || self.may_campaign() {
             self.with_raft(Raw::tick)?;
+        } else if self.abstains() {
+            self.with_raft(Raw::tick_without_campaign)?;
         }
         Ok(())
     }
@@ -273,6 +289,7 @@ impl Node {
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
         self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
+        let Some(message) = self.filter_while_healing(message)? else { return Ok(()) };
         let proof = self.detect_data_loss(&message);
         let Some(message) = self.filter_after_data_loss(message)? else { return proof };
         let bytes: u64 = message.entries.iter().map(|e| e.data.len() as u64).sum();

@@ -5,6 +5,7 @@ use std::io;
 use ::raft::eraftpb::Message;
 
 use super::apply::Apply;
+use super::healing::RepairMessage;
 use super::reads::{ReadError, ReadId};
 use super::snapshot::outgoing::OutgoingSnapshot;
 
@@ -35,12 +36,17 @@ pub struct Output {
     pub removed: bool,
     /// A member needs a snapshot at or above this index, and the group has no readable one: save
     /// one with [`Node::snapshot_writer`](super::Node::snapshot_writer). This happens after a
-    /// member is added, because a new member learns the configuration from a snapshot. Repeated
+    /// member is added, because a new member learns the configuration from a snapshot. It also
+    /// happens when the snapshot is corrupt, or an applied entry that no peer supplies. Repeated
     /// after each tick until the snapshot is saved. Never set if snapshots are created on demand.
     pub wanted_snapshot: Option<u64>,
     /// Answers to [`Node::read_index`](super::Node::read_index): a state machine that has applied
     /// the index may serve the read.
     pub reads: Vec<(ReadId, u64)>,
+    /// Messages for [`Node::step_repair`](super::Node::step_repair) at other members. A node
+    /// without [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers) only
+    /// replies.
+    pub repairs: Vec<RepairMessage>,
 }
 
 impl Output {
@@ -72,6 +78,7 @@ impl Output {
             && self.snapshots.is_empty()
             && self.apply.is_empty()
             && self.reads.is_empty()
+            && self.repairs.is_empty()
             && self.failed_reads.is_empty()
             && !self.removed
             && self.wanted_snapshot.is_none()

@@ -48,8 +48,7 @@
 //! snapshot                                                       window
 //! ```
 //!
-//! Not used here: `RawNode::{advance, advance_append, request_snapshot}`, and raft's test-only
-//! functions.
+//! Not used here: `RawNode::{advance, advance_append}`, and raft's test-only functions.
 
 use std::ops::Deref;
 
@@ -60,6 +59,7 @@ use ::raft::{
 };
 
 use super::error::{NodeError, NodeResult};
+use super::healing::read::{self, GuardedReads};
 use super::pending_writes::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
@@ -126,6 +126,7 @@ of_raw_node! {
     apply_conf_change(change: &ConfChangeV2) -> ::raft::Result<ConfState>;
     transfer_leader(to: u64) -> ();
     read_index(context: Vec<u8>) -> ();
+    request_snapshot() -> ::raft::Result<()>;
     report_unreachable(peer: u64) -> ();
     report_snapshot(peer: u64, status: SnapshotStatus) -> ();
     on_entries_fetched(context: GetEntriesContext) -> ();
@@ -135,10 +136,14 @@ of_raw_node! {
 }
 
 impl Raw {
-    /// Starts raft on this group.
-    pub(super) fn start(config: &Config, group: &GroupStorage) -> NodeResult<Raw> {
+    /// Starts raft on this group. Without `guarded`, corruption fails the node.
+    pub(super) fn start(
+        config: &Config,
+        group: &GroupStorage,
+        guarded: Option<GuardedReads>,
+    ) -> NodeResult<Raw> {
         let id = group.id();
-        let log = NodeLog::new(group, config.applied)?;
+        let log = NodeLog { guarded, ..NodeLog::new(group, config.applied)? };
         let mut node =
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
         node.mut_store().start = RaftState::default();
@@ -213,6 +218,7 @@ impl Raw {
         let meta = ready.snapshot().get_metadata();
         if meta.index != 0 {
             log.restored = meta.index;
+            log.guarded = log.guarded.map(|_| GuardedReads::default());
             log.last = Position { index: meta.index, term: meta.term };
         }
         if let Some(e) = ready.entries().last() {
@@ -225,6 +231,36 @@ impl Raw {
     /// Becomes a follower in `term`, with no known leader.
     pub(super) fn become_follower(&mut self, term: u64) -> NodeResult<()> {
         self.enter(|node| node.raft.become_follower(term, INVALID_ID))
+    }
+
+    /// See [`GuardedReads::lacks_state`].
+    pub(super) fn lacks_state(&self) -> bool {
+        self.node.store().guarded.is_some_and(|reads| reads.lacks_state)
+    }
+
+    /// Like `on_entries_fetched` after a failed read, which raft then repeats on this thread.
+    pub(super) fn on_fetch_failed(&mut self, context: GetEntriesContext) -> NodeResult<()> {
+        self.enter(|node| {
+            let before = node.store().guarded;
+            node.mut_store().guarded = before.map(|reads| GuardedReads { is_synchronous: true, ..reads });
+            node.on_entries_fetched(context);
+            node.mut_store().guarded = before;
+        })
+    }
+
+    pub(super) fn cancel_snapshot_request(&mut self) -> NodeResult<()> {
+        self.enter(|node| node.raft.pending_request_snapshot = ::raft::INVALID_INDEX)
+    }
+
+    /// Ticks a node that must not campaign. It still forgets a silent leader, because it would
+    /// otherwise ignore the vote requests of others.
+    pub(super) fn tick_without_campaign(&mut self) -> NodeResult<()> {
+        self.enter(|RawNode { raft, .. }| {
+            raft.election_elapsed += 1;
+            if raft.pass_election_timeout() {
+                raft.become_follower(raft.term, INVALID_ID);
+            }
+        })
     }
 
     /// Answers a read with the commit index, for a leader that is the only voter.
@@ -296,6 +332,7 @@ pub(super) struct NodeLog {
     /// The index of the newest snapshot that replaced the log. Raft treats it as applied once it is
     /// durable.
     restored: u64,
+    guarded: Option<GuardedReads>,
 }
 
 impl NodeLog {
@@ -318,6 +355,7 @@ impl NodeLog {
             last,
             terms: group.terms().clone(),
             restored: 0,
+            guarded: None,
         })
     }
 
@@ -358,7 +396,12 @@ impl Storage for NodeLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        self.group.entries(low, high, max_size, context)
+        let Some(reads) = self.guarded else { return self.group.entries(low, high, max_size, context) };
+        let for_member = context.can_async();
+        self.group.answer_entries(
+            reads.entries(self.group.group(), low..high, max_size.into(), context),
+            for_member,
+        )
     }
 
     fn term(&self, idx: u64) -> ::raft::Result<u64> {
@@ -379,6 +422,9 @@ impl Storage for NodeLog {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
-        self.group.snapshot(request_index, to)
+        match self.guarded {
+            Some(_) => self.group.answer_snapshot(read::snapshot(self.group.group(), request_index, to)),
+            None => self.group.snapshot(request_index, to),
+        }
     }
 }

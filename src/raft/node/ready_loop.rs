@@ -220,10 +220,11 @@ impl Node {
         self.persists.len()
     }
 
-    /// Whether to take a Ready now. While the state machine is behind, a Ready that holds only
-    /// committed entries is left in raft.
+    /// Whether to take a Ready now. While the state machine is behind, or its next entry is
+    /// corrupt, a Ready that holds only committed entries is left in raft.
     pub(super) fn wants_ready(&self) -> bool {
-        self.raft.has_ready() && (!self.is_behind() || self.raft.has_more_than_committed())
+        self.raft.has_ready()
+            && (self.raft.has_more_than_committed() || !(self.is_behind() || self.is_apply_blocked()))
     }
 
     /// Whether the state machine's backlog exceeds `max_unapplied_size`.
@@ -379,7 +380,7 @@ impl Node {
                 let leader = self.leader();
                 committed.iter().for_each(|entry| self.proposals.committed(entry, leader));
             }
-            self.hand_out(Apply::Entries(committed));
+            self.hand_out_entries(committed)?;
         }
         Ok(())
     }
@@ -399,10 +400,11 @@ impl Node {
         let shared = self.storage.shared();
         let answers = shared.fetcher().map(|fetcher| fetcher.answers(self.group)).unwrap_or_default();
         for (context, read) in answers {
-            if let Err(e) = read {
-                return Err(self.fail(e.into()));
+            match read {
+                Ok(()) => self.with_raft(|raft| raft.on_entries_fetched(context))?,
+                Err(_) if self.config.repairs => self.with_raft(|raft| raft.on_fetch_failed(context))?,
+                Err(e) => return Err(self.fail(e.into())),
             }
-            self.with_raft(|raft| raft.on_entries_fetched(context))?;
         }
         Ok(())
     }

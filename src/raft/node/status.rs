@@ -111,6 +111,20 @@ pub struct PeerStatus {
     pub snapshot_bytes: Option<u64>,
 }
 
+/// An entry that a node cannot read, and is trying to repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct CorruptEntry {
+    /// Its index.
+    pub index: u64,
+    /// Its term.
+    pub term: u64,
+    /// The state machine needs it, and all other members have replied that they have neither an
+    /// intact copy nor a snapshot that covers it.
+    pub is_lost: bool,
+}
+
 /// The state of a node; displays as a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -164,6 +178,14 @@ pub struct NodeStatus {
     /// A committed index at which a leader's log has contradicted this node's since it started
     /// ([`NodeError::Diverged`](super::NodeError::Diverged)).
     pub diverged: Option<u64>,
+    /// The first 100 corrupt entries as of the last tick, with
+    /// [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers).
+    pub corrupt: Vec<CorruptEntry>,
+    /// Whether it started without its corrupt snapshot, and applies nothing until it has a
+    /// leader's.
+    pub awaits_snapshot: bool,
+    /// Corrupt entries that it has replaced since it started.
+    pub repaired: u64,
 }
 
 impl fmt::Display for NodeStatus {
@@ -204,6 +226,14 @@ impl fmt::Display for NodeStatus {
         }
         if let Some(index) = self.diverged {
             write!(f, " | DIVERGED from the leader at committed index {index}")?;
+        }
+        if self.awaits_snapshot {
+            f.write_str(" | its snapshot is corrupt: waits for the leader's")?;
+        }
+        for (n, CorruptEntry { index, term, is_lost }) in self.corrupt.iter().enumerate() {
+            let (lead, lost) =
+                (if n == 0 { " | corrupt entries:" } else { "," }, if *is_lost { ", LOST" } else { "" });
+            write!(f, "{lead} {index} (term {term}{lost})")?;
         }
         for peer in &self.peers {
             write!(
@@ -271,6 +301,9 @@ impl Node {
             failed: self.failed.is_some(),
             peers,
             diverged: self.diverged,
+            corrupt: self.corrupt_entries(),
+            awaits_snapshot: raft.lacks_state(),
+            repaired: self.healing.repaired,
         }
     }
 }

@@ -71,12 +71,19 @@ impl Node {
         if index > applied || index == 0 {
             return Err(refuse(format!("the state machine has applied 1 to {applied}; choose one of these")));
         }
+        if self.raft.lacks_state() || applied < self.healing.already_applied {
+            return Err(refuse(
+                "the state machine is not at that index; wait until the repair has finished".to_owned(),
+            ));
+        }
         if let Some(coming) = self.pending_snapshot_index() {
             return Err(refuse(format!(
                 "a leader's snapshot at {coming} is being received; choose an index above it when it is applied"
             )));
         }
-        if let Some((newest, _)) = recovered.snapshot.filter(|(newest, _)| *newest >= index) {
+        if let Some((newest, _)) = recovered.snapshot.filter(|(newest, _)| *newest >= index)
+            && self.storage.corrupt_snapshot().is_none()
+        {
             return Err(refuse(format!(
                 "the newest snapshot is at {newest}; keep that one, or choose an index above it"
             )));

@@ -133,7 +133,7 @@ pub(in crate::raft::node) struct Outgoing {
     /// A member waits for a snapshot at this index or above, as of the last tick.
     pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
-    unreadable: Option<u64>,
+    pub(in crate::raft::node) unreadable: Option<u64>,
     /// Ticks of this node so far.
     ticks: u64,
     /// Bytes of entries written by this node so far.

@@ -1,0 +1,390 @@
+//! Repairs corrupt entries and snapshots from the other members (W24), after "Protocol-Aware
+//! Recovery for Consensus-Based Storage" (Alagappan et al., FAST 2018).
+//!
+//! ```text
+//!  corrupt entry ──> the log's own record reads again ─────────────────────────> rewritten
+//!        └──> ask all members ──> one has a copy ──────────────────────────────> replaced
+//!                  └─ none within an election timeout:
+//!                       applied here ──────> save a snapshot, compact ─────────> not needed
+//!                       a peer compacted it ──> hand over, request a snapshot ─> not needed
+//!                       not known to be committed ──> stop campaigning ──> another leader overwrites it
+//!                       otherwise ──> wait, keep asking, and name it in the status
+//! ```
+//!
+//! # Why this is safe
+//!
+//! 1. *The log that Raft sees never changes.* Index and term of a corrupt entry come from its
+//!    segment's footer, as do the term and the vote. So the node votes, acknowledges and commits
+//!    exactly as if the entry were intact. Reads stop before the entry, which to Raft is a slow
+//!    state machine or a slow network. Corruption that no footer describes may hide a vote, and
+//!    still fails the node or the open.
+//! 2. *A replacement is the original.* By Log Matching, entries with the same index and term are
+//!    equal, whoever has them and whether or not they are committed. The store accepts a copy only
+//!    while it has that index and term, so a late or duplicated reply is harmless.
+//! 3. *The node never drops an entry.* Only a leader's append does, and by Leader Completeness a
+//!    leader that lacks the entry proves that it was not committed. The election is the proof by a
+//!    quorum: by 1, a member whose copy is corrupt refuses its vote like one whose copy is intact.
+//!    "Lacking" replies only feed the status, and "compacted" replies only choose between waiting
+//!    and asking for a snapshot, so stale ones cannot lose data.
+//! 4. *A requested snapshot covers the whole log.* Raft discards the log when it installs one, so
+//!    the node accepts it only at or beyond its last index.
+//! 5. *No election uses an outdated configuration.* A committed entry that is corrupt and not known
+//!    to be in the stored configuration counts as an unapplied change, which bars campaigning.
+
+mod message;
+pub(super) mod read;
+pub(super) mod start;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ::raft::eraftpb::{Entry, Message, MessageType};
+use ::raft::{INVALID_INDEX, StateRole};
+
+pub use self::message::RepairMessage;
+use self::message::{Item, MAX_ITEMS};
+use super::apply::Apply;
+use super::error::{NodeError, NodeResult};
+use super::raw_node::Raw;
+use super::status::CorruptEntry;
+use super::{Node, trace};
+use crate::groups::protocol::Rewrite;
+use crate::groups::{EntryKind, Position};
+use crate::raft::SnapshotPolicy;
+use crate::raft::corrupt::mark_snapshot;
+use crate::util::mutant::mutant;
+
+/// Ticks between requests while none succeeds.
+const RETRY_TICKS: u64 = 4;
+
+/// Ticks between attempts to read a corrupt record again. A bad sector can block for seconds.
+const REREAD_TICKS: u64 = 100;
+
+/// Bytes that are checked after a newly found corrupt entry, so that one request covers a sector.
+const LOOK_AHEAD: u64 = 256 << 10;
+
+/// The most corrupt entries that the status lists.
+const MAX_LISTED: usize = 100;
+
+/// The progress of repairs. It stays empty on a node that does not repair.
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// The corrupt entries by index.
+    wanted: BTreeMap<u64, Wanted>,
+    ticks: u64,
+    /// The tick of the next request, and the index that it begins with.
+    next_request: (u64, u64),
+    /// The state machine had the entries up to here at the start: see [`start`].
+    pub(super) already_applied: u64,
+    pub(super) repaired: u64,
+}
+
+#[derive(Debug, Default)]
+struct Wanted {
+    term: u64,
+    /// The tick from which the node no longer counts on a copy.
+    overdue_at: u64,
+    reread_at: u64,
+    /// The members that have replied without a copy, and those of them that have compacted it.
+    replied: BTreeSet<u64>,
+    compacted_by: BTreeSet<u64>,
+}
+
+impl Healing {
+    pub(super) fn new(already_applied: u64) -> Self {
+        Healing { already_applied, ..Healing::default() }
+    }
+
+    /// The overdue entries above `index`.
+    fn overdue(&self, index: u64) -> impl DoubleEndedIterator<Item = (&u64, &Wanted)> {
+        self.wanted.range(index.saturating_add(1)..).filter(|(_, wanted)| wanted.overdue_at <= self.ticks)
+    }
+}
+
+/// Fetching copies.
+impl Node {
+    /// Processes a message from a peer's [`Output::repairs`](super::Output::repairs).
+    ///
+    /// # Errors
+    /// [`NodeError::WrongNode`], [`NodeError::Failed`]; [`NodeError::Storage`] for a copy that was
+    /// refused or could not be written. The node keeps running, and asks again.
+    pub fn step_repair(&mut self, message: RepairMessage) -> NodeResult<()> {
+        self.alive()?;
+        let RepairMessage { from, to, items } = message;
+        if to != self.config.id {
+            return Err(NodeError::WrongNode { group: self.group, to, id: self.config.id });
+        }
+        let (mut reply, mut result) = (RepairMessage { from: to, to: from, items: Vec::new() }, Ok(()));
+        let mut bytes = 0;
+        for (at, item) in items {
+            let wanted = self.healing.wanted.get_mut(&at.index).filter(|wanted| wanted.term == at.term);
+            match (item, wanted) {
+                (Item::Wanted, _) if bytes <= self.config.max_message_size => {
+                    let answer = self.answer_request(at);
+                    let is_first = bytes == 0;
+                    bytes += if let Item::Copy(_, payload) = &answer { payload.len() as u64 } else { 0 };
+                    reply
+                        .items
+                        .extend((is_first || bytes <= self.config.max_message_size).then_some((at, answer)));
+                }
+                (Item::Wanted, _) | (_, None) => {}
+                (Item::Copy(kind, payload), Some(_)) => {
+                    result = result.and(self.repair(at, Some((kind, &payload))))
+                }
+                (item, Some(wanted)) => {
+                    wanted.replied.insert(from);
+                    wanted.compacted_by.remove(&from);
+                    wanted.compacted_by.extend((item == Item::Compacted).then_some(from));
+                }
+            }
+        }
+        self.out.repairs.extend(Some(reply).filter(|reply| !reply.items.is_empty()));
+        result
+    }
+
+    fn answer_request(&self, Position { index, term }: Position) -> Item {
+        let (group, range) = (self.storage.as_group(), index..index + 1);
+        if group.indexes().is_ok_and(|indexes| index < indexes.start) {
+            return if self.raft.lacks_state() { Item::Lacking } else { Item::Compacted };
+        }
+        // The scan makes this node repair its own copy, if that turns out to be corrupt too.
+        let is_intact =
+            group.scan(range.clone(), 0).is_ok() && group.known_corrupt(range.clone(), 1).is_empty();
+        let entry = is_intact.then(|| group.entries(range, 0).ok()?.pop()).flatten();
+        entry
+            .filter(|entry| entry.term == term)
+            .map_or(Item::Lacking, |entry| Item::Copy(entry.kind, entry.payload))
+    }
+
+    /// Rewrites an entry from `copy` or from its own record, unless that would block.
+    fn repair(&mut self, at: Position, copy: Option<(EntryKind, &[u8])>) -> NodeResult<()> {
+        if !self.can_write(copy.map_or(0, |(_, payload)| payload.len() as u64)) {
+            return Ok(());
+        }
+        // The entry may have been compacted or overwritten since the last tick.
+        if self.storage.read()?.lsn(at.index).is_none()
+            || self.storage.read()?.term(at.index) != Some(at.term)
+        {
+            return Ok(());
+        }
+        let done = self.storage.as_group().rewrite(at, copy).map_err(crate::raft::Error::from)?;
+        if done != Rewrite::NeedsCopy {
+            self.healing.wanted.remove(&at.index);
+            self.healing.repaired += u64::from(done == Rewrite::Submitted);
+            self.healing.next_request.0 = 0;
+        }
+        Ok(())
+    }
+
+    fn can_write(&mut self, bytes: u64) -> bool {
+        !self.is_stuck() && self.persists.has_buffer_space(self.storage.shared().wal(), bytes)
+    }
+
+    /// Advances the repairs by one tick.
+    pub(super) fn tick_healing(&mut self) -> NodeResult<()> {
+        if !self.config.repairs {
+            return Ok(());
+        }
+        self.healing.ticks += 1;
+        if let Some(index) = self.outgoing.unreadable.take()
+            && let Ok(Some(file)) = self.storage.snapshot_ref()
+            && file.at.index == index
+        {
+            mark_snapshot(self.storage.as_group(), file);
+        }
+        self.update_wanted();
+        if self.healing.ticks >= self.healing.next_request.0 && !self.healing.wanted.is_empty() {
+            self.request_copies();
+        }
+        self.cover_with_own_snapshot();
+        if self.is_leader() && !self.is_only_voter() && self.lacks_uncommitted_entry() {
+            self.step_down()?;
+        }
+        self.seek_snapshot()
+    }
+
+    /// Adopts the store's list of corrupt entries.
+    fn update_wanted(&mut self) {
+        let (group, healing) = (self.storage.as_group(), &mut self.healing);
+        let mut corrupt = group.corrupt_entries().unwrap_or_default();
+        if let Some(new) = corrupt.iter().find(|at| !healing.wanted.contains_key(&at.index)) {
+            // An entry that cannot be repaired fails the node when raft reads it.
+            drop(group.scan(new.index..self.raft.raft_log.last_index() + 1, LOOK_AHEAD));
+            corrupt = group.corrupt_entries().unwrap_or_default();
+        }
+        let (mut before, overdue_at) =
+            (std::mem::take(&mut healing.wanted), healing.ticks + self.config.election_ticks());
+        for Position { index, term } in corrupt {
+            let known = before.remove(&index).filter(|wanted| wanted.term == term);
+            healing.wanted.insert(index, known.unwrap_or(Wanted { term, overdue_at, ..Wanted::default() }));
+        }
+    }
+
+    /// Asks all members for the next corrupt entries, in turn, so that lost ones starve no others.
+    fn request_copies(&mut self) {
+        let (now, (_, from)) = (self.healing.ticks, self.healing.next_request);
+        let all = self.healing.wanted.range(from..).chain(self.healing.wanted.range(..from));
+        let mut asked: Vec<_> =
+            all.take(MAX_ITEMS).map(|(index, w)| Position { index: *index, term: w.term }).collect();
+        self.healing.next_request = (now + RETRY_TICKS, asked.last().map_or(0, |at| at.index + 1));
+        for at in &asked {
+            if let Some(wanted) =
+                self.healing.wanted.get_mut(&at.index).filter(|wanted| wanted.reread_at <= now)
+            {
+                wanted.reread_at = now + REREAD_TICKS;
+                if let Err(e) = self.repair(*at, None) {
+                    trace::event!(
+                        warn,
+                        group = self.group,
+                        index = at.index,
+                        error = e.to_string(),
+                        "repair failed"
+                    );
+                }
+            }
+        }
+        asked.retain(|at| self.healing.wanted.contains_key(&at.index));
+        let items: Vec<_> = asked.into_iter().map(|at| (at, Item::Wanted)).collect();
+        for to in self.peers().into_iter().filter(|_| !items.is_empty()) {
+            self.out.repairs.push(RepairMessage { from: self.config.id, to, items: items.clone() });
+        }
+    }
+
+    /// The other members, ascending.
+    fn peers(&self) -> BTreeSet<u64> {
+        self.raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id).collect()
+    }
+
+    /// The corrupt entries, for the status.
+    pub(super) fn corrupt_entries(&self) -> Vec<CorruptEntry> {
+        let entry = |(index, wanted): (&u64, &Wanted)| CorruptEntry {
+            index: *index,
+            term: wanted.term,
+            is_lost: *index > self.applying.handed_out
+                && wanted.compacted_by.is_empty()
+                && self.peers().is_subset(&wanted.replied),
+        };
+        self.healing.wanted.iter().take(MAX_LISTED).map(entry).collect()
+    }
+}
+
+/// Doing without a copy.
+impl Node {
+    /// Replaces a corrupt snapshot, and compacts overdue entries that the state machine has
+    /// applied.
+    fn cover_with_own_snapshot(&mut self) {
+        let (applied, corrupt) =
+            (self.applying.applied, self.storage.corrupt_snapshot().map(|(index, _)| index));
+        let highest = |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|index| *index <= most);
+        if self.raft.lacks_state() || (corrupt.is_none() && highest(applied).is_none()) {
+            return;
+        }
+        let intact = self.storage.recovered().snapshot.filter(|_| corrupt.is_none()).map(|(index, _)| index);
+        let covered = self.applying.durable.or(intact).unwrap_or(0).min(applied);
+        let (compact, needed) = (highest(covered), highest(applied).filter(|index| *index > covered));
+        if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
+            let wanted = needed.max(corrupt.filter(|index| *index <= applied));
+            self.out.wanted_snapshot = self.out.wanted_snapshot.max(wanted);
+        }
+        if let Some(index) = compact
+            && self.can_write(0)
+            && let Err(e) = self.compact(index)
+        {
+            trace::event!(warn, group = self.group, index = index, error = e.to_string(), "repair failed");
+        }
+    }
+
+    /// Gets a leader's snapshot if nothing else can bring the state machine forward.
+    fn seek_snapshot(&mut self) -> NodeResult<()> {
+        let overdue = self.healing.overdue(self.applying.handed_out);
+        let holders: BTreeSet<u64> =
+            overdue.flat_map(|(_, wanted)| wanted.compacted_by.iter().copied()).collect();
+        let (raft, is_requested) = (&self.raft, self.raft.pending_request_snapshot != INVALID_INDEX);
+        if holders.is_empty() && !raft.lacks_state() {
+            return if is_requested { self.with_raft(Raw::cancel_snapshot_request) } else { Ok(()) };
+        }
+        let (log, period) = (&raft.raft_log, 2 * self.config.election_ticks());
+        if raft.state == StateRole::Leader {
+            let is_candidate = |id: &u64| {
+                raft.prs().conf().voters().contains(*id) && (holders.is_empty() || holders.contains(id))
+            };
+            let candidates: Vec<u64> = self.peers().into_iter().filter(is_candidate).collect();
+            let turn = (self.healing.ticks / period).checked_rem(candidates.len() as u64);
+            let to = turn.and_then(|turn| candidates.get(crate::util::size::in_memory(turn)).copied());
+            if let Some(to) = to.filter(|_| self.healing.ticks.is_multiple_of(period)) {
+                self.with_raft(|raft| raft.transfer_leader(to))?;
+            }
+        } else if is_requested
+            && log.committed < log.last_index()
+            && !self.log_unsettled()
+            && raft.leader_id != 0
+        {
+            // The leader's snapshot must reach the last index, which may not commit without this
+            // acknowledgement. Raft only sends rejections now, so it would not repeat a lost one.
+            let mut ack =
+                Message { to: raft.leader_id, from: raft.id, term: raft.term, ..Message::default() };
+            ack.set_msg_type(MessageType::MsgAppendResponse);
+            ack.index = log.last_index();
+            self.out.messages.extend((log.last_term() == raft.term).then_some(ack));
+        } else if !is_requested && self.lost.known().is_none() && !self.persists.any_snapshot() {
+            // Raft refuses until the log ends with an entry of the current leader.
+            drop(self.with_raft(Raw::request_snapshot)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the message if raft may see it, given a pending request for a snapshot.
+    pub(super) fn filter_while_healing(&mut self, m: Message) -> NodeResult<Option<Message>> {
+        let m = mutant!(m, DropWithoutQuorum => {
+            let is_vote = matches!(m.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+            if is_vote && self.lacks_uncommitted_entry() { Message { log_term: m.term, ..m } } else { m }
+        });
+        if self.raft.pending_request_snapshot == INVALID_INDEX {
+            return Ok(Some(m));
+        }
+        if m.term > self.raft.term {
+            // The next leader's log may never reach the requested index.
+            return self.with_raft(Raw::cancel_snapshot_request).map(|()| Some(m));
+        }
+        let is_snapshot = m.get_msg_type() == MessageType::MsgSnapshot;
+        let covers_log = m.get_snapshot().get_metadata().index >= self.raft.raft_log.last_index();
+        Ok((!is_snapshot || covers_log).then_some(m))
+    }
+
+    /// Whether no member supplies an entry that may be uncommitted. As leader, this node could
+    /// replicate nothing after it, whereas a quorum that lacks it can elect one of its own.
+    fn lacks_uncommitted_entry(&self) -> bool {
+        self.healing.overdue(self.raft.raft_log.committed).any(|(_, wanted)| wanted.compacted_by.is_empty())
+    }
+
+    /// Whether corruption keeps this node from campaigning. It still votes.
+    pub(super) fn abstains(&self) -> bool {
+        let log = &self.raft.raft_log;
+        let unknown = || log.applied.max(read::configured_through(&self.storage));
+        let may_be_change =
+            || self.healing.wanted.range(unknown() + 1..).any(|(index, _)| *index <= log.committed);
+        !self.healing.wanted.is_empty() && (self.lacks_uncommitted_entry() || may_be_change())
+    }
+
+    /// Whether the next committed entry cannot be handed out yet.
+    pub(super) fn is_apply_blocked(&self) -> bool {
+        let is_corrupt = || {
+            let next = self.raft.raft_log.first_index().max(self.applying.handed_out + 1);
+            !self.storage.as_group().known_corrupt(next..next + 1, 1).is_empty()
+        };
+        self.config.repairs && (self.raft.lacks_state() || is_corrupt())
+    }
+
+    /// Hands out committed entries, except those that the state machine had at the start.
+    pub(super) fn hand_out_entries(&mut self, mut entries: Vec<Entry>) -> NodeResult<()> {
+        let known = entries.partition_point(|entry| entry.index <= self.healing.already_applied);
+        if known > 0 {
+            let known = Apply::Entries(entries.drain(..known).collect());
+            self.applying.hand_out(&known);
+            self.report_applied(known.last().0)?;
+        }
+        if !entries.is_empty() {
+            self.hand_out(Apply::Entries(entries));
+        }
+        Ok(())
+    }
+}

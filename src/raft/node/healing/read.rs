@@ -1,0 +1,108 @@
+//! Answers raft's reads from a log that has corrupt entries.
+//!
+//! | raft reads | it gets |
+//! |---|---|
+//! | entries for a member, or committed ones | those before the first corrupt entry |
+//! | unapplied entries, to look for configuration changes before an election | a change, if a corrupt entry may be one |
+//! | a corrupt snapshot | none yet |
+
+use std::ops::Range;
+
+use ::raft::GetEntriesContext;
+use ::raft::eraftpb::{Entry, EntryType, Snapshot};
+
+use crate::groups::protocol::is_unreadable;
+use crate::raft::codec::fields;
+use crate::raft::{Error, GroupStorage, Result};
+use crate::util::size::in_memory;
+
+/// The state of raft's reads on a node that repairs from its peers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::raft::node) struct GuardedReads {
+    /// The state machine could not be restored, so nothing can be applied before a snapshot is.
+    pub(in crate::raft::node) lacks_state: bool,
+    /// A read in the background has failed, and is repeated here to find the corrupt entry.
+    pub(in crate::raft::node) is_synchronous: bool,
+}
+
+impl GuardedReads {
+    /// Like [`GroupStorage::entries_for`].
+    pub(in crate::raft::node) fn entries(
+        self,
+        storage: &GroupStorage,
+        range: Range<u64>,
+        max_size: Option<u64>,
+        context: GetEntriesContext,
+    ) -> Result<Option<Vec<Entry>>> {
+        let for_member = context.can_async();
+        match max_size {
+            // Only `Raft::hup` and `Raft::maybe_commit_by_vote` read without a limit.
+            None if !for_member => unapplied(storage, range).map(Some),
+            _ if !for_member && self.lacks_state => Ok(Some(Vec::new())),
+            _ => {
+                let context = if self.is_synchronous { GetEntriesContext::empty(false) } else { context };
+                let found = intact_prefix(storage, range, max_size, context)?;
+                Ok(found.filter(|entries| !for_member || !entries.is_empty()))
+            }
+        }
+    }
+}
+
+fn intact_prefix(
+    storage: &GroupStorage,
+    range: Range<u64>,
+    max_size: Option<u64>,
+    context: GetEntriesContext,
+) -> Result<Option<Vec<Entry>>> {
+    let group = storage.as_group();
+    let intact =
+        || range.start..group.known_corrupt(range.clone(), 1).first().map_or(range.end, |at| at.index);
+    let prefix = intact();
+    if prefix.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
+    match storage.entries_for(prefix, max_size, context) {
+        Err(Error::Log(e)) if is_unreadable(&e) => {
+            group.scan(range.clone(), max_size.unwrap_or(u64::MAX))?;
+            storage.collect(intact(), max_size).map(Some)
+        }
+        found => found,
+    }
+}
+
+/// Stand-ins for the entries in `range`, of which raft looks only at the types. Their number must
+/// be right, or raft would ignore the entries after them that are not stored yet.
+fn unapplied(storage: &GroupStorage, range: Range<u64>) -> Result<Vec<Entry>> {
+    let read = |range| intact_prefix(storage, range, None, GetEntriesContext::empty(false));
+    let len = |range: &Range<u64>| in_memory(range.end.saturating_sub(range.start));
+    let mut entries = read(range.clone())?.unwrap_or_default();
+    if entries.len() < len(&range) {
+        let unknown = range.start.max(configured_through(storage) + 1)..range.end;
+        entries = read(unknown.clone())?.unwrap_or_default();
+        if entries.len() < len(&unknown) {
+            let mut change = Entry::default();
+            change.set_entry_type(EntryType::EntryConfChangeV2);
+            entries.push(change);
+        }
+        entries.resize_with(len(&range), Entry::default);
+    }
+    Ok(entries)
+}
+
+/// The index up to which the stored configuration, and so raft's, includes all changes.
+pub(super) fn configured_through(storage: &GroupStorage) -> u64 {
+    let fixed = storage.read().map(|contents| fields::fixed_of(contents.state()));
+    fixed.map_or(0, |fixed| fixed.applied.index.max(fixed.conf_index))
+}
+
+/// Like [`GroupStorage::snapshot_for`].
+pub(in crate::raft::node) fn snapshot(
+    storage: &GroupStorage,
+    at_least: u64,
+    to: u64,
+) -> Result<Option<Snapshot>> {
+    if storage.corrupt_snapshot().is_some() {
+        return Ok(None);
+    }
+    storage.snapshot_for(at_least, to).or_else(|e| storage.find_corrupt_snapshot()?.map(|_| None).ok_or(e))
+}

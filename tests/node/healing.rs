@@ -1,0 +1,342 @@
+//! Corrupt entries and snapshots are repaired from the other members, and never guessed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use raft::eraftpb::{Message, MessageType};
+use seawall::groups::{EntryKind, GroupOptions};
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{Apply, Node, NodeConfig, NodeError, RaftLog, RepairMessage};
+use seawall_test_support::bit_rot::*;
+use seawall_test_support::node::{decode, encode};
+
+type Commands = BTreeMap<u64, Vec<u8>>;
+
+struct Member {
+    node: Node,
+    commands: Commands,
+}
+
+#[derive(Default)]
+struct Cluster {
+    members: BTreeMap<u64, Member>,
+    /// Members that neither send nor receive.
+    cut: BTreeSet<u64>,
+    snapshots_sent: usize,
+}
+
+/// The disk of a member with these entries in a sealed segment.
+fn disk(id: u64, terms: &[u64], commit: u64, prepare: impl FnOnce(&RaftLog)) -> SimDisk {
+    let disk = SimDisk::new();
+    let log = open(&disk, id, options());
+    create(&log, &[1, 2, 3], terms, commit);
+    prepare(&log);
+    seal(&log);
+    disk
+}
+
+fn commands(terms: &[u64]) -> Commands {
+    terms.iter().zip(1..).map(|(term, index)| (index, entry(index, *term).data.to_vec())).collect()
+}
+
+fn config(id: u64) -> NodeConfig {
+    let timeout = 7 + 3 * id as usize;
+    NodeConfig::new(id).election_timeout(timeout..timeout + 1).repair_from_peers(true)
+}
+
+impl Member {
+    /// Starts with an in-memory state machine, as the guide describes.
+    fn start(id: u64, disk: &SimDisk) -> Member {
+        let storage = open(disk, id, options()).group(GROUP).unwrap();
+        let is_intact = storage.find_corrupt_snapshot().unwrap().is_none();
+        let snapshot = is_intact.then(|| storage.snapshot_data().unwrap()).flatten().unwrap_or_default();
+        let config = config(id).applied(snapshot.get_metadata().index, snapshot.get_metadata().term);
+        Member { node: Node::new(config, storage).unwrap(), commands: decode(snapshot.get_data()) }
+    }
+
+    fn work(&mut self, messages: &mut Vec<Message>, repairs: &mut Vec<RepairMessage>) -> bool {
+        let mut out = self.node.wait_durable().unwrap();
+        let is_busy = !out.is_empty() || self.node.in_flight() > 0;
+        out.inline_snapshots().ok();
+        for apply in out.apply {
+            if let Apply::Snapshot(snapshot) = &apply {
+                self.commands = decode(&snapshot.data().unwrap());
+            }
+            for entry in apply.commands() {
+                assert_eq!(self.commands.insert(entry.index, entry.data.to_vec()), None, "applied twice");
+            }
+            self.node.report_applied(apply.last().0).unwrap();
+        }
+        if out.wanted_snapshot.is_some() {
+            self.node.save_snapshot(self.node.status().applied, encode(&self.commands)).ok();
+        }
+        messages.extend(out.messages);
+        repairs.extend(out.repairs);
+        is_busy
+    }
+}
+
+impl Cluster {
+    fn start(disks: &[SimDisk]) -> Cluster {
+        let members = disks.iter().zip(1..).map(|(disk, id)| (id, Member::start(id, disk))).collect();
+        Cluster { members, ..Cluster::default() }
+    }
+
+    fn node(&mut self, id: u64) -> &mut Node {
+        &mut self.members.get_mut(&id).unwrap().node
+    }
+
+    fn run(&mut self, ticks: u64) {
+        for _ in 0..ticks {
+            self.members.values_mut().for_each(|member| member.node.tick().unwrap());
+            while self.exchange() {}
+        }
+    }
+
+    fn exchange(&mut self) -> bool {
+        let (mut messages, mut repairs, cut) = (Vec::new(), Vec::new(), self.cut.clone());
+        let busy = self.members.values_mut().map(|member| member.work(&mut messages, &mut repairs));
+        let is_busy = busy.filter(|is_busy| *is_busy).count() > 0;
+        let arrives = |from, to| !cut.contains(&from) && !cut.contains(&to);
+        for message in messages.into_iter().filter(|m| arrives(m.from, m.to)) {
+            let (from, to, is_snapshot) =
+                (message.from, message.to, message.get_msg_type() == MessageType::MsgSnapshot);
+            self.node(to).step(message).ok();
+            if is_snapshot {
+                self.snapshots_sent += 1;
+                self.node(from).report_snapshot(to, true).unwrap();
+            }
+        }
+        for message in repairs.into_iter().filter(|m| arrives(m.sender(), m.to())) {
+            self.node(message.to()).step_repair(RepairMessage::decode(&message.encode()).unwrap()).unwrap();
+        }
+        is_busy
+    }
+
+    fn leader(&mut self) -> Option<u64> {
+        (1..=3).find(|id| !self.cut.contains(id) && self.node(*id).is_leader())
+    }
+
+    /// Proposes a command at the leader, if there is one, and returns its index.
+    fn propose(&mut self) -> Option<u64> {
+        let leader = self.leader()?;
+        let index = self.node(leader).propose(b"new".to_vec(), Duration::from_secs(3600)).ok()?.position().0;
+        self.run(2);
+        Some(index)
+    }
+
+    /// Checks that the group accepts a command, and that all connected members have it after these.
+    fn check_recovered(&mut self, mut expected: Commands) -> Result<(), String> {
+        expected.insert(self.propose().ok_or("there is no leader")?, b"new".to_vec());
+        for (_, member) in self.members.iter().filter(|(id, _)| !self.cut.contains(id)) {
+            let status = member.node.status();
+            if member.commands != expected || !status.corrupt.is_empty() || status.awaits_snapshot {
+                return Err(format!("wrong state at {status}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn lost(&mut self, id: u64) -> Vec<(u64, u64)> {
+        self.node(id).status().corrupt.iter().filter(|e| e.is_lost).map(|e| (e.index, e.term)).collect()
+    }
+}
+
+const TERMS: [u64; 4] = [1, 1, 2, 3];
+
+/// One case of the experiment: bit `4 * member + entry` of `case` corrupts that copy. `sabotage`
+/// may change each disk afterwards. Returns whether the group recovered.
+fn experiment(intact: &[SimDisk], case: u32, sabotage: impl Fn(u64, &SimDisk)) -> Result<bool, String> {
+    let is_corrupt = |id: u64, index: u64| case >> (4 * (id - 1) + index - 1) & 1 == 1;
+    let entries = || (1..).zip(TERMS);
+    let disks: Vec<SimDisk> = intact.iter().map(|disk| disk.crash(CrashStyle::KeepAll)).collect();
+    // All intact disks have the same layout, and searching one takes longer than a case.
+    static PLACES: OnceLock<Vec<(String, usize)>> = OnceLock::new();
+    let places = PLACES.get_or_init(|| entries().map(|(i, t)| find(&intact[0], &entry(i, t).data)).collect());
+    for (disk, id) in disks.iter().zip(1..) {
+        for ((file, offset), _) in places.iter().zip(1..).filter(|(_, index)| is_corrupt(id, *index)) {
+            flip(disk, file, *offset, 4);
+        }
+        sabotage(id, disk);
+    }
+    let lost: Vec<(u64, u64)> =
+        entries().filter(|(index, _)| (1..=3).all(|id| is_corrupt(id, *index))).collect();
+    let mut cluster = Cluster::start(&disks);
+    cluster.run(50);
+    let Some((first_lost, _)) = lost.first() else {
+        return cluster.check_recovered(commands(&TERMS)).map(|()| true);
+    };
+    cluster.propose();
+    for id in 1..=3 {
+        if cluster.members[&id].commands != commands(&TERMS[..*first_lost as usize - 1])
+            || cluster.lost(id) != lost
+        {
+            return Err(format!("wrong state at {}", cluster.node(id).status()));
+        }
+    }
+    Ok(false)
+}
+
+fn intact_disks() -> Vec<SimDisk> {
+    (1..=3).map(|id| disk(id, &TERMS, 4, |_| {})).collect()
+}
+
+/// The experiment of Alagappan et al.. `SEAWALL_COMBINATIONS=all` runs every case.
+#[test]
+fn every_combination_of_corrupt_copies_recovers_or_names_the_lost_entries() {
+    let step = if std::env::var_os("SEAWALL_COMBINATIONS").is_some() { 1 } else { 117 };
+    let (intact, mut recovered) = (intact_disks(), 0);
+    for case in (0..4096).step_by(step) {
+        recovered += usize::from(
+            experiment(&intact, case, |_, _| {}).unwrap_or_else(|why| panic!("{case:012b}: {why}")),
+        );
+    }
+    println!("{recovered} of {} combinations recovered", 4096_usize.div_ceil(step));
+    assert!(if step == 1 { recovered == 2401 } else { recovered > 10 });
+}
+
+/// Negative controls: the experiment's checks notice a wrong repair that bypasses the node.
+#[test]
+fn a_replacement_from_another_term_and_a_drop_without_a_quorum_are_found() {
+    let rewrite_from_4 = |id, disk: &SimDisk, payload: &[u8]| {
+        let log =
+            GroupOptions::new().wal(options().owner(id)).open_on(std::sync::Arc::new(disk.clone())).unwrap();
+        let mut batch = log.batch();
+        batch.append(GROUP, 4).unwrap().push(3, EntryKind::ZERO, &[payload]).unwrap();
+        log.commit(batch).unwrap();
+    };
+    let intact = intact_disks();
+    let of_another_term = |id, disk: &SimDisk| {
+        if id == 1 {
+            rewrite_from_4(id, disk, &entry(4, 2).data);
+        }
+    };
+    assert!(experiment(&intact, 0x008, of_another_term).unwrap_err().contains("wrong state at node 1"));
+    // Each member skips its corrupt entry without asking the others.
+    let dropped = |id, disk: &SimDisk| rewrite_from_4(id, disk, &[]);
+    assert!(experiment(&intact, 0x888, dropped).unwrap_err().contains("wrong state at node 1"));
+}
+
+#[test]
+fn an_entry_that_may_be_committed_is_never_dropped() {
+    // Entry 4 is on a quorum, although no member knows that it is committed.
+    let disks = [disk(1, &TERMS, 3, |_| {}), disk(2, &TERMS, 3, |_| {}), disk(3, &TERMS[..3], 3, |_| {})];
+    corrupt(&disks[0], &entry(4, 3).data);
+    let mut cluster = Cluster::start(&disks);
+    cluster.cut = [2].into();
+    cluster.run(120);
+    assert_eq!((cluster.leader(), cluster.lost(1)), (None, vec![]));
+    assert!(cluster.node(1).status().to_string().contains("corrupt entries: 4 (term 3)"));
+    assert!(
+        matches!(cluster.node(1).campaign(), Err(NodeError::NotNow { why, .. }) if why.contains("corrupt"))
+    );
+    cluster.cut.clear();
+    cluster.run(50);
+    cluster.check_recovered(commands(&TERMS)).unwrap();
+}
+
+#[test]
+fn an_entry_that_a_quorum_lacks_is_overwritten_by_their_leader() {
+    let disks =
+        [disk(1, &TERMS, 3, |_| {}), disk(2, &TERMS[..3], 3, |_| {}), disk(3, &TERMS[..3], 3, |_| {})];
+    corrupt(&disks[0], &entry(4, 3).data);
+    let mut cluster = Cluster::start(&disks);
+    cluster.run(10);
+    assert_eq!(cluster.leader(), Some(1));
+    cluster.run(70);
+    cluster.check_recovered(commands(&TERMS[..3])).unwrap();
+}
+
+#[test]
+fn a_leader_fetches_what_a_follower_needs_or_covers_it_with_its_own_snapshot() {
+    for has_peer in [true, false] {
+        let disks = [disk(1, &TERMS, 4, |_| {}), disk(2, &TERMS, 4, |_| {}), disk(3, &[], 0, |_| {})];
+        let mut cluster = Cluster::start(&disks);
+        cluster.run(1);
+        corrupt(&disks[0], &entry(2, 1).data);
+        cluster.cut.extend((!has_peer).then_some(2));
+        cluster.run(50);
+        assert_eq!((cluster.leader(), cluster.snapshots_sent), (Some(1), usize::from(!has_peer)));
+        cluster.check_recovered(commands(&TERMS)).unwrap();
+    }
+}
+
+#[test]
+fn a_snapshot_replaces_what_the_peers_have_compacted() {
+    let compacted = |log: &RaftLog| snapshot(log, 3, &encode(&commands(&TERMS[..3])), 3);
+    // The victim is the first to campaign, or the last.
+    for (victim, loses_snapshot) in [(1, false), (3, false), (1, true), (3, true)] {
+        let replays = |log: &RaftLog| {
+            let mut batch = log.batch();
+            batch.set_applied(GROUP, 4, 3).unwrap();
+            log.commit(batch).unwrap();
+        };
+        let of = |id| {
+            if id != victim || loses_snapshot {
+                disk(id, &TERMS, 4, compacted)
+            } else {
+                disk(id, &TERMS, 4, replays)
+            }
+        };
+        let disks = [1, 2, 3].map(of);
+        let needle = if loses_snapshot { encode(&commands(&TERMS[..3])) } else { entry(2, 1).data.to_vec() };
+        corrupt(&disks[victim as usize - 1], &needle);
+        let mut cluster = Cluster::start(&disks);
+        assert_eq!(cluster.node(victim).status().awaits_snapshot, loses_snapshot);
+        assert!(cluster.node(victim).snapshot_writer(3).is_err(), "the state machine is empty");
+        cluster.run(70);
+        assert!(cluster.snapshots_sent > 0 && cluster.leader() != Some(victim));
+        cluster.check_recovered(commands(&TERMS)).unwrap();
+        assert!(cluster.node(victim).storage().log().wal().health().is_healthy());
+    }
+}
+
+#[test]
+fn a_corrupt_snapshot_is_saved_again_from_the_state_machine() {
+    let state = encode(&commands(&TERMS));
+    let disks = [
+        disk(1, &TERMS, 4, |log| snapshot(log, 4, &state, 4)),
+        disk(2, &[], 0, |_| {}),
+        disk(3, &[], 0, |_| {}),
+    ];
+    let mut cluster = Cluster::start(&disks);
+    corrupt(&disks[0], &state);
+    cluster.run(50);
+    cluster.check_recovered(commands(&TERMS)).unwrap();
+}
+
+#[test]
+fn a_durable_state_machine_that_is_ahead_of_a_corrupt_entry_starts() {
+    let disks = intact_disks();
+    corrupt(&disks[0], &entry(3, 2).data);
+    let mut cluster = Cluster::start(&disks);
+    let storage = cluster.members.remove(&1).unwrap().node.storage().clone();
+    let without_the_option = Node::new(NodeConfig::new(1).applied(4, 3), storage.clone());
+    assert!(matches!(without_the_option, Err(NodeError::Storage(_))));
+    let node = Node::new(config(1).applied(4, 3), storage).unwrap();
+    cluster.members.insert(1, Member { node, commands: commands(&TERMS) });
+    cluster.run(30);
+    cluster.check_recovered(commands(&TERMS)).unwrap();
+}
+
+#[test]
+fn a_crash_at_any_call_of_a_repair_loses_nothing() {
+    let disks = intact_disks();
+    (1..).zip(TERMS).take(3).for_each(|(index, term)| corrupt(&disks[0], &entry(index, term).data));
+    disks[0].keep_history();
+    let mut cluster = Cluster::start(&disks);
+    cluster.run(12);
+    assert_eq!(cluster.node(1).status().repaired, 3);
+    let others = intact_disks();
+    for call in disks[0].history() {
+        let crashed = disks[0].before(call).unwrap().crash(CrashStyle::Chaos(call));
+        let mut cluster = Cluster::start(&[
+            crashed,
+            others[1].crash(CrashStyle::KeepAll),
+            others[2].crash(CrashStyle::KeepAll),
+        ]);
+        cluster.run(40);
+        cluster.check_recovered(commands(&TERMS)).unwrap();
+    }
+}
