@@ -413,7 +413,7 @@ mod tests {
     async fn a_half_applied_command_is_never_read() {
         let context = Context::for_test();
         let mailbox = Mailbox::new(7, &context, Wakeup::new(0, &Arc::default()), 0);
-        let applier = Applier::new(&mailbox, State::recover(7, &context, Accounts(100, 0), None).unwrap());
+        let applier = Applier::new(&mailbox, State::recover(7, &context, Accounts(100, 0)).unwrap());
         applier.apply_all(entry(1, 5)).await.unwrap();
         assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, Some(100));
         assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().contains("at index 2"));

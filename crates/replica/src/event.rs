@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::Message;
-use seawall::raft::{NodeStatus, SnapshotReceiving};
+use seawall::raft::{NodeStatus, RepairMessage, SnapshotReceiving};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -30,6 +30,7 @@ pub(crate) struct Event {
 
 pub(crate) enum EventKind {
     Raft(Box<Message>),
+    Repair(RepairMessage),
     /// A follower forwards the data of an entry.
     Command {
         from: u64,

@@ -116,8 +116,8 @@ impl HostOptions {
 
     /// The highest protocol version to speak; by default the newest, which is 2. A group switches
     /// to protocol 2 for good as soon as all its members speak it. Set 1 during an upgrade to keep
-    /// a rollback possible. The identity checks, stored addresses, application versions and digests
-    /// need protocol 2.
+    /// a rollback possible. The identity checks, stored addresses, application versions, digests
+    /// and the repair of corruption need protocol 2.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.settings.max_protocol = version;
         self

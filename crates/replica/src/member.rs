@@ -93,6 +93,8 @@ pub(crate) struct Member {
     network_generation: u64,
     /// The identity file says that this replica has lost its data, and the node knows.
     is_recovering: bool,
+    /// The node is behind the state machine, and applies membership changes without output.
+    is_rereading: bool,
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
     metrics: GroupMetrics,
@@ -107,6 +109,7 @@ impl Member {
         let Parts { network, mailbox, applier, route, applied, metadata, has_digest } = parts;
         let mut member = Box::new(Member {
             metrics: network.context().metrics.group(node.group()),
+            is_rereading: node.status().applied < applied,
             _guard: FailOnDrop(Arc::clone(&mailbox)),
             activity: Arc::new(Activity(Arc::clone(&mailbox))),
             node,
@@ -304,6 +307,10 @@ impl Member {
         if self.is_recovering {
             self.check_recovery();
         }
+        if self.is_rereading && self.node.status().applied >= self.applied {
+            self.is_rereading = false;
+            self.update_membership();
+        }
         self.metrics.leaderless.set(self.node.leader().is_none());
         if now.is_multiple_of(SAMPLE_TICKS) {
             self.metrics.publish(|| self.sample());
@@ -362,6 +369,10 @@ impl Member {
         self.mailbox.wakeup().wake_driver();
         match event {
             EventKind::Raft(message) => self.step(*message),
+            EventKind::Repair(message) => {
+                let stepped = self.node.step_repair(message);
+                self.check(stepped);
+            }
             EventKind::Command { from, entry } => self.append_forwarded(from, entry),
             EventKind::Rejected { session, number, refusal: None } => {
                 self.mailbox.reject(session, number, Pause::Remote)
@@ -586,6 +597,8 @@ impl Member {
         if has_campaigned {
             self.context().metrics.elections.increment(1);
         }
+        // A member of protocol 1 is not sent these, and so counts as silent.
+        out.repairs.into_iter().for_each(|message| _ = self.send(message.to(), Body::Repair(message)));
         for snapshot in out.snapshots {
             send_snapshot(&self.network, self.route.clone(), out.group, snapshot);
         }

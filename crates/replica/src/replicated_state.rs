@@ -66,19 +66,14 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 impl<M: StateMachine> State<M> {
-    /// Recovers from the newest snapshot or from the durable state machine, whichever is later.
-    pub(crate) fn recover(
-        group: u64,
-        context: &Arc<Context>,
-        mut machine: M,
-        snapshot: Option<SnapshotSource>,
-    ) -> Result<Self, String> {
+    /// Recovers what a durable state machine has stored. [`State::restore`] completes the start.
+    pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, String> {
         let stored =
             machine.durable().map(|durable| durable.position()).transpose().map_err(|e| e.to_string())?;
         let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);
         let position = position.transpose().map_err(|e| format!("the state machine's position {e}"))?;
         let (applied, system) = position.unwrap_or_default();
-        let mut state = State {
+        Ok(State {
             group,
             context: Arc::clone(context),
             machine,
@@ -87,12 +82,15 @@ impl<M: StateMachine> State<M> {
             is_durable: stored.is_some(),
             is_consistent: true,
             failed_batch: context.identity.failed_batch(group),
-        };
-        if let Some(mut snapshot) = snapshot.filter(|snapshot| snapshot.index() > applied.0) {
-            state.load((snapshot.index(), snapshot.term()), &mut snapshot)?;
+        })
+    }
+
+    /// Loads a snapshot that is later than the recovered state, if there is one.
+    pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), String> {
+        if let Some(mut snapshot) = snapshot {
+            self.load((snapshot.index(), snapshot.term()), &mut snapshot)?;
         }
-        state.check_version("the stored state", state.system.metadata.required_version)?;
-        Ok(state)
+        self.check_version("the stored state", self.system.metadata.required_version)
     }
 
     /// `None` after a failed change.

@@ -22,7 +22,7 @@ use crate::network::Network;
 use crate::replicated_state::State;
 use crate::state_machine::StateMachine;
 
-/// The log is purged at this interval if it has grown by this many bytes.
+/// The log is purged at this interval if it has grown by this many bytes, or has corruption.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 const PURGE_AFTER: u64 = 16 << 20;
 
@@ -96,9 +96,19 @@ impl Runtime {
     ) -> Result<Started<M>, Error> {
         let (context, group) = (self.context(), storage.id());
         let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
-        let state = State::recover(group, context, machine, storage.snapshot_source()?).map_err(failed)?;
+        let repairs = context.settings.max_protocol >= 2;
+        // A failed load would leave the state machine half changed, so the snapshot is read twice.
+        let can_fetch = repairs && storage.conf_state().voters.iter().any(|id| *id != context.id);
+        let snapshot = |applied| match storage.recovered().snapshot {
+            Some((index, _)) if index <= applied => Ok(None),
+            _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),
+            _ => storage.snapshot_source(),
+        };
+        let mut state = State::recover(group, context, machine).map_err(failed)?;
+        state.restore(snapshot(state.applied().0)?).map_err(failed)?;
         let ((applied, term), has_digest) = (state.applied(), state.digest().map_err(failed)?.is_some());
         let config = NodeConfig::new(context.id)
+            .repair_from_peers(repairs)
             .max_apply_size(MAX_APPLY_BYTES)
             .max_unapplied_size(MAX_UNAPPLIED_BYTES)
             .max_entry_size(context.settings.largest_command + ENTRY_OVERHEAD)
@@ -209,7 +219,7 @@ async fn purge(log: RaftLog, context: Arc<Context>) {
     loop {
         clock.tick().await;
         let next = log.wal().next_lsn();
-        if next.get().saturating_sub(last.get()) < PURGE_AFTER {
+        if next.get().saturating_sub(last.get()) < PURGE_AFTER && !log.has_corrupt_segment() {
             continue;
         }
         last = next;

@@ -129,6 +129,8 @@ fn why_no_leader(node: &NodeStatus, members: &[MemberStatus]) -> String {
         "this member's log is stuck: a write has not completed".to_owned()
     } else if node.forgotten.is_some() {
         "this member has lost acknowledged data, and does not vote until it has caught up".to_owned()
+    } else if node.corrupt.iter().any(|entry| entry.is_lost) {
+        "no member has an intact copy of an entry that may be committed".to_owned()
     } else if 2 * (voters - unreachable) <= voters {
         format!("{unreachable} of {voters} voters cannot be reached from here")
     } else {
@@ -156,6 +158,13 @@ impl fmt::Display for Status {
             "\n  entries: {} in all, {} not committed, {} committed and not applied here",
             self.node.last, self.uncommitted, self.unapplied
         )?;
+        if self.node.awaits_snapshot {
+            f.write_str("\n  its snapshot is corrupt: it waits for the leader's")?;
+        }
+        for entry in &self.node.corrupt {
+            let state = if entry.is_lost { "LOST: no member has it" } else { "being repaired" };
+            write!(f, "\n  corrupt entry {} (term {}): {state}", entry.index, entry.term)?;
+        }
         self.members.iter().try_for_each(|member| write_member(f, member))?;
         self.troubles.iter().try_for_each(|trouble| write!(f, "\n  trouble: {trouble}"))
     }

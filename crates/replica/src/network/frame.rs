@@ -4,6 +4,7 @@
 use std::io;
 use std::time::Duration;
 
+use seawall::raft::RepairMessage;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -56,6 +57,7 @@ pub(crate) enum Body {
         index: u64,
         digest: u64,
     },
+    Repair(RepairMessage),
 }
 
 fn invalid(what: String) -> io::Error {
@@ -134,6 +136,7 @@ impl Frame {
         256 + match &self.body {
             Body::Raft(message) => message.entries.iter().map(|entry| entry.data.len() + 128).sum(),
             Body::Command(entry) => entry.len(),
+            Body::Repair(message) => message.payload_bytes(),
             _ => 0,
         }
     }
@@ -142,7 +145,7 @@ impl Frame {
     pub(crate) fn protocol(&self) -> u8 {
         match &self.body {
             _ if self.cluster_id != 0 => 2,
-            Body::Load(_) | Body::Digest { .. } => 2,
+            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) => 2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => 1,
         }
@@ -161,6 +164,8 @@ impl Frame {
             Body::Snapshot { .. } => 6,
             Body::Load(_) => 7,
             Body::Digest { .. } => 8,
+            // 9 is the handshake's introduction.
+            Body::Repair(_) => 10,
         });
         put_u64(to, self.group);
         if protocol >= 2 {
@@ -214,6 +219,7 @@ impl Body {
                 }
             }
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
+            Body::Repair(message) => to.extend(message.encode()),
         }
     }
 
@@ -234,6 +240,7 @@ impl Body {
                 cost: Duration::from_nanos(from.u64()?),
             }),
             8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
+            10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
             _ => return None,
         })
     }

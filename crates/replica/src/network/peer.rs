@@ -266,6 +266,7 @@ impl Peer {
                     |header: CommandHeader| Key::Command { session: header.session, number: header.number };
                 (Lane::Bulk, CommandHeader::of(entry).map(key))
             }
+            Body::Repair(message) if message.payload_bytes() > 0 => (Lane::Bulk, None),
             _ => (Lane::Control, None),
         };
         let (queue, key) = (self.queue(lane), key.filter(|_| bytes >= LARGE));

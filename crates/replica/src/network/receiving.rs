@@ -124,7 +124,8 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     let (from, weight, Frame { group, cluster_id, body }) = (caller.id, frame.weight(), frame);
     let kind = match body {
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
-        Body::Raft(_) | Body::Snapshot { .. } => return Ok(()),
+        Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
+        Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Load(load) => EventKind::Load { from, load },

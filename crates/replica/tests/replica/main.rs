@@ -2,6 +2,7 @@
 
 mod cluster;
 mod commands;
+mod corruption;
 mod durable;
 mod identity;
 mod membership;

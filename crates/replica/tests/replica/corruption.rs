@@ -1,0 +1,90 @@
+//! Members repair corrupt entries and snapshots from each other, without an operator.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use seawall::Verdict;
+use seawall::io::Disk;
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{RaftOptions, verify_on};
+use seawall_replica::HostOptions;
+
+use crate::cluster::{Cluster, How, Note, once, status_says, status_when};
+
+const FIRST: u64 = 0x5eaa_0000_1111_0000;
+const COMMANDS: Range<u64> = FIRST..FIRST + 30;
+
+/// Flips a bit in each copy of a command, in the files with this ending.
+fn corrupt(disk: &SimDisk, ending: &str, command: u64) {
+    let mut flipped = 0;
+    for name in disk.files().into_iter().filter(|name| name.ends_with(ending)) {
+        let mut bytes = disk.take(&name).unwrap();
+        if let Some(at) = bytes.windows(8).position(|window| window == command.to_le_bytes()) {
+            bytes[at] ^= 0x80;
+            flipped += 1;
+        }
+        disk.put(&name, bytes);
+    }
+    assert!(flipped > 0, "nothing to corrupt");
+}
+
+/// A cluster whose first commands are in sealed segments, restarted after `harm` to each disk.
+async fn restarted(options: fn(u64) -> HostOptions, harm: impl Fn(u64, &SimDisk)) -> Cluster {
+    let mut cluster = Cluster::new(5, options).with_three().await;
+    let leader = cluster.settle().await;
+    for command in COMMANDS {
+        cluster.replica(leader).propose(Note(command, 30 << 10)).await.unwrap();
+    }
+    cluster.journal().await;
+    cluster.settle().await;
+    for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
+        harm(id, &disk);
+        cluster.start(id, disk, How::Open).await;
+    }
+    cluster
+}
+
+async fn check_nothing_is_lost(cluster: &Cluster) {
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    assert_eq!(cluster.journal().await, COMMANDS.chain([1]).collect::<Vec<_>>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_members_with_different_corrupt_entries_repair_each_other() {
+    let cluster = restarted(|_| HostOptions::new(), |id, disk| corrupt(disk, ".seg", FIRST + id)).await;
+    check_nothing_is_lost(&cluster).await;
+    for (id, server) in &cluster.servers {
+        let status = status_when(&server.replica, |status| status.node.corrupt.is_empty()).await;
+        assert_eq!(status.node.repaired, 1, "member {id}");
+        // The host frees the corrupt segment.
+        let disk: Arc<dyn Disk> = Arc::new(server.disk.clone());
+        let verdict = || verify_on(&disk, &RaftOptions::new(), |_| {}).unwrap().verdict();
+        status_when(&server.replica, |_| verdict() != Verdict::Damaged).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_all_members_have_lost_is_named_and_never_skipped() {
+    let cluster = restarted(|_| HostOptions::new(), |_, disk| corrupt(disk, ".seg", FIRST + 2)).await;
+    for id in 1..=3 {
+        status_says(cluster.replica(id), "LOST: no member has it").await;
+        assert!(cluster.replica(id).read(Clone::clone).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_with_corrupt_snapshots_get_the_one_that_is_intact() {
+    let harm = |id, disk: &SimDisk| {
+        if id < 3 {
+            corrupt(disk, ".snap", FIRST);
+        }
+    };
+    let cluster = restarted(|_| HostOptions::new().snapshot_every(10), harm).await;
+    check_nothing_is_lost(&cluster).await;
+    for id in [1, 2] {
+        status_when(cluster.replica(id), |status| {
+            status.snapshots_received > 0 && !status.node.awaits_snapshot
+        })
+        .await;
+    }
+}
