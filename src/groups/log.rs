@@ -18,6 +18,8 @@ use super::purge::PurgeReport;
 use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
 use super::purge::space::{Space, account};
+use super::scrub::worker::Schedule;
+use super::scrub::{ScrubFiles, ScrubReport, pass};
 use super::shared::{AfterPurge, Shared};
 use super::state::{Position, State};
 use super::submit_async::Submitting;
@@ -224,7 +226,23 @@ impl GroupLog {
         Ok(self.shared.store().wal.backup(dir)?)
     }
 
+    /// Makes one pass of the [scrubber](GroupOptions::scrub) on this thread, at full speed.
+    ///
+    /// # Errors
+    /// [`Error::Log`] in a process that did not open the log. Corruption is in the report.
+    pub fn scrub(&self) -> Result<ScrubReport> {
+        self.scrub_with(None)
+    }
+
     // For protocol layers: see `protocol`.
+
+    pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {
+        pass(&self.shared, files, |_| true)
+    }
+
+    pub(crate) fn start_scrubber(&self, schedule: Schedule, files: Option<ScrubFiles>) -> Result<()> {
+        self.shared.start_scrubber(schedule, files)
+    }
 
     /// Opens a log for a protocol layer. `open` opens the WAL. `accept` sees the replayed groups
     /// before any record is changed, and must reject those that violate the protocol's rules.
@@ -233,6 +251,7 @@ impl GroupLog {
         accept: impl FnOnce(&Groups, &FoundLog) -> Result<Option<AfterPurge>, E>,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<GroupLog, E> {
+        options.scrubbing().map_or(Ok(()), Schedule::check)?;
         let (limits, below, mut after_purge) = (options.limits().check()?, options.below(), None);
         let accept = |groups: &Groups, found: &FoundLog| {
             after_purge = accept(groups, found)?;
@@ -312,6 +331,7 @@ impl GroupLog {
     pub fn close(&self) -> Result<()> {
         self.shared.store().check_opener()?;
         self.shared.store().wal.opener().may_close()?;
+        self.shared.stop_scrubber();
         if let Some(purger) = self.shared.purger() {
             purger.stop();
         }
@@ -338,7 +358,11 @@ impl GroupOptions {
     /// As [`GroupOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<GroupLog> {
         let accept = |_: &Groups, _: &FoundLog| Ok(None);
-        GroupLog::open_for(&self, accept, |below, summarizer, accept| below.open_if(disk, summarizer, accept))
+        let log = GroupLog::open_for::<Error>(&self, accept, |below, summarizer, accept| {
+            below.open_if(disk, summarizer, accept)
+        })?;
+        self.scrubbing().map_or(Ok(()), |schedule| log.start_scrubber(schedule, None))?;
+        Ok(log)
     }
 }
 

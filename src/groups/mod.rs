@@ -74,7 +74,7 @@
 //! | `replay` | rebuilding the groups at open |
 //! | `inner`, `batch`, `read` | the WAL with its groups; writing; reading |
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
-//! | `shared`, `group`, `find`, `corrupt`, `log`, `submit_async` | the public handles |
+//! | `shared`, `group`, `find`, `corrupt`, `scrub`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `protocol` | crate-private API for the Raft layer |
 
@@ -100,6 +100,7 @@ mod purge;
 mod read;
 pub mod repair;
 mod replay;
+mod scrub;
 mod shared;
 mod state;
 mod submit_async;
@@ -119,6 +120,7 @@ pub use log::GroupLog;
 pub use options::GroupOptions;
 pub use purge::space::{GroupSpace, SegmentSpace, Space};
 pub use purge::{Pin, PurgeReport};
+pub use scrub::ScrubReport;
 pub use state::{EntryKind, Field, Position, State};
 pub use submit_async::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};

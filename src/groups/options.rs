@@ -1,5 +1,8 @@
 //! Options for opening a log of groups.
 
+use std::time::Duration;
+
+use super::scrub::worker::Schedule;
 use crate::Options;
 
 /// Default limit on the bytes relocated by one purge.
@@ -45,6 +48,7 @@ impl Default for PurgeLimits {
 pub struct GroupOptions {
     wal: Options,
     purge: PurgeLimits,
+    scrub: Option<Schedule>,
 }
 
 impl GroupOptions {
@@ -89,6 +93,22 @@ impl GroupOptions {
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.purge.every = Some(bytes);
         self
+    }
+
+    /// Starts a thread that reads all sealed segments, at most `bytes_per_second`, to find
+    /// corruption before the entries are needed. A pass begins every `interval`, the first within a
+    /// minute. On Linux it bypasses the page cache. It reports to
+    /// [`Health::unreadable`](crate::Health::unreadable),
+    /// [`Observer::corruption`](crate::Observer::corruption) and the metrics. Off by default, and
+    /// without effect on a log that runs without threads.
+    #[must_use]
+    pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
+        self.scrub = Some(Schedule { bytes_per_second, interval });
+        self
+    }
+
+    pub(crate) fn scrubbing(&self) -> Option<Schedule> {
+        self.scrub
     }
 
     /// Whether to open a log that has records but no group records. By default such a log is

@@ -10,6 +10,7 @@
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind` |
 //! | extend verification and repair | `verify_for`, `Damage` |
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
+//! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `Schedule` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | report an incomplete group | `incomplete` |
 
@@ -23,5 +24,7 @@ pub(crate) use super::inner::Accept;
 pub(crate) use super::purge::replace::Rewrite;
 pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::Damage;
+pub(crate) use super::scrub::ScrubFiles;
+pub(crate) use super::scrub::worker::Schedule;
 pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::verify::{Problem, verify_for};

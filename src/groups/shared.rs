@@ -1,4 +1,4 @@
-//! `Shared`: the state common to all handles, namely the store and the purge thread.
+//! `Shared`: the state common to all handles, namely the store and its threads.
 
 use std::sync::Arc;
 
@@ -7,12 +7,16 @@ use super::error::{Error, Result};
 use super::inner::Store;
 use super::purge::worker::Purger;
 use super::purge::{Purged, purge};
+use super::scrub::ScrubFiles;
+use super::scrub::worker::{Schedule, Scrubber};
 use super::state::State;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
 /// Owned by every public handle. Clones refer to the same log.
 #[derive(Clone)]
 pub(super) struct Shared {
+    /// Dropped first. `None` in a log without threads, and in the handles of the threads.
+    scrubber: Option<Arc<Scrubber>>,
     /// Dropped before `store`, which joins the purge thread. That thread's own handle has `None`
     /// here.
     purger: Option<Arc<Purger>>,
@@ -36,13 +40,26 @@ impl Shared {
         has_threads: bool,
         after_purge: Option<AfterPurge>,
     ) -> Result<Shared> {
-        let mut shared = Shared { purger: None, store, after_purge };
+        let mut shared = Shared { scrubber: None, purger: None, store, after_purge };
         if let Some(step) = shared.store.limits.every.filter(|_| has_threads) {
             let of_thread = shared.clone();
             let purge = move || of_thread.purge()?.unreadable.map_or(Ok(()), |e| Err(e.into()));
             shared.purger = Some(Arc::new(Purger::start(&shared.store.wal, step, purge)?));
         }
+        shared.scrubber = has_threads.then(|| Arc::new(Scrubber::new(shared.store.wal.opener().clone())));
         Ok(shared)
+    }
+
+    pub(super) fn start_scrubber(&self, schedule: Schedule, files: Option<ScrubFiles>) -> Result<()> {
+        self.store.check_opener()?;
+        let of_thread = Shared { scrubber: None, ..self.clone() };
+        self.scrubber.as_ref().map_or(Ok(()), |scrubber| scrubber.start(of_thread, schedule, files))
+    }
+
+    pub(super) fn stop_scrubber(&self) {
+        if let Some(scrubber) = &self.scrubber {
+            scrubber.stop();
+        }
     }
 
     pub(super) fn purge(&self) -> Result<Purged> {

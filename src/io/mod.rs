@@ -22,6 +22,7 @@ mod real;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 mod standby;
+pub(crate) mod uncached;
 
 use std::any::Any;
 use std::fmt;

@@ -1,6 +1,9 @@
-//! Lists and replaces the corrupt entries and snapshots of a [`GroupStorage`].
+//! Finds, lists and replaces the corrupt entries and snapshots of a [`GroupStorage`].
 
 use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ::raft::eraftpb::{Entry, SnapshotMetadata};
 
@@ -9,8 +12,8 @@ use super::error::{Error, Result};
 use super::log::RaftLog;
 use super::state::SnapshotRef;
 use super::storage::GroupStorage;
-use crate::groups::protocol::is_unreadable;
-use crate::groups::{Group, Position};
+use crate::groups::protocol::{Schedule, ScrubFiles, is_unreadable};
+use crate::groups::{Group, Position, ScrubReport};
 use crate::util::trace::event;
 
 impl GroupStorage {
@@ -103,6 +106,39 @@ pub(super) fn mark_snapshot(group: &Group, file: SnapshotRef) {
 }
 
 impl RaftLog {
+    /// Makes one pass of the [scrubber](super::RaftOptions::scrub) on this thread, at full speed.
+    ///
+    /// # Errors
+    /// As [`GroupLog::scrub`](crate::groups::GroupLog::scrub).
+    pub fn scrub(&self) -> Result<ScrubReport> {
+        Ok(self.shared().log().scrub_with(Some(&self.snapshot_scrubber()))?)
+    }
+
+    /// Starts the scrubber as [`RaftOptions::scrub`](super::RaftOptions::scrub) does, unless it
+    /// already runs. It runs until the log is closed.
+    ///
+    /// # Errors
+    /// [`Error::Log`] for a rate or an interval of 0, or if the thread cannot be started.
+    pub fn scrub_in_background(&self, bytes_per_second: u64, interval: Duration) -> Result<()> {
+        let schedule = Schedule { bytes_per_second, interval };
+        schedule.check()?;
+        Ok(self.shared().log().start_scrubber(schedule, Some(self.snapshot_scrubber()))?)
+    }
+
+    fn snapshot_scrubber(&self) -> ScrubFiles {
+        let snapshots = Arc::clone(self.shared().snapshots());
+        Arc::new(move |group, pace, is_stopped| {
+            let file = fields::fixed_of(group.read().ok()?.state()).snapshot()?;
+            let error = snapshots
+                .scrub(group.id(), file, pace)
+                .err()
+                .filter(|_| !is_stopped.load(Ordering::Relaxed))?;
+            record_snapshot_error(group, file, error.clone()).ok()?;
+            // A newer snapshot may have replaced the file meanwhile.
+            group.corrupt_file().map(|_| error)
+        })
+    }
+
     /// See [`GroupLog::has_corrupt_segment`](crate::groups::GroupLog::has_corrupt_segment).
     #[must_use]
     pub fn has_corrupt_segment(&self) -> bool {

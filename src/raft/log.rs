@@ -415,7 +415,11 @@ impl RaftOptions {
     pub(super) fn open_even_if_migrating(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
         let shared =
             RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))?;
-        RaftLog::opened(shared)
+        let log = RaftLog::opened(shared)?;
+        if let Some(schedule) = self.groups()?.scrubbing() {
+            log.scrub_in_background(schedule.bytes_per_second, schedule.interval)?;
+        }
+        Ok(log)
     }
 }
 

@@ -105,7 +105,7 @@ pub use ::protobuf;
 /// The raft crate that this crate was built with.
 pub use ::raft;
 
-pub use crate::groups::{GroupSpace, Pin, PurgeReport, SegmentSpace, Space};
+pub use crate::groups::{GroupSpace, Pin, PurgeReport, ScrubReport, SegmentSpace, Space};
 pub use batch::WriteBatch;
 pub use error::{ContentProblem, Error, Missing, Result};
 pub use log::RaftLog;

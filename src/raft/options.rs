@@ -134,6 +134,13 @@ impl RaftOptions {
         self
     }
 
+    /// See [`GroupOptions::scrub`]. The scrubber reads the snapshots too.
+    #[must_use]
+    pub fn scrub(mut self, bytes_per_second: u64, interval: std::time::Duration) -> Self {
+        self.groups = self.groups.scrub(bytes_per_second, interval);
+        self
+    }
+
     /// The options of the underlying log, with the node id as its owner.
     pub(crate) fn below(&self) -> Result<Options> {
         let below = self.groups.below().clone();

@@ -19,6 +19,7 @@ mod refused_opens;
 mod repair;
 mod repair_properties;
 mod replacement;
+mod scrub;
 mod snapshot_streaming;
 mod snapshots;
 mod snapshots_on_demand;

@@ -154,6 +154,14 @@ impl HostOptions {
         self
     }
 
+    /// The rate of the log's [scrubber](seawall::raft::RaftOptions::scrub), and the interval
+    /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts none. A
+    /// log that was opened with a scrubber keeps that one.
+    pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
+        self.settings.scrub = (bytes_per_second, interval);
+        self
+    }
+
     /// Skips the command at this log index, which [`Error::Failed`] has named, instead of applying
     /// it.
     ///
@@ -203,6 +211,9 @@ impl HostOptions {
         let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
         let identity =
             identity.map_err(|e| e.to_string()).and_then(|loaded| loaded).map_err(Error::invalid)?;
+        if let (rate @ 1.., interval) = self.settings.scrub {
+            log.scrub_in_background(rate, interval).map_err(|e| Error::invalid(e.to_string()))?;
+        }
         let context = Context::new(id, self.settings, identity);
         // A host with a full disk must still start, so that it can compact. The status shows the
         // error.

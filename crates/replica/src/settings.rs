@@ -42,6 +42,8 @@ pub(crate) struct Settings {
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Duration,
     pub(crate) digest_interval: Duration,
+    /// Bytes per second, or 0, and the interval between passes.
+    pub(crate) scrub: (u64, Duration),
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,
     pub(crate) disabled_guard: Option<Guard>,
@@ -64,6 +66,7 @@ impl Default for Settings {
             max_pending_bytes: 128 << 20,
             max_backlog: Duration::from_secs(1),
             digest_interval: Duration::from_secs(60),
+            scrub: (8 << 20, Duration::from_secs(3600)),
             skipped: BTreeSet::new(),
             disabled_guard: None,
         }

@@ -12,6 +12,7 @@ use super::files::SnapshotDir;
 use super::header::{self, FIXED, Header, Identity, Peek, SUM, TRAILER, VERSION};
 use crate::Error;
 use crate::error::CorruptionReason;
+use crate::io::uncached::{Pace, Uncached};
 use crate::io::{Access, Disk, File, Opener, read_exact_at};
 use crate::raft::error::Error as RaftError;
 use crate::raft::state::SnapshotRef;
@@ -26,6 +27,14 @@ impl SnapshotDir {
     /// Reads a snapshot that a record refers to, to its end.
     pub(crate) fn verify(&self, group: u64, file: SnapshotRef) -> Result<(), Error> {
         self.open(group, file)?.verify_rest()
+    }
+
+    /// Like [`SnapshotDir::verify`], but reads from the device, at this pace.
+    pub(crate) fn scrub(&self, group: u64, file: SnapshotRef, pace: &Pace) -> Result<(), Error> {
+        let mut source = self.open(group, file)?;
+        source.file = Uncached::open(Arc::clone(&source.file), pace).map_err(|e| source.failed(e))?;
+        read_header(&*self.disk, &source.identity, &*source.file)?;
+        source.verify_rest()
     }
 
     /// A snapshot's ConfState and data, all of it verified.

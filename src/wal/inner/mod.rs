@@ -18,7 +18,7 @@ use crate::util::trace::{event, span};
 use crate::wal::codec::Decoder;
 use crate::wal::commit::Pipeline;
 use crate::wal::manager::{Holds, SegmentManager, SegmentTable};
-use crate::wal::observe::observer::Observed;
+use crate::wal::observe::observer::{Observed, Observer};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::recovery::LOCK;
@@ -101,6 +101,11 @@ impl Log {
     #[cold]
     pub(crate) fn released(&self, lsn: Lsn) -> Error {
         Error::Released { lsn, first: self.first_lsn() }
+    }
+
+    /// Calls the observer, if there is one. The caller must hold no lock.
+    pub(crate) fn notify(&self, what: impl FnOnce(&dyn Observer)) {
+        self.closer.observed.notify(what);
     }
 
     pub(crate) fn decoder(&self) -> &Decoder {

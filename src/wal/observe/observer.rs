@@ -118,6 +118,12 @@ pub trait Observer: Send + Sync {
         let _ = error;
     }
 
+    /// The [scrubber](crate::groups::GroupOptions::scrub) has found a corrupt or unreadable file.
+    /// Each pass reports the file again, until it is freed or replaced.
+    fn corruption(&self, error: &Error) {
+        let _ = error;
+    }
+
     /// The log was closed, explicitly or by dropping its last handle.
     fn closed(&self) {}
 }

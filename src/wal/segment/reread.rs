@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Segment, SegmentReader};
-use crate::error::Result;
-use crate::io::File;
+use super::{Segment, SegmentReader, load_footer};
+use crate::error::{Corruption, CorruptionReason, Error, Result};
+use crate::format::PAGE;
+use crate::format::segment::{Generation, SegmentHeader};
+use crate::io::{File, read_full_at};
 
 impl SegmentReader {
     /// A reader of the same segment that uses `pread`.
@@ -25,6 +27,28 @@ impl SegmentReader {
             new.set_footer(footer.clone());
         }
         Ok(SegmentReader::new(Arc::new(new), self.end_lsn(), self.decoder.clone()))
+    }
+
+    /// Reads the file of a sealed segment from start to end, and returns the first problem.
+    pub(crate) fn verify_sealed(&self) -> Result<()> {
+        let (segment, lsns) = (&*self.segment, self.first_lsn()..self.end_lsn());
+        let corrupt =
+            |offset, reason| Err(Corruption::new(&segment.path, offset, lsns.clone(), reason).into());
+        let mut pages = [[0; PAGE]; 2];
+        read_full_at(&*segment.file, pages.as_flattened_mut(), 0)
+            .map_err(Error::at("read", &segment.path))?;
+        if Generation::decode(&pages[0]).ok() != Some(segment.generation) {
+            return corrupt(0, CorruptionReason::GenerationPage);
+        }
+        if !lsns.is_empty() && SegmentHeader::decode(&pages[1], segment.generation.uuid).is_err() {
+            return corrupt(PAGE as u64, CorruptionReason::SegmentHeader);
+        }
+        self.heads().try_for_each(|head| self.read_stored(head?.lsn).map(drop))?;
+        if segment.footer().is_some() && !load_footer(segment, lsns.end, false)?.is_some_and(|f| f.is_whole())
+        {
+            return corrupt(self.used_bytes(), CorruptionReason::Footer);
+        }
+        Ok(())
     }
 
     /// Whether the segment is closed to appends.

@@ -1,0 +1,110 @@
+//! The scrubber: finds corruption in sealed segments before their entries are needed.
+//!
+//! A pass reads each segment from the device. If anything in it fails its checksum, the live
+//! entries there are read one by one, and the unreadable ones are recorded. Those of which the page
+//! cache still has an intact copy are rewritten at once. Purges then free the segment.
+
+pub(super) mod worker;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use super::error::Result;
+use super::group::Group;
+use super::read::entry_kind;
+use super::shared::Shared;
+use super::state::Position;
+use crate::io::Access;
+use crate::io::uncached::{Pace, Uncached};
+use crate::util::counter::Counter;
+use crate::util::trace::event;
+use crate::util::yielding::yielding;
+use crate::{Error as LogError, SegmentReader};
+
+/// The result of one pass of the scrubber.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ScrubReport {
+    /// Bytes that were read.
+    pub bytes: u64,
+    /// The first problem of each corrupt file. It need not affect any live entry.
+    pub problems: Vec<LogError>,
+}
+
+/// A protocol's check of a group's own files, which it reads at the given pace. It records the
+/// corruption that it returns, unless `is_stopped` is set, which makes every read fail.
+pub(crate) type ScrubFiles = Arc<dyn Fn(&Group, &Pace, &AtomicBool) -> Option<LogError> + Send + Sync>;
+
+/// Scrubs the log once. `wait` is called before each read, and ends the pass by returning `false`.
+pub(super) fn pass(
+    shared: &Shared,
+    files: Option<&ScrubFiles>,
+    wait: impl Fn(u64) -> bool + Send + Sync + 'static,
+) -> Result<ScrubReport> {
+    let store = shared.store();
+    store.check_opener()?;
+    let (bytes, is_stopped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+    let (scrubbed, errors) =
+        (Counter::named("seawall_scrubbed_bytes_total"), Counter::named("seawall_scrub_errors_total"));
+    let (read, stop) = (Arc::clone(&bytes), Arc::clone(&is_stopped));
+    let pace: Pace = Arc::new(move |len| {
+        if !wait(len) {
+            stop.store(true, Ordering::Relaxed);
+            return Err(std::io::Error::other("the scrubber was stopped"));
+        }
+        read.fetch_add(len, Ordering::Relaxed);
+        scrubbed.add(len);
+        Ok(())
+    });
+    let runs = || !is_stopped.load(Ordering::Relaxed);
+    let segments = store.wal.segments().into_iter().filter(|s| s.sealed).take_while(|_| runs());
+    let in_segments =
+        segments.filter_map(|s| segment(shared, &store.wal.segment_reader(s.id).ok()?, &pace, &runs));
+    let groups = store.groups.all().into_iter().take_while(|_| runs());
+    let in_files = groups.filter_map(|group| files?(&Group::new(shared.clone(), group), &pace, &is_stopped));
+    let mut problems = Vec::new();
+    for problem in in_segments.chain(in_files) {
+        event!(warn, target: "seawall::groups", error = problem.to_string(), "the scrubber found corruption");
+        errors.add(1);
+        store.wal.log().notify(|observer| observer.corruption(&problem));
+        problems.push(problem);
+    }
+    Ok(ScrubReport { bytes: bytes.load(Ordering::Relaxed), problems })
+}
+
+/// Scrubs one segment, and returns its first problem.
+fn segment(
+    shared: &Shared,
+    cached: &SegmentReader,
+    pace: &Pace,
+    runs: &dyn Fn() -> bool,
+) -> Option<LogError> {
+    let (wal, groups) = (&shared.store().wal, &shared.store().groups);
+    // A file that cannot be opened now is tried again in the next pass.
+    let file = wal.disk().open(cached.file_name(), Access::Read).and_then(|file| Uncached::open(file, pace));
+    let segment = cached.through(file.ok()?).ok()?;
+    let problem = segment.verify_sealed().err()?;
+    // The file of a released segment may have been recycled.
+    let counts = || runs() && wal.segment_reader(segment.id()).is_ok();
+    let lsns = segment.first_lsn()..segment.end_lsn();
+    for group in yielding(groups.all()) {
+        let contents = group.contents.read();
+        let with_term = |(index, lsn)| Some((Position { index, term: contents.term(index)? }, lsn));
+        let entries: Vec<_> = contents.positions.within(&lsns).into_iter().filter_map(with_term).collect();
+        drop(contents);
+        let group = Group::new(shared.clone(), group);
+        for (at, lsn) in entries {
+            let label = segment.read_stored(lsn).ok().and_then(|record| record.label());
+            if entry_kind(label, group.id(), at.index, at.term).is_none() {
+                counts().then_some(())?;
+                groups.corrupt.add_entry(group.id(), at.index, lsn);
+                // If this fails, the entry stays listed.
+                drop(group.rewrite(at, None));
+            }
+        }
+    }
+    counts().then_some(())?;
+    groups.corrupt.free_segments_below(lsns.end);
+    shared.purger().inspect(|purger| purger.submitted(wal.next_lsn(), true));
+    Some(problem)
+}

@@ -1,0 +1,114 @@
+//! Reads a file from the device rather than from the page cache, where the OS allows that.
+
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{Allocated, File};
+use crate::util::size::in_memory;
+
+/// The alignment of offsets, lengths and buffers that direct I/O needs.
+const ALIGN: usize = 4096;
+
+/// The size of a read from the device. A commit may have to wait for one.
+const WINDOW: usize = 128 << 10;
+
+/// Called before each read from the device, with its size. An error fails the read.
+pub(crate) type Pace = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
+
+/// A read-only view of a file that no longer changes, for mostly sequential reads.
+pub(crate) struct Uncached {
+    file: Arc<dyn File>,
+    len: u64,
+    pace: Pace,
+    /// The offset and bytes of the last read from the device.
+    window: Mutex<(u64, Vec<u8>)>,
+}
+
+impl fmt::Debug for Uncached {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Uncached").field(&self.file).finish()
+    }
+}
+
+impl Uncached {
+    /// `file` must be a handle of its own, because this changes how it is read.
+    pub(crate) fn open(file: Arc<dyn File>, pace: &Pace) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(Uncached { len: file.len()?, file, pace: Arc::clone(pace), window: Mutex::default() }))
+    }
+
+    fn fetch(&self, offset: u64, len: usize) -> io::Result<(u64, Vec<u8>)> {
+        (self.pace)(len as u64)?;
+        let mut memory = vec![0; len + ALIGN];
+        let skip = memory.as_ptr().align_offset(ALIGN);
+        let buf = memory.get_mut(skip..skip + len).ok_or(io::ErrorKind::OutOfMemory)?;
+        let read = read_direct(&*self.file, buf, offset).unwrap_or_else(|| self.file.read_at(buf, offset))?;
+        Ok((offset, buf.get(..read).unwrap_or_default().to_vec()))
+    }
+}
+
+/// Reads with `O_DIRECT`. `None` if the file system does not support that.
+#[cfg(target_os = "linux")]
+fn read_direct(file: &dyn File, buf: &mut [u8], offset: u64) -> Option<io::Result<usize>> {
+    use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+    let file = file.as_std()?;
+    let flags = fcntl_getfl(file).ok()?;
+    fcntl_setfl(file, flags | OFlags::DIRECT).ok()?;
+    let read = rustix::io::pread(file, buf, offset);
+    let read = fcntl_setfl(file, flags).and(read);
+    (read != Err(rustix::io::Errno::INVAL)).then(|| Ok(read?))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_direct(_: &dyn File, _: &mut [u8], _: u64) -> Option<io::Result<usize>> {
+    None
+}
+
+impl File for Uncached {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        if offset >= self.len {
+            return Ok(0);
+        }
+        let mut window = self.window.lock();
+        if !(window.0..window.0 + window.1.len() as u64).contains(&offset) {
+            // A bad sector must fail only the reads of its own page.
+            let start = offset - offset % ALIGN as u64;
+            *window = self.fetch(start, WINDOW).or_else(|_| self.fetch(start, ALIGN))?;
+        }
+        match window.1.get(in_memory(offset - window.0)..) {
+            Some(mut bytes) if !bytes.is_empty() => io::Read::read(&mut bytes, buf),
+            // The read from the device was short.
+            _ => self.file.read_at(buf, offset),
+        }
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len)
+    }
+
+    fn as_std(&self) -> Option<&std::fs::File> {
+        None
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        self.sync_data()
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<Allocated> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
