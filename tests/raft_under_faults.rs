@@ -9,7 +9,7 @@ use std::ops::Range;
 use raft::eraftpb::Entry;
 use seawall_test_support::cluster::machine::Machine;
 use seawall_test_support::cluster::oracle::Facts;
-use seawall_test_support::cluster::{Checks, Kind, Sabotage, Tally, episode};
+use seawall_test_support::cluster::{Checks, Kind, Sabotage, Tally, episode, episode_with_bit_rot};
 
 fn run(seeds: Range<u64>, steps: u64, checks: Checks) -> Tally {
     let mut total = Tally::default();
@@ -61,6 +61,19 @@ fn safety_and_durability_hold() {
         (tally.promises_checked_by_crash, 200),
     ];
     assert!(least.iter().all(|(seen, least)| seen >= least), "{least:?}");
+}
+
+/// `SEAWALL_ROT_SEEDS` runs more episodes.
+#[test]
+fn bit_rot_is_repaired_or_waited_for() {
+    let mut total = Tally::default();
+    for seed in 0..std::env::var("SEAWALL_ROT_SEEDS").map_or(4, |n| n.parse().unwrap()) {
+        let report = episode_with_bit_rot(seed, 5000, Checks::ALL);
+        assert!(report.finding.is_none(), "{}", report.finding.unwrap());
+        total += report.tally;
+    }
+    println!("{} flipped, {} repaired by peers", total.bits_flipped, total.entries_repaired);
+    assert!(total.bits_flipped >= 5 && total.entries_repaired >= 1, "{total:?}");
 }
 
 /// A crash between installing a snapshot in the state machine and in the log is rare, so try seeds

@@ -35,7 +35,10 @@ pub(crate) async fn run(args: NodeArgs, host: &HostArgs) -> Fallible<()> {
     let begun = Instant::now();
     std::fs::create_dir_all(&args.data)?;
     let database = database::open(&args.data.join("state.redb"))?;
-    let log = RaftOptions::new().node_id(args.id).wal(args.log_options()).open(args.data.join("log"))?;
+    let log = RaftOptions::new()
+        .node_id(args.id)
+        .wal(host.log_options(args.log_options()))
+        .open(args.data.join("log"))?;
     let options = host.options(args.id)?.tick(TICK).timeout(WITHIN).snapshot_every(SNAPSHOT_EVERY);
     let sharding = Sharding { groups: &GROUPS, group_of };
     listen::run(&args, sharding, (log, begun.elapsed()), options, move |group| {

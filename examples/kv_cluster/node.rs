@@ -55,7 +55,7 @@ pub(crate) async fn run(args: &NodeArgs, host: &HostArgs, snapshot_every: u64) -
         cluster::end_with_the_parent()?;
     }
     let begun = Instant::now();
-    let wal = Options::new().segment_size(SEGMENT);
+    let wal = host.log_options(Options::new().segment_size(SEGMENT));
     let log = RaftOptions::new().node_id(args.id).wal(wal).open(&args.data)?;
     let options = host
         .options(args.id)?

@@ -179,6 +179,11 @@ impl Cluster {
         self.dir.join(format!("node-{id}"))
     }
 
+    /// The directory of a node's log, if the node is built on `seawall-replica`.
+    pub(crate) fn log_of(&self, id: u64) -> PathBuf {
+        self.directory_of(id).join(if self.kind == Kind::KvCluster { "data" } else { "data/log" })
+    }
+
     fn standby_of(&self, id: u64) -> PathBuf {
         self.dir.join(format!("node-{id}.standby"))
     }
@@ -206,6 +211,8 @@ impl Cluster {
             .process_group(0);
         if self.kind.form() == Form::Replica {
             command.args(["--max-pending-bytes", &MAX_PENDING_BYTES.to_string()]);
+            // Bit rot needs live entries in sealed segments, and must be found within a step.
+            command.args(["--segment-size", "1048576", "--scrub-every", "2"]);
         }
         if self.uses_tls {
             command.arg("--tls").arg(self.dir.join("tls"));

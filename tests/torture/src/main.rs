@@ -20,6 +20,7 @@ compile_error!("this test needs Linux: it pauses nodes with signals and injects 
 
 mod admin;
 mod args;
+mod bit_rot;
 mod certificates;
 mod check;
 mod client;

@@ -16,7 +16,7 @@ use crate::disk::{DiskFault, Injected};
 use crate::overload::Flood;
 use crate::watch::Watch;
 use crate::wire::Form;
-use crate::{operator_errors, sequences};
+use crate::{bit_rot, operator_errors, sequences};
 
 /// The leader that is asked to transfer its leadership may be gone.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
@@ -37,6 +37,7 @@ enum Step {
     RandomFaults,
     ChangeMembers,
     Overload,
+    BitRot,
     /// This step and the next three are scripted in [`sequences`].
     SlowDisk,
     Emptied,
@@ -48,7 +49,7 @@ enum Step {
     CrossedAddress,
 }
 
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 16] = [
     Step::RandomFaults,
     Step::RandomFaults,
     Step::RandomFaults,
@@ -63,6 +64,8 @@ const STEPS: [Step; 14] = [
     Step::UnsafeRemoval,
     Step::CrossedAddress,
     Step::Overload,
+    Step::BitRot,
+    Step::BitRot,
 ];
 
 /// An active fault that must be healed later.
@@ -141,11 +144,9 @@ impl<'a> Nemesis<'a> {
         let is_replica = kind.form() == Form::Replica;
         match step {
             // These steps need protocol 2 on all members.
-            Some(Step::ChangeMembers | Step::Wiped | Step::UnsafeRemoval | Step::CrossedAddress)
-                if self.cluster.has_outdated_nodes() =>
-            {
-                self.upgrade()
-            }
+            Some(
+                Step::ChangeMembers | Step::Wiped | Step::UnsafeRemoval | Step::CrossedAddress | Step::BitRot,
+            ) if self.cluster.has_outdated_nodes() => self.upgrade(),
             Some(Step::ChangeMembers) => self.change_members(victim),
             Some(Step::SlowDisk) => match sequences::killed_with_a_slow_disk(self.cluster, victim) {
                 Err(e) => {
@@ -175,6 +176,7 @@ impl<'a> Nemesis<'a> {
             }
             Some(Step::CrossedAddress) if is_replica => self.cross_address(victim),
             Some(Step::Overload) if is_replica => Ok(self.overload(victim)),
+            Some(Step::BitRot) if is_replica => self.rot(victim),
             _ => self.random_faults(),
         }
     }
@@ -210,6 +212,40 @@ impl<'a> Nemesis<'a> {
         let done = self.change(|operator, within| operator.order_at(victim, &format!("lead {twin}"), within));
         self.wrong.extend(done.err().map(|e| e.to_string()));
         Ok(format!("{victim} called by member {twin} of another cluster"))
+    }
+
+    /// Corrupts different entries on each member, and waits until all logs verify again. Either the
+    /// members keep running, or all are restarted and the victim also loses a snapshot.
+    fn rot(&mut self, victim: u64) -> Fallible<String> {
+        let (members, restarts) = (self.cluster.members.all(), self.random.bool());
+        let (mut entries, mut snapshots) = (0, 0);
+        for (id, turn) in members.iter().copied().zip(0..) {
+            if restarts { self.cluster.kill(id) } else { self.cluster.pause(id, true) }?;
+            let log = self.cluster.log_of(id);
+            entries +=
+                bit_rot::in_entries(&log, |index| index % members.len() as u64 == turn, &mut self.random)?;
+            if restarts && id == victim {
+                snapshots += bit_rot::in_snapshot(&log, &mut self.random)?;
+            }
+            self.cluster.pause(id, false)?;
+        }
+        members.iter().try_for_each(|id| self.cluster.start(*id))?;
+        let logs: Vec<_> = members.iter().map(|id| self.cluster.log_of(*id)).collect();
+        let healed = self.change(|_, _| {
+            thread::sleep(Duration::from_millis(500));
+            logs.iter().try_for_each(|log| bit_rot::check_healed(log))
+        });
+        self.count("bit rot: entries corrupted", entries);
+        self.count("bit rot: snapshots corrupted", snapshots);
+        self.count(
+            "bit rot: steps after which all logs verified again",
+            usize::from(healed.is_ok() && entries + snapshots > 0),
+        );
+        self.wrong.extend(healed.err().map(|e| e.to_string()));
+        Ok(format!(
+            "{entries} entries and {snapshots} snapshots corrupted{}",
+            if restarts { ", all killed" } else { "" }
+        ))
     }
 
     fn overload(&mut self, victim: u64) -> String {
@@ -431,8 +467,8 @@ impl<'a> Nemesis<'a> {
         self.change(|operator, within| operator.remove(id, other, within))
     }
 
-    /// Retries a membership change until it succeeds. A node whose disk had failed may exit
-    /// meanwhile, and is restarted.
+    /// Retries a membership change or a check until it succeeds. A node whose disk had failed may
+    /// exit meanwhile, and is restarted.
     fn change(&mut self, make: impl Fn(&mut Operator, Duration) -> Fallible<()>) -> Fallible<()> {
         let end = Instant::now() + CHANGE_WITHIN;
         loop {

@@ -86,6 +86,7 @@ impl Round {
         outcome.wrong.extend(cluster.exited()?.iter().filter_map(ExitedNode::complaint));
         drop(cluster);
         (outcome.elections, outcome.longest_without_leader) = watch.elections();
+        outcome.counts.insert("bit rot: entries replaced", usize::try_from(watch.repaired())?);
         outcome.wrong.extend(watch.wrong());
         self.judge(&load, &mut outcome);
         Ok(outcome)

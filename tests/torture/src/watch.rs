@@ -33,6 +33,8 @@ struct Seen {
     /// The leader of each (group, term).
     terms: BTreeMap<(u64, u64), u64>,
     wrong: BTreeSet<String>,
+    /// The last count of replaced entries by node and group, which a restart resets, and the total.
+    repaired: (BTreeMap<(u64, u64), u64>, u64),
 }
 
 impl Watch {
@@ -59,6 +61,11 @@ impl Watch {
         self.0.lock().wrong.clone()
     }
 
+    /// The number of corrupt entries that the nodes were seen to replace.
+    pub(crate) fn repaired(&self) -> u64 {
+        self.0.lock().repaired.1
+    }
+
     /// The number of elections, and the longest time that any group had no leader.
     pub(crate) fn elections(&self) -> (u64, Duration) {
         let seen = self.0.lock();
@@ -75,6 +82,10 @@ impl Seen {
                 fields.find(|(key, _)| *key == name).map(|(_, value)| value)
             };
             let number = |name| field(name).and_then(|value| value.parse::<u64>().ok());
+            if let Some((group, now)) = number("group").zip(number("repaired")) {
+                let before = self.repaired.0.insert((node, group), now).unwrap_or(0);
+                self.repaired.1 += now.checked_sub(before).unwrap_or(now);
+            }
             let (Some(id), Some(term), Some("leader")) = (number("group"), number("term"), field("role"))
             else {
                 continue;

@@ -109,9 +109,9 @@ impl Form {
                 Part::Greeting
             }
             (Form::Replica, greeting) if greeting.len() > MEMBER.len() => {
-                // Only Raft messages may be duplicated. Forwarded commands and admin requests may
-                // be lost, but never duplicated.
-                Part::Message { may_come_twice: frame.get(4) == Some(&1) }
+                // Only Raft and repair messages may be duplicated. Forwarded commands and admin
+                // requests may be lost, but never duplicated.
+                Part::Message { may_come_twice: matches!(frame.get(4), Some(1 | 10)) }
             }
             _ => Part::Other,
         }

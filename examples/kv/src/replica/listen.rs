@@ -208,7 +208,7 @@ impl<M: Pairs> Service<M> {
             };
             text += &format!(
                 "group={group} role={role} term={} leader={} commit={} applied={} first={} last={} durable={} \
-                 received={} forgotten={} cluster={}\n",
+                 received={} forgotten={} cluster={} repaired={}\n",
                 node.term,
                 node.leader.unwrap_or(0),
                 node.commit,
@@ -218,7 +218,8 @@ impl<M: Pairs> Service<M> {
                 node.durable,
                 status.snapshots_received,
                 node.forgotten.is_some(),
-                status.cluster_id.as_deref().unwrap_or("none")
+                status.cluster_id.as_deref().unwrap_or("none"),
+                node.repaired
             );
         }
         text

@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use seawall_test_support::cluster::{Checks, Finding, Kind, Report, Sabotage, Tally, episode};
+use seawall_test_support::cluster::{
+    Checks, Finding, Kind, Report, Sabotage, Tally, episode, episode_with_bit_rot,
+};
 
 /// The steps of one cluster.
 const EPISODE: u64 = 10_000;
@@ -70,7 +72,10 @@ fn run(args: &Args, bar: &ProgressBar) -> Outcome {
             }
             let steps = left.min(EPISODE);
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            outcome.add(episode(seed, steps, args.checks, Sabotage::None));
+            outcome.add(match seed % 2 {
+                0 => episode(seed, steps, args.checks, Sabotage::None),
+                _ => episode_with_bit_rot(seed, steps, args.checks),
+            });
             bar.inc(steps);
         }
         if !outcome.findings.is_empty() {

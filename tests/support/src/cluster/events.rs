@@ -240,6 +240,10 @@ tally! {
     stuck_leaders,
     /// Entries and snapshots that could not be read for a while.
     read_faults,
+    /// Entries and snapshots that bit rot has corrupted.
+    bits_flipped,
+    /// Corrupt entries that were replaced by the copy of a peer.
+    entries_repaired,
     /// Nodes that a read fault stopped, and that were restarted while the others kept running.
     nodes_replaced,
     /// Disks that were wiped.

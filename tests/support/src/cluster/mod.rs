@@ -22,6 +22,7 @@ mod process;
 mod promises;
 mod read_faults;
 mod requests;
+mod rot;
 mod schedule;
 mod settle;
 mod stalls_and_wipes;
@@ -74,7 +75,15 @@ pub struct Report {
 
 /// Runs one episode, up to the first violation.
 pub fn episode(seed: u64, steps: u64, checks: Checks, sabotage: Sabotage) -> Report {
-    let mut cluster = Cluster::new(seed, checks, sabotage);
+    run(Cluster::new(seed, checks, sabotage), seed, steps)
+}
+
+/// Like [`episode`], with bit rot among the faults and nodes that repair it.
+pub fn episode_with_bit_rot(seed: u64, steps: u64, checks: Checks) -> Report {
+    run(Cluster::new(seed, checks, Sabotage::None).with_bit_rot(), seed, steps)
+}
+
+fn run(mut cluster: Cluster, seed: u64, steps: u64) -> Report {
     let mut run = || {
         cluster.without_panic(Cluster::found)?;
         for _ in 0..steps {

@@ -15,6 +15,7 @@ use super::oracle::Oracle;
 use super::process::{Persistence, Process, Replica, Setup};
 use super::promises::{Promises, Submitted};
 use super::requests::Requests;
+use super::rot::{self, Rot};
 use super::schedule::Weights;
 use super::stalls_and_wipes::Hangs;
 use super::{Checks, Sabotage};
@@ -48,6 +49,7 @@ pub struct Cluster {
     pub(super) tally: Tally,
     pub(super) checks: Checks,
     pub(super) sabotage: Sabotage,
+    pub(super) rot: Rot,
 }
 
 impl Cluster {
@@ -90,7 +92,17 @@ impl Cluster {
             tally: Tally { episodes: 1, ..Tally::default() },
             checks,
             sabotage,
+            rot: Rot::Nowhere,
         }
+    }
+
+    /// Adds bit rot to the faults, and lets the nodes repair it.
+    pub fn with_bit_rot(mut self) -> Self {
+        self.rot = if self.rng.below(2) == 0 { Rot::Everywhere } else { Rot::Only(1 + self.rng.below(3)) };
+        self.processes
+            .values_mut()
+            .for_each(|process| (process.setup.repairs, process.setup.segment) = (true, 24 << 10));
+        self
     }
 
     /// Starts all processes and creates the groups on their initial members.
@@ -318,8 +330,8 @@ impl Cluster {
 
     /// Sends the messages, queues the entries to apply, and answers the reads.
     fn pass_on(&mut self, id: u64, out: Output) -> Checked {
-        let Output { group, messages, apply, reads, .. } = out;
-        for message in messages {
+        let Output { group, messages, apply, reads, repairs, wanted_snapshot, .. } = out;
+        for message in messages.into_iter().chain(repairs.iter().map(rot::wrap)) {
             self.note(Event::Sent(MessageSummary::of(group, &message)));
             self.tally.snapshots_sent += u64::from(message.get_msg_type() == MessageType::MsgSnapshot);
             self.network.send(self.now, Envelope { group, message }, &mut self.rng);
@@ -330,7 +342,8 @@ impl Cluster {
         for (read, index) in reads {
             self.tally.reads_answered += u64::from(self.requests.answered(id, group, read, index)?);
         }
-        Ok(())
+        let is_wanted = wanted_snapshot.is_some() && self.rot != Rot::Nowhere && !self.faulty.may_fail(id);
+        if is_wanted { self.snapshot(id, group, false) } else { Ok(()) }
     }
 
     /// The next due message arrives or is lost; returns whether there was one.
@@ -364,6 +377,9 @@ impl Cluster {
     }
 
     fn hand_in(&mut self, group: u64, to: u64, message: Message) -> Checked {
+        if message.get_msg_type() == MessageType::MsgHup {
+            return self.hand_in_repair(group, &message);
+        }
         let Some(replica) = self.replica(to, group) else { return Ok(()) };
         let had_data_loss = replica.node.status().forgotten.is_some();
         let Err(e) = replica.node.step(message) else { return Ok(()) };

@@ -71,6 +71,7 @@ pub struct Setup {
     pub relocate: u64,
     pub pre_vote: bool,
     pub check_quorum: bool,
+    pub repairs: bool,
 }
 
 impl Setup {
@@ -78,7 +79,7 @@ impl Setup {
         let segment = [24, 32, 64, 128][rng.below(4) as usize] << 10;
         let relocate = [0, 8 << 10, 8 << 20][rng.below(3) as usize];
         let (pre_vote, check_quorum) = (rng.below(4) > 0, rng.below(4) > 0);
-        Setup { segment, turn: rng.below(5), relocate, pre_vote, check_quorum }
+        Setup { segment, turn: rng.below(5), relocate, pre_vote, check_quorum, repairs: false }
     }
 
     pub fn open(&self, id: u64, disk: &SimDisk) -> seawall::raft::Result<RaftLog> {
@@ -95,6 +96,7 @@ impl Setup {
         NodeConfig::new(id)
             .election_timeout(timeout..timeout + 1)
             .pre_vote(self.pre_vote)
+            .repair_from_peers(self.repairs)
             .check_quorum(self.check_quorum)
             .max_message_size(1500)
             .max_inflight_messages(8)
@@ -172,7 +174,7 @@ impl Process {
             let maker = SnapshotBuilder { databases: Arc::clone(&self.databases), asked: Mutex::new(0) };
             options = options.snapshots_on_demand(Arc::new(maker));
         }
-        self.read_faults = Arc::default();
+        self.read_faults = Arc::new(self.read_faults.restarted());
         let log = options.open_on(ReadFaultDisk::of(&self.disk, &self.read_faults))?;
         let mut running = Running { replicas: BTreeMap::new(), log };
         for group in running.log.groups() {
@@ -187,8 +189,10 @@ impl Process {
     fn replica(&mut self, storage: GroupStorage, rng: &mut Rng) -> Result<Replica, NodeError> {
         let group = storage.id();
         let mut machine = self.kept.get(&group).copied().unwrap_or_default();
+        let lacks_snapshot = self.setup.repairs && storage.find_corrupt_snapshot()?.is_some();
         if let Some((index, _)) = storage.recovered().snapshot
             && index > machine.index
+            && !lacks_snapshot
             && let Some(restored) = storage.snapshot_data()?.and_then(|s| {
                 let meta = s.get_metadata();
                 Machine::restored((meta.index, meta.term), s.get_data())
@@ -200,8 +204,10 @@ impl Process {
         let place = (self.id + group + self.setup.turn) % 5;
         let mut config = self.setup.node(self.id, 10 + (2 * place + rng.below(2)) as usize);
         match self.keeping {
-            Persistence::AllButAppliedIndex => {}
-            Persistence::Nothing | Persistence::All => config = config.applied(machine.index, machine.term),
+            Persistence::AllButAppliedIndex if !lacks_snapshot => {}
+            Persistence::Nothing | Persistence::All | Persistence::AllButAppliedIndex => {
+                config = config.applied(machine.index, machine.term)
+            }
             Persistence::OnDemand => {
                 let database = self.databases.lock().get(&group).cloned().unwrap_or_default();
                 machine = database.machine;
@@ -247,6 +253,7 @@ impl Process {
     /// Replaces the process's disk with an empty one and discards its state machines.
     pub fn wiped(&mut self, disk: SimDisk, groups: BTreeSet<u64>) {
         self.disk = disk;
+        self.read_faults = Arc::default();
         self.kept.clear();
         self.databases.lock().clear();
         self.was_wiped.extend(&groups);

@@ -4,6 +4,7 @@
 //! Such a fault may stop that group's node on this process, but nothing else (W17). The fault is
 //! then cleared and the node restarts on the same log, while the other groups keep running.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -44,9 +45,16 @@ pub struct ReadFaults {
     read_fault: Mutex<Option<ReadFault>>,
     /// Set while the simulation's own checks read, to suspend the fault.
     paused: Mutex<bool>,
+    /// The files and offsets of flipped bits. They outlast the process.
+    pub rot: Mutex<BTreeSet<(String, u64)>>,
 }
 
 impl ReadFaults {
+    /// The state for the next start of the process.
+    pub fn restarted(&self) -> ReadFaults {
+        ReadFaults { rot: Mutex::new(self.rot.lock().clone()), ..ReadFaults::default() }
+    }
+
     /// The group that has a read fault, if any.
     pub fn group(&self) -> Option<u64> {
         self.read_fault.lock().as_ref().map(|read_fault| read_fault.group)
@@ -67,6 +75,7 @@ impl ReadFaults {
     /// Clears the fault for bytes that are being overwritten. The file may have held an obsolete
     /// copy of the entry there.
     fn heal(&self, file: &str, bytes: Range<u64>) {
+        self.rot.lock().retain(|(name, at)| name != file || !bytes.contains(at));
         if let Some(read_fault) = &mut *self.read_fault.lock() {
             read_fault.places.retain(|(name, at)| name != file || !bytes.contains(at));
         }
@@ -149,6 +158,13 @@ struct ReadFaultFile {
 impl File for ReadFaultFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let n = self.file.read_at(buf, offset)?;
+        let (rot, is_paused) = (self.read_faults.rot.lock(), *self.read_faults.paused.lock());
+        for (_, at) in rot.iter().filter(|(name, _)| *name == self.name && !is_paused) {
+            // Two bits, because one in a header would be corrected.
+            if let Some(byte) = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize)) {
+                *byte ^= 6;
+            }
+        }
         let Some(ReadFault { what, places, .. }) = self.read_faults.now() else { return Ok(n) };
         for (_, at) in places.iter().filter(|(name, _)| *name == self.name) {
             let within = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize));
@@ -198,7 +214,7 @@ fn needed(node: &Node, rng: &mut Rng) -> u64 {
 }
 
 /// The files and offsets that hold the command at `index`.
-fn places_of_entry(disk: &SimDisk, storage: &GroupStorage, index: u64) -> Vec<(String, u64)> {
+pub fn places_of_entry(disk: &SimDisk, storage: &GroupStorage, index: u64) -> Vec<(String, u64)> {
     let Ok(found) = storage.entries(index, index + 1, None, GetEntriesContext::empty(false)) else {
         return vec![];
     };
@@ -247,7 +263,7 @@ impl Cluster {
     }
 
     /// Restarts one group's node while the other nodes on its log keep running.
-    fn replace(&mut self, id: u64, group: u64) -> Checked {
+    pub(super) fn replace(&mut self, id: u64, group: u64) -> Checked {
         let process = self.processes.get_mut(&id).unwrap();
         match process.replace(group, &mut self.rng) {
             Ok(()) => self.check_start(id, group),

@@ -12,6 +12,7 @@ use super::faults::{End, style};
 use super::machine::{Machine, digest};
 use super::nodes::{Cluster, Drive};
 use super::process::{Database, Persistence};
+use super::rot::Rot;
 
 /// Proposals never time out, because a wall-clock timeout would make runs nondeterministic.
 const NEVER: Duration = Duration::from_secs(1 << 30);
@@ -160,6 +161,11 @@ impl Cluster {
             Action::Kill => self.down(id, End::Kill),
             Action::Stop => self.down(id, End::Stop),
             Action::Hang => self.hang(id),
+            Action::ReadFault | Action::Wipe if self.rot != Rot::Nowhere && self.rng.below(4) > 0 => {
+                return self.rot(id, group);
+            }
+            // A wipe could take the only intact copy.
+            Action::Wipe if matches!(self.rot, Rot::Only(_)) => {}
             Action::ReadFault => return self.toggle_read_fault(id, group),
             Action::Wipe => return self.wipe(id),
             Action::Arm if self.sabotage == Sabotage::Lies => self.lie(id),
