@@ -24,6 +24,7 @@ macro_rules! links { () => { "
 [ext4]: systems#when-ext4s-journal-aborts
 [freeing space]: operating#freeing-space
 [glossary]: glossary
+[from its peers]: healing
 [health]: observing#health
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
@@ -141,6 +142,10 @@ pub mod raw_node {}
 /// How a Raft node reacts to a disk that stalls, is slow, or has lost data.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
 pub mod slow_disk {}
+
+/// Scrubbing, and repairing corrupt entries and snapshots from other members.
+#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/healing.md"))]
+pub mod healing {}
 
 /// Forcing a new membership after a majority of a group is permanently lost.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_quorum.md"))]
