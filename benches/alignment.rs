@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use seawall::Options;
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 const ALIGNS: [u32; 3] = [4096, 512, 8];
 

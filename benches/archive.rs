@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use seawall::Wal;
 use seawall_archive::{Archiver, Directory, Moment, Store, restore};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 /// Each writer waits for its fsync before it appends again.
 const WRITERS: usize = 8;

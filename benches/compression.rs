@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use seawall::groups::{EntryKind, GroupLog, GroupOptions, Position, State};
 use seawall::{Compression, Options, Ticket};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 const WAYS: [Compression; 3] = [Compression::Never, Compression::WhenFaster, Compression::Always];
 const GROUPS: u64 = 100;

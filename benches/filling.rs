@@ -12,7 +12,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use seawall::io::{Disk as _, File, RealDisk, write_all_at};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 /// The default length of a segment.
 const FILE: u64 = 64 << 20;

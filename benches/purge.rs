@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use raft::eraftpb::{ConfState, Entry};
 use seawall::Options;
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 const SEGMENT: u64 = 8 << 20;
 const GROUPS: u64 = 100;

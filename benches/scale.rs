@@ -11,12 +11,12 @@ use std::time::Instant;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use raft::{GetEntriesContext, Storage as _};
 use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::bench_helpers::argument;
 use seawall_test_support::copy;
-use seawall_test_support::counting;
-use seawall_test_support::rounds::argument;
+use seawall_test_support::counting_allocator;
 
 #[global_allocator]
-static ALLOCATOR: counting::Counting = counting::Counting;
+static ALLOCATOR: counting_allocator::Counting = counting_allocator::Counting;
 
 /// Bytes of data per entry.
 const DATA: usize = 256;
@@ -103,11 +103,11 @@ fn reopen(dir: &Path) -> (f64, usize) {
     let mut times = Vec::new();
     let mut held = 0;
     for _ in 0..3 {
-        let before = counting::allocated();
+        let before = counting_allocator::allocated();
         let start = Instant::now();
         let log = open(dir);
         times.push(start.elapsed().as_secs_f64() * 1e3);
-        held = counting::allocated().saturating_sub(before);
+        held = counting_allocator::allocated().saturating_sub(before);
         drop(log);
     }
     times.sort_unstable_by(f64::total_cmp);

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use seawall::groups::{GroupLog, GroupOptions};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
 
 const WRITERS: u64 = 8;
 

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use seawall::groups::{EntryKind, GroupLog, GroupOptions};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::{Options, Wal};
-use seawall_test_support::gate::{Gate, HangingDisk};
-use seawall_test_support::rounds::{argument, median};
+use seawall_test_support::bench_helpers::{argument, median};
+use seawall_test_support::gated_disk::{Gate, HangingDisk};
 
 /// The default of `Options::failover_after`.
 const AFTER: Duration = Duration::from_millis(100);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use seawall::groups::GroupOptions;
 use seawall::streams::{Keep, Streams};
 use seawall::{Flush, Options};
-use seawall_test_support::rounds::argument;
+use seawall_test_support::bench_helpers::argument;
 
 const SAMPLES: u32 = 64;
 const THREADS: u32 = 16;

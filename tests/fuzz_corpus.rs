@@ -40,14 +40,14 @@ fn checks_detect_wrong_log() {
         let wal = seawall_test_support::fuzz::directory::options()
             .open_on(seawall_test_support::fuzz::directory::shared(&disk))
             .unwrap();
-        let mut found = seawall_test_support::fuzz::evidence::show(&wal, &disk);
+        let mut found = seawall_test_support::fuzz::read_back::show(&wal, &disk);
         change(&mut found.records[3].1);
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             seawall_test_support::fuzz::open_mutated::is_a_prefix(log, &found, &[]);
             seawall_test_support::fuzz::open_mutated::assert_proven_records_present(
                 log,
                 &wal,
-                seawall_test_support::fuzz::evidence::proven(now),
+                seawall_test_support::fuzz::read_back::proven(now),
                 &[],
             );
         }))

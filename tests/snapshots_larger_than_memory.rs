@@ -7,11 +7,12 @@ use std::io::{Read as _, Write as _};
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
-use seawall_test_support::counting::peak_of;
+use seawall_test_support::counting_allocator::peak_of;
 use seawall_test_support::raft::{conf, entry, hard};
 
 #[global_allocator]
-static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_support::counting::Counting;
+static ALLOCATOR: seawall_test_support::counting_allocator::Counting =
+    seawall_test_support::counting_allocator::Counting;
 
 const CHUNK: usize = 256 << 10;
 const PIECES: u32 = 1024;

@@ -15,11 +15,12 @@ use seawall::raft::{
     Apply, Node, NodeConfig, OutgoingSnapshot, Provided, RaftLog, RaftOptions, SnapshotData,
     SnapshotProvider, SnapshotRequest,
 };
-use seawall_test_support::counting::peak_of;
+use seawall_test_support::counting_allocator::peak_of;
 use tempfile::TempDir;
 
 #[global_allocator]
-static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_support::counting::Counting;
+static ALLOCATOR: seawall_test_support::counting_allocator::Counting =
+    seawall_test_support::counting_allocator::Counting;
 
 const LEN: u64 = 1 << 30;
 const CHUNK: usize = 1 << 20;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use seawall::groups::{GroupOptions, LargestGroups};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Options, Wal};
-use seawall_test_support::gate::{DEADLINE, HangingDisk};
+use seawall_test_support::gated_disk::{DEADLINE, HangingDisk};
 
 /// `tracing` caches interest at a span's first use, so a concurrent test without a subscriber could
 /// disable the span.

@@ -22,10 +22,10 @@
 
 mod args;
 mod commands;
+mod crash_test;
 mod input;
 mod machine;
 mod node;
-mod orchestrate;
 
 use std::process::ExitCode;
 
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
             println!("{}\n{}", args::USAGE, host_args::USAGE);
             Ok(true)
         }
-        Command::Trial(trial) => orchestrate::run(&trial),
+        Command::Trial(trial) => crash_test::run(&trial),
         Command::Node { node, host, snapshot_every } => {
             node::run(&node, &host, snapshot_every).map(|()| true)
         }

@@ -234,7 +234,7 @@ impl GroupLog {
         self.scrub_with(None)
     }
 
-    // For protocol layers: see `protocol`.
+    // For protocol layers: see `raft_interface`.
 
     pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {
         pass(&self.shared, files, |_| true)

@@ -76,7 +76,7 @@
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
 //! | `shared`, `group`, `find`, `corrupt`, `scrub`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
-//! | `protocol` | crate-private API for the Raft layer |
+//! | `raft_interface` | crate-private API for the Raft layer |
 
 // Some crate-private methods have the Raft layer as their only caller.
 #![cfg_attr(not(feature = "raft"), allow(dead_code))]
@@ -84,6 +84,7 @@
 mod batch;
 mod codec;
 mod corrupt;
+mod entry_waiters;
 mod error;
 mod find;
 #[cfg(feature = "metrics")]
@@ -94,19 +95,18 @@ mod index;
 mod inner;
 mod log;
 mod options;
-#[cfg(feature = "raft")]
-pub(crate) mod protocol;
 mod purge;
+#[cfg(feature = "raft")]
+pub(crate) mod raft_interface;
 mod read;
 pub mod repair;
 mod replay;
 mod scrub;
 mod shared;
 mod state;
+pub(crate) mod stream_tag;
 mod submit_async;
-mod subscribers;
 mod summary;
-pub(crate) mod tag;
 mod verify;
 mod view;
 

@@ -12,9 +12,9 @@ use std::fmt;
 
 use thin_vec::ThinVec;
 
-use super::codec::fields::{Cursor, Put};
+use super::codec::primitives::{Cursor, Put};
 use super::error::ContentProblem;
-use super::tag::{self, Tag};
+use super::stream_tag::{self, Tag};
 
 /// An entry's position in its group: its index, and the term of the leader that created it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -148,12 +148,12 @@ impl State {
     pub fn get(&self, field: Field) -> Option<(Position, &[u8])> {
         self.walk()
             .find(|found| found.field == field)
-            .map(|found| (tag::unescape(field, found.at), found.bytes))
+            .map(|found| (stream_tag::unescape(field, found.at), found.bytes))
     }
 
     /// The fields that are set, by ascending number.
     pub fn fields(&self) -> impl Iterator<Item = (Field, Position, &[u8])> {
-        self.walk().map(|found| (found.field, tag::unescape(found.field, found.at), found.bytes))
+        self.walk().map(|found| (found.field, stream_tag::unescape(found.field, found.at), found.bytes))
     }
 
     /// Whether no field is set.
@@ -164,7 +164,7 @@ impl State {
 
     /// Sets a field.
     pub fn set(&mut self, field: Field, at: Position, bytes: &[u8]) {
-        self.set_stored(field, tag::escape(field, at, bytes), bytes);
+        self.set_stored(field, stream_tag::escape(field, at, bytes), bytes);
     }
 
     /// Sets a field to a position in its stored form: see [`tag`].
@@ -174,7 +174,9 @@ impl State {
 
     /// The tag, if the group belongs to a stream.
     pub(crate) fn tag(&self) -> Option<Tag<'_>> {
-        self.walk().find(|found| found.field == tag::FIELD).and_then(|found| Tag::of(found.at, found.bytes))
+        self.walk()
+            .find(|found| found.field == stream_tag::FIELD)
+            .and_then(|found| Tag::of(found.at, found.bytes))
     }
 
     /// Sets a field whose encoding is `head` followed by `bytes`.

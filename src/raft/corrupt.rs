@@ -12,7 +12,7 @@ use super::error::{Error, Result};
 use super::log::RaftLog;
 use super::state::SnapshotRef;
 use super::storage::GroupStorage;
-use crate::groups::protocol::{Schedule, ScrubFiles, is_unreadable};
+use crate::groups::raft_interface::{Schedule, ScrubFiles, is_unreadable};
 use crate::groups::{Group, Position, ScrubReport};
 use crate::util::trace::event;
 

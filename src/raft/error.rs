@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use ::raft::StorageError;
 
 use crate::Lsn;
-use crate::groups::protocol::incomplete;
+use crate::groups::raft_interface::incomplete;
 use crate::groups::{self, Error as Below};
 
 pub use crate::groups::ContentProblem;

@@ -16,7 +16,7 @@ use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
 use super::state::SnapshotRef;
 use super::validate_batch;
-use crate::groups::protocol::{Accept, AfterPurge, Groups};
+use crate::groups::raft_interface::{Accept, AfterPurge, Groups};
 use crate::groups::{self, Group, GroupLog};
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};

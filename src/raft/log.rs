@@ -10,7 +10,7 @@ use super::batch::WriteBatch;
 use super::codec::fields;
 use super::error::{Error, Result};
 use super::inner::{RaftShared, references};
-use super::migration::mark;
+use super::migration::in_progress_file;
 use super::options::RaftOptions;
 use super::snapshot;
 use super::state::{Fixed, Forgotten, SnapshotPolicy, SnapshotRef};
@@ -406,7 +406,7 @@ impl RaftOptions {
     /// As [`RaftOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
         let log = self.open_even_if_migrating(disk)?;
-        if mark::is_set(&**log.wal().disk())? {
+        if in_progress_file::is_set(&**log.wal().disk())? {
             return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
         }
         Ok(log)

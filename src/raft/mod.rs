@@ -55,7 +55,7 @@
 //! # Layers
 //!
 //! [`crate::groups`] implements entries, the index, space accounting, purging, replay and offline
-//! inspection. This module uses its public API and `groups::protocol`, and adds:
+//! inspection. This module uses its public API and `groups::raft_interface`, and adds:
 //!
 //! | module | contents |
 //! |---|---|

@@ -36,8 +36,8 @@ use super::storage::Recovered;
 use super::validate_batch;
 use crate::Lsn;
 use crate::error::{Corruption, CorruptionReason, Error as LogError};
-use crate::groups::protocol::Contents;
-use crate::groups::protocol::Damage;
+use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::Damage;
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 

@@ -21,7 +21,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::error::{Error, Result};
 use super::storage::{GroupStorage, last, term_in};
-use crate::groups::protocol::Contents;
+use crate::groups::raft_interface::Contents;
 use crate::util::mutant::mutant;
 
 /// A `Storage` for one group whose errors do not make raft panic. For applications that drive

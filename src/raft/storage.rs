@@ -19,7 +19,7 @@ use super::snapshot::receiver::SnapshotReceiver;
 use super::snapshot::sink::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
-use crate::groups::protocol::Contents;
+use crate::groups::raft_interface::Contents;
 use crate::groups::{Group, Position};
 
 /// Initial capacity for entries to be read; it grows as they come.

@@ -11,7 +11,7 @@ use super::codec::fields;
 use super::error::{ContentProblem, Error, Missing, Result};
 use super::state::{Durable, Fixed, Forgotten, Hard, SnapshotRef, Snapshots};
 use crate::groups::Position;
-use crate::groups::protocol::Contents;
+use crate::groups::raft_interface::Contents;
 use crate::util::mutant::mutant;
 
 /// Looks up the term of an entry, as it is before the operation being checked.

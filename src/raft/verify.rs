@@ -19,7 +19,7 @@ use super::options::RaftOptions;
 use super::snapshot::{self, SnapshotFiles, is_snapshot};
 use super::view::RaftView;
 use crate::error::Error as LogError;
-use crate::groups::protocol::{Problem, verify_for};
+use crate::groups::raft_interface::{Problem, verify_for};
 use crate::io::Disk;
 use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
 

@@ -12,7 +12,7 @@ use super::storage::Recovered;
 use super::validate_batch;
 use crate::error::LogUuid;
 use crate::groups::GroupView;
-use crate::groups::protocol::{Contents, Kind};
+use crate::groups::raft_interface::{Contents, Kind};
 use crate::io::Disk;
 use crate::{Label, LogView, RecordHead};
 

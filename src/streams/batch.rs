@@ -8,11 +8,11 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::auxiliary::{self, POSITION};
+use super::auxiliary_groups::{self, POSITION};
 use super::catalog::Streams;
 use super::error::{Error, Result, check_name, is_conflict};
 use super::stream::Stream;
-use crate::groups::tag::end_offset;
+use crate::groups::stream_tag::end_offset;
 use crate::groups::{EntryKind, Error as GroupError, GroupLog, WriteBatch};
 use crate::{Flush, Ticket};
 
@@ -108,16 +108,16 @@ impl<'a> StreamBatch<'a> {
         let mut removals = BTreeMap::new();
         for (key, offset) in positions {
             match offset {
-                Some(offset) => auxiliary::put(log, batch, &key, offset, &[])?,
+                Some(offset) => auxiliary_groups::put(log, batch, &key, offset, &[])?,
                 None => removals.extend(log.named(&key).into_iter().map(|group| (group.id(), group))),
             }
         }
         for stream in &self.removals {
             stream.group().add_to(batch)?;
-            let auxiliary = auxiliary::all_of(log, stream.owner()).take(MAX_AUXILIARY);
+            let auxiliary = auxiliary_groups::all_of(log, stream.owner()).take(MAX_AUXILIARY);
             removals.extend(auxiliary.chain([stream.group().clone()]).map(|group| (group.id(), group)));
         }
-        removals.values().try_for_each(|group| auxiliary::remove(batch, group))?;
+        removals.values().try_for_each(|group| auxiliary_groups::remove(batch, group))?;
         Ok(offsets)
     }
 

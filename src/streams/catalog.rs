@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
-use super::auxiliary::random_id;
+use super::auxiliary_groups::random_id;
 use super::error::{Result, check_name, is_conflict};
 use super::stream::Stream;
 use super::untagged;
-use crate::groups::tag::{self, Tag};
+use crate::groups::stream_tag::{self, Tag};
 use crate::groups::{Error as GroupError, GroupLog, State};
 use crate::{Batch, Flush};
 
@@ -78,7 +78,7 @@ impl Streams {
                 return Ok(found);
             }
             let (group_id, id) = (self.log.all_groups().unused_id(), random_id());
-            let state = State::new().with(tag::FIELD, Tag::position(id), name.as_bytes());
+            let state = State::new().with(stream_tag::FIELD, Tag::position(id), name.as_bytes());
             let mut batch = self.log.batch();
             let created = batch.create_group(group_id, None, state).and_then(|()| {
                 let group = self.log.created_by(&mut batch, group_id)?;

@@ -63,7 +63,7 @@ impl From<crate::Error> for Error {
 }
 
 pub(super) fn check_name(name: &str) -> Result<()> {
-    let (len, max) = (name.len(), groups::tag::MAX_NAME);
+    let (len, max) = (name.len(), groups::stream_tag::MAX_NAME);
     if (1..=max).contains(&len) { Ok(()) } else { Err(Error::Name { len, max }) }
 }
 

@@ -48,9 +48,9 @@
 //! number of offsets up to that entry minus the number of entries, so an offset is resolved without
 //! reading a record. Consumer positions are small groups of their own.
 
-mod auxiliary;
+mod auxiliary_groups;
 mod batch;
-mod bulk;
+mod bulk_commit;
 mod catalog;
 mod error;
 mod retention;

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
-use super::auxiliary::{CLOCK_MARKS, VALUE};
+use super::auxiliary_groups::{CLOCK_MARKS, VALUE};
 use super::stream::Stream;
 use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};

@@ -7,10 +7,10 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use super::auxiliary::{self, Owner, POSITION};
+use super::auxiliary_groups::{self, Owner, POSITION};
 use super::batch::{stage_append, submit_retrying};
 use super::error::{Result, check_name};
-use crate::groups::tag::end_offset;
+use crate::groups::stream_tag::end_offset;
 use crate::groups::{Contents, Error as GroupError, Group, Position};
 use crate::{Flush, Ticket};
 
@@ -195,7 +195,8 @@ impl Stream {
     pub fn position(&self, consumer: &str) -> Result<Option<u64>> {
         check_name(consumer)?;
         let group = self.group.log().named(&self.owner().key(POSITION, consumer)).pop();
-        let position = group.and_then(|group| Some(auxiliary::position(group.read().ok()?.state())?.2));
+        let position =
+            group.and_then(|group| Some(auxiliary_groups::position(group.read().ok()?.state())?.2));
         drop(self.group.read()?);
         Ok(position)
     }
@@ -206,7 +207,8 @@ impl Stream {
     /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
     pub fn positions(&self) -> Result<BTreeMap<String, u64>> {
         let position = |group: &Group| {
-            auxiliary::position(group.read().ok()?.state()).map(|(_, name, offset)| (name.to_owned(), offset))
+            auxiliary_groups::position(group.read().ok()?.state())
+                .map(|(_, name, offset)| (name.to_owned(), offset))
         };
         let groups = self.group.log().named_with_prefix(&self.owner().key(POSITION, ""));
         let positions = groups.iter().filter_map(position).collect();

@@ -6,8 +6,8 @@
 //!                                   └── use the reserve if that frees the oldest segment; repeat
 //! ```
 
-use super::auxiliary::{self, CLOCK_MARKS};
-use super::bulk::submit_in_batches;
+use super::auxiliary_groups::{self, CLOCK_MARKS};
+use super::bulk_commit::submit_in_batches;
 use super::catalog::Streams;
 use super::error::Result;
 use super::retention::{Keep, Planner};
@@ -136,17 +136,17 @@ fn update_auxiliary(log: &GroupLog, marks: &[(Stream, Vec<u8>)]) -> Result<(), G
     let store = |batch: &mut WriteBatch, (stream, marks): &(Stream, Vec<u8>)| {
         let key = stream.owner().key(CLOCK_MARKS, "");
         if marks.is_empty() {
-            log.named(&key).iter().try_for_each(|group| auxiliary::remove(batch, group))?;
+            log.named(&key).iter().try_for_each(|group| auxiliary_groups::remove(batch, group))?;
         } else {
-            auxiliary::put(log, batch, &key, 0, marks)?;
+            auxiliary_groups::put(log, batch, &key, 0, marks)?;
         }
         Ok(0)
     };
     // A new auxiliary group's State also has its key and the headers of two fields.
     let largest = marks.iter().map(|(_, marks)| marks.len()).max().unwrap_or(0) + 128;
     submit_in_batches(log, marks, largest, ReserveUse::Never, &store, &mut 0)?;
-    let remove = |batch: &mut WriteBatch, group: &Group| auxiliary::remove(batch, group).map(|()| 0);
-    submit_in_batches(log, &auxiliary::orphans(log), 0, ReserveUse::Never, &remove, &mut 0)
+    let remove = |batch: &mut WriteBatch, group: &Group| auxiliary_groups::remove(batch, group).map(|()| 0);
+    submit_in_batches(log, &auxiliary_groups::orphans(log), 0, ReserveUse::Never, &remove, &mut 0)
 }
 
 /// Purges the log, and adds the result to the report of this trim's earlier purges.

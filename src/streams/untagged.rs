@@ -5,9 +5,9 @@
 //! appending to it through a [`Stream`]. Until then the group is listed and can be read, but is
 //! never trimmed. A confirmed stream gets a tag, so that the confirmation survives a restart.
 
-use super::bulk::submit_in_batches;
+use super::bulk_commit::submit_in_batches;
 use super::stream::Stream;
-use crate::groups::tag::{MAX_NAME, Role};
+use crate::groups::stream_tag::{MAX_NAME, Role};
 use crate::groups::{GroupLog, ReserveUse, State, WriteBatch};
 
 /// Submits a tag for each of these streams that is confirmed and has none.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::auxiliary::{self, Owner};
+use super::auxiliary_groups::{self, Owner};
 use crate::groups::GroupView;
 
 /// A stream in a [`GroupView`].
@@ -36,10 +36,12 @@ impl StreamInfo {
             streams.insert(group, StreamInfo { name, id, offsets, positions, auxiliary_groups });
         }
         for (auxiliary, contents) in view.contents() {
-            let Some((_, Owner { group, id }, _)) = auxiliary::parse(contents.state()) else { continue };
+            let Some((_, Owner { group, id }, _)) = auxiliary_groups::parse(contents.state()) else {
+                continue;
+            };
             let Some(stream) = streams.get_mut(&group).filter(|stream| stream.id == id) else { continue };
             stream.auxiliary_groups.push(auxiliary);
-            let position = auxiliary::position(contents.state());
+            let position = auxiliary_groups::position(contents.state());
             stream.positions.extend(position.map(|(_, name, offset)| (name.to_owned(), offset)));
         }
         streams

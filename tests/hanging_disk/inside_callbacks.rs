@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use seawall::groups::{GroupLog, GroupOptions, Position};
 use seawall::io::RealDisk;
 use seawall::{Batch, DiskCall, Error, Flushed, Observer, Options, SegmentId, Wal};
-use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, HangingDisk, quick_dir};
 
 /// The user code under test. It waits to receive the log's last handle, makes some calls, and drops
 /// the handle.

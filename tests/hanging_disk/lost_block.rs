@@ -6,7 +6,7 @@ use std::time::Duration;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::io::{Disk, Failover, Pair};
 use seawall::{Options, Wal, verify_on};
-use seawall_test_support::gate::DEADLINE;
+use seawall_test_support::gated_disk::DEADLINE;
 
 fn pair(machine: &SimDisk, back_after: Duration) -> Arc<dyn Disk> {
     let [first, second] = ["first", "second"].map(|name| machine.subdir(name).unwrap());

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use seawall::error::StandbyProblem;
 use seawall::{Error, Options, Wal};
 use seawall_test_support::copy::copy_log;
-use seawall_test_support::gate::{DEADLINE, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, quick_dir};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).wait_for_lock(DEADLINE).failover_after(DEADLINE)

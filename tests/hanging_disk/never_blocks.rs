@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use seawall::groups::{EntryKind, GroupLog, GroupOptions, WriteBatch};
 use seawall::io::RealDisk;
 use seawall::{Batch, Error, Flush, Options, SubmitOptions, Ticket, TrySubmitError, Wait, Wal};
-use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 /// The limit on staged bytes.
 const STAGED: u64 = 16 << 10;

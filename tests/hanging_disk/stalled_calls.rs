@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Condition, DiskCall, Error, Health, Observer, Options, Wal};
-use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk};
+use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
 
 /// The stall threshold, long enough for a busy machine.
 const SLOW: Duration = Duration::from_millis(150);

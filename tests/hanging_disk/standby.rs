@@ -12,7 +12,7 @@ use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Batch, Error, LogView, Lsn, Options, Wal, verify};
 use seawall_test_support::copy::copy_log;
-use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 /// The failover timeout. High enough that only the gate causes a stall, even on a busy machine.
 const AFTER: Duration = Duration::from_secs(1);

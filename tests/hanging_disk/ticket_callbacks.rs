@@ -9,7 +9,7 @@ use seawall::io::RealDisk;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Error, Flush, Lsn, Options, Result, SubmitOptions, Ticket, Wal};
 use seawall_test_support::common::idle::wait_until_idle;
-use seawall_test_support::gate::{DEADLINE, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, HangingDisk, quick_dir};
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600))

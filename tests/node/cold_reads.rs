@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use seawall::Options;
 use seawall::io::{Access, Allocated, Disk, File, Lock, RealDisk};
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall_test_support::processes::{Cluster, TICK};
+use seawall_test_support::multi_group_cluster::{Cluster, TICK};
 use tempfile::TempDir;
 
 /// The latency of a read from an old segment.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::raft::RaftOptions;
-use seawall_test_support::gate::{HangingDisk, quick_dir};
-use seawall_test_support::processes::{Cluster, TICK};
+use seawall_test_support::gated_disk::{HangingDisk, quick_dir};
+use seawall_test_support::multi_group_cluster::{Cluster, TICK};
 
 /// Stalls the disk of process 1, which leads all groups. Returns whether it still leads them, and
 /// the terms before and after.

@@ -7,7 +7,7 @@ use raft::{Config, RawNode};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftOptions, SafeStorage};
-use seawall_test_support::gate::HangingDisk;
+use seawall_test_support::gated_disk::HangingDisk;
 use seawall_test_support::raw_loop::Member;
 
 const GROUP: u64 = 7;

@@ -12,7 +12,7 @@ use seawall::raft::RaftOptions;
 use seawall::raft::repair::DropPlan;
 use seawall::repair::{Choice, Plan};
 use seawall::{LogView, Options, verify_on};
-use seawall_test_support::watched::WatchedDisk;
+use seawall_test_support::watched_disk::WatchedDisk;
 
 fn options() -> RaftOptions {
     RaftOptions::new().node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))

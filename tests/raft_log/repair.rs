@@ -16,7 +16,7 @@ use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
 use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 use seawall_test_support::raft::model::{Models, see, see_one};
 use seawall_test_support::raft::{conf, entry, hard, recount};
-use seawall_test_support::watched::{Call, WatchedDisk};
+use seawall_test_support::watched_disk::{Call, WatchedDisk};
 
 fn wal() -> Options {
     Options::new()

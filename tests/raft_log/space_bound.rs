@@ -1,7 +1,7 @@
 //! With regular purges, the segments take at most twice the live bytes plus three segments, under
 //! any workload. Write amplification is bounded too.
 
-use seawall_test_support::raft::watched::Watched;
+use seawall_test_support::raft::space_monitor::Watched;
 use seawall_test_support::raft::*;
 
 #[test]

@@ -4,7 +4,7 @@
 //! `SEAWALL_GROUPS=10000` selects the full scale. The default uses a tenth of the groups and a
 //! tenth of the segment size, which keeps the entries per group and segment the same.
 
-use seawall_test_support::raft::watched::Watched;
+use seawall_test_support::raft::space_monitor::Watched;
 use seawall_test_support::raft::*;
 
 /// Number of groups.

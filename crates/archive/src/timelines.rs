@@ -20,7 +20,7 @@
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::envelope;
-use crate::layout::identity::Promotion;
+use crate::layout::identity_and_claims::Promotion;
 use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};

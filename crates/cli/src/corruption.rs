@@ -4,7 +4,7 @@ use std::path::Path;
 
 use seawall::error::Corruption;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::style;

@@ -6,13 +6,13 @@ use seawall::error::Corruption;
 use seawall::{Error, Lsn, SegmentReader};
 use serde_json::json;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::records::{DisplayRecord, Filter};
+use crate::record_display::{DisplayRecord, Filter};
+use crate::space_usage::{self, Kind};
 use crate::streams::Streams;
-use crate::usage::{self, Kind};
-use crate::{style, view};
+use crate::{open_log_view, style};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -29,8 +29,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    let log = view::open_damaged(&args.dir)?;
-    let kind = usage::likely_kind(&args.dir, &log);
+    let log = open_log_view::open_damaged(&args.dir)?;
+    let kind = space_usage::likely_kind(&args.dir, &log);
     let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(args.from))).flatten();
     let mut health = Health::Good;
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
@@ -49,8 +49,9 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
                     // Only the newest segment's records can move to another file. If that cannot be
                     // determined, assume that it was released.
                     let is_newest = log.segments().last().is_some_and(|last| last.id() == segment.id());
-                    let is_kept =
-                        || view::open_damaged(&args.dir).is_ok_and(|now| now.oldest() <= segment.id());
+                    let is_kept = || {
+                        open_log_view::open_damaged(&args.dir).is_ok_and(|now| now.oldest() <= segment.id())
+                    };
                     if is_newest && is_kept() {
                         let why = "the log's last records were moved to another file while they were read: try again";
                         return Err(Failure::Undone(why.to_owned()));

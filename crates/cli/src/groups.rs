@@ -11,11 +11,11 @@ use seawall::streams::StreamInfo;
 use serde_json::{Value, json};
 
 use crate::corruption::Damage;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage::{self, Part, Segment};
-use crate::{streams, style, view};
+use crate::space_usage::{self, Part, Segment};
+use crate::{open_log_view, streams, style};
 
 /// The state of a group.
 pub(crate) enum State {
@@ -48,7 +48,7 @@ impl State {
             end: indexes.end,
             last_term: view.last(id).map_or(0, |last| last.term),
             fields: state.fields().map(field).collect(),
-            openraft: usage::openraft_codec(view, id).map(str::to_owned),
+            openraft: space_usage::openraft_codec(view, id).map(str::to_owned),
         })
     }
 }
@@ -118,11 +118,11 @@ impl Field {
     }
 }
 
-pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
+pub(crate) fn rows(groups: &space_usage::Groups, segments: &[Segment]) -> Vec<Row> {
     let mut streams = match groups {
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-        usage::Groups::Raft(_) => Default::default(),
-        usage::Groups::Plain(view) => StreamInfo::all(view),
+        space_usage::Groups::Raft(_) => Default::default(),
+        space_usage::Groups::Plain(view) => StreamInfo::all(view),
     };
     let auxiliary: BTreeSet<u64> = streams.values().flat_map(|s| s.auxiliary_groups.clone()).collect();
     let row = |id: u64| {
@@ -137,8 +137,8 @@ pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
         }
         let state = match groups {
             #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-            usage::Groups::Raft(view) => State::Raft(Box::new(view.recovered(id)?)),
-            usage::Groups::Plain(view) => State::plain(view, id)?,
+            space_usage::Groups::Raft(view) => State::Raft(Box::new(view.recovered(id)?)),
+            space_usage::Groups::Plain(view) => State::plain(view, id)?,
         };
         Some(Row {
             id,
@@ -154,14 +154,14 @@ pub(crate) fn rows(groups: &usage::Groups, segments: &[Segment]) -> Vec<Row> {
 
 pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
     let look = |log: &LogView| {
-        let (groups, refused) = usage::groups(usage::kind(dir, log), log)?;
+        let (groups, refused) = space_usage::groups(space_usage::kind(dir, log), log)?;
         let Some(groups) = groups else {
             return Err(Failure::Undone(format!("{} holds no groups", dir.display())));
         };
-        let (segments, places) = usage::segments(log, Some(&groups))?;
+        let (segments, places) = space_usage::segments(log, Some(&groups))?;
         Ok((rows(&groups, &segments), Damage { places, refused }))
     };
-    let (rows, met) = view::read(dir, look, |(_, damage)| !damage.is_none())?;
+    let (rows, met) = open_log_view::read(dir, look, |(_, damage)| !damage.is_none())?;
     let damage = Damage::of(dir, met, as_json)?;
     if as_json {
         let document = json!({

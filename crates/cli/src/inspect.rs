@@ -8,11 +8,11 @@ use seawall::report::Cut;
 use serde_json::{Value, json};
 
 use crate::corruption::Damage;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage::{self, Groups, Segment};
-use crate::{style, view};
+use crate::space_usage::{self, Groups, Segment};
+use crate::{open_log_view, style};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -46,8 +46,8 @@ struct LogFacts {
 }
 
 fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-    let (groups, refused) = usage::groups(usage::kind(dir, log), log)?;
-    let (segments, places) = usage::segments(log, groups.as_ref())?;
+    let (groups, refused) = space_usage::groups(space_usage::kind(dir, log), log)?;
+    let (segments, places) = space_usage::segments(log, groups.as_ref())?;
     let facts = LogFacts {
         uuid: log.uuid().to_string(),
         owner: log.owner(),
@@ -65,7 +65,8 @@ fn segments_in(log: &LogView, dir: &Path) -> Vec<u64> {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    let mut found = view::read(&args.dir, |log| look(&args.dir, log), |found| !found.damage.is_none())?;
+    let mut found =
+        open_log_view::read(&args.dir, |log| look(&args.dir, log), |found| !found.damage.is_none())?;
     found.damage = Damage::of(&args.dir, found.damage, as_json)?;
     match (args.segment, args.group) {
         (Some(id), _) => one_segment(args, &found.segments, id, found.groups.is_some(), as_json)?,

@@ -15,39 +15,39 @@
 mod archive;
 mod bench;
 mod corruption;
-mod disabled;
+mod disabled_commands;
 mod dump;
-mod exit;
+mod exit_status;
 mod failure;
 mod groups;
 #[cfg(feature = "import-raft-engine")]
 mod import;
 mod inspect;
-mod manual;
+mod man_and_completions;
 mod map;
 mod new_log;
+mod open_log_view;
 mod output;
-mod records;
+mod record_display;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 mod recover;
 mod repair;
 mod report;
+mod space_usage;
 mod streams;
 mod style;
 mod tail;
 mod time;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 mod upgrade;
-mod usage;
 mod verify;
-mod view;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-use exit::Health;
+use exit_status::Health;
 use failure::Failure;
 
 #[derive(Parser)]
@@ -143,16 +143,16 @@ enum Command {
     /// Print a shell completion script
     Completions { shell: clap_complete::Shell },
     /// Print the manual page
-    Man(manual::Man),
+    Man(man_and_completions::Man),
     #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
     #[command(hide = true)]
-    Recover(disabled::Args),
+    Recover(disabled_commands::Args),
     #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
     #[command(hide = true)]
-    Upgrade(disabled::Args),
+    Upgrade(disabled_commands::Args),
     #[cfg(not(feature = "import-raft-engine"))]
     #[command(hide = true)]
-    ImportRaftEngine(disabled::Args),
+    ImportRaftEngine(disabled_commands::Args),
 }
 
 fn main() -> ExitCode {
@@ -202,13 +202,15 @@ fn run(args: &Args) -> Result<Health, Failure> {
         #[cfg(feature = "import-raft-engine")]
         Command::ImportRaftEngine(import) => import::run(import, args.json),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-        Command::Recover(_) => Err(disabled::command("recover", "raft-protobuf")),
+        Command::Recover(_) => Err(disabled_commands::command("recover", "raft-protobuf")),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-        Command::Upgrade(_) => Err(disabled::command("upgrade", "raft-protobuf")),
+        Command::Upgrade(_) => Err(disabled_commands::command("upgrade", "raft-protobuf")),
         #[cfg(not(feature = "import-raft-engine"))]
-        Command::ImportRaftEngine(_) => Err(disabled::command("import-raft-engine", "import-raft-engine")),
+        Command::ImportRaftEngine(_) => {
+            Err(disabled_commands::command("import-raft-engine", "import-raft-engine"))
+        }
         Command::Bench(bench) => bench::run(bench, args.json),
-        Command::Completions { shell } => manual::completions(Args::command(), *shell),
-        Command::Man(man) => manual::man(Args::command(), man),
+        Command::Completions { shell } => man_and_completions::completions(Args::command(), *shell),
+        Command::Man(man) => man_and_completions::man(Args::command(), man),
     }
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use seawall::error::CorruptionReason;
 use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::records::{DisplayRecord, Filter};
+use crate::record_display::{DisplayRecord, Filter};
+use crate::space_usage::{self, Kind};
 use crate::streams::Streams;
-use crate::usage::{self, Kind};
-use crate::{dump, view};
+use crate::{dump, open_log_view};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
 /// they are durable.
@@ -45,20 +45,23 @@ struct Progress {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    let end = view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
+    let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
     let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
-        let (lines, seen) =
-            match view::read(&args.dir, |log| read_new_records(args, log, &at, left, as_json), |_| false) {
-                // Retry once: a read that races with the writer may fail spuriously.
-                Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
-                    std::thread::sleep(Duration::from_millis(args.every));
-                    continue;
-                }
-                found => found?,
-            };
+        let (lines, seen) = match open_log_view::read(
+            &args.dir,
+            |log| read_new_records(args, log, &at, left, as_json),
+            |_| false,
+        ) {
+            // Retry once: a read that races with the writer may fail spuriously.
+            Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
+                std::thread::sleep(Duration::from_millis(args.every));
+                continue;
+            }
+            found => found?,
+        };
         is_doubtful = false;
         at = seen;
         for line in &lines {
@@ -124,7 +127,7 @@ fn read_new_records(
             }
         }
     }
-    let kind = if records.is_empty() { Kind::Records } else { usage::likely_kind(&args.dir, log) };
+    let kind = if records.is_empty() { Kind::Records } else { space_usage::likely_kind(&args.dir, log) };
     let streams = (kind == Kind::Groups).then(|| Streams::of(log, at.next)).flatten();
     let lines = records.into_iter().map(|(head, record)| match record {
         Ok(record) => {

@@ -11,11 +11,11 @@ use seawall::{LogView, Verdict, VerifyProgress, VerifyReport, open_log, open_log
 use serde::Serialize;
 use serde_json::json;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage::{self, Kind};
-use crate::{style, view};
+use crate::space_usage::{self, Kind};
+use crate::{open_log_view, style};
 
 /// The result for a log.
 pub(crate) struct Verified {
@@ -153,7 +153,7 @@ fn verify_disk(disk: &Arc<dyn Disk>, as_json: bool) -> Result<Verified, Failure>
 }
 
 fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
-    let log = LogView::open_damaged_on(disk).map(view::decoding);
+    let log = LogView::open_damaged_on(disk).map(open_log_view::decoding);
     if let Err(seawall::Error::Standby { dir, standby, problem: StandbyProblem::Missing }) = &log {
         return Err(Failure::Undone(format!(
             "the log in {} has a standby in {}, which is missing or empty and may have held acknowledged records. Check \
@@ -163,7 +163,7 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
         )));
     }
     // If the log cannot be read, its groups are skipped, and the verification reports the problem.
-    match log.map_or(Kind::Records, |log| usage::kind(disk.path(), &log)) {
+    match log.map_or(Kind::Records, |log| space_usage::kind(disk.path(), &log)) {
         Kind::Raft => verify_raft(disk, progress),
         Kind::Groups => verify_groups(disk, progress),
         Kind::Records => {
@@ -174,7 +174,7 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
 }
 
 fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
-    let found = seawall::groups::verify_on(disk, &view::options(), progress)?;
+    let found = seawall::groups::verify_on(disk, &open_log_view::options(), progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
@@ -184,7 +184,7 @@ fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
     use seawall::raft::RaftOptions;
-    let options = RaftOptions::new().wal(view::options());
+    let options = RaftOptions::new().wal(open_log_view::options());
     let found = seawall::raft::verify_on(disk, &options, progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();

@@ -21,13 +21,13 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::type_config::alias::EntryOf;
 use openraft::{Config, LogId, SnapshotPolicy, Vote};
 use seawall_openraft::{GroupStore, Log, LogOptions};
-use seawall_test_support::counting;
+use seawall_test_support::counting_allocator;
 
 use support::network::{Member, Network};
 use support::{Machine, Nodes};
 
 #[global_allocator]
-static ALLOCATOR: counting::Counting = counting::Counting;
+static ALLOCATOR: counting_allocator::Counting = counting_allocator::Counting;
 
 /// Bytes of a command.
 const DATA: usize = 256;
@@ -104,7 +104,7 @@ impl Group for Member {
 async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let dir = tempfile::tempdir()?;
     let log = Log::open_async(dir.path()).await?;
-    let (heap, begun) = (counting::allocated(), Instant::now());
+    let (heap, begun) = (counting_allocator::allocated(), Instant::now());
     let begin = (0..groups).map(async |id| {
         // The writes that openraft makes until a voter leads: the membership, two votes, and a
         // blank entry.
@@ -116,7 +116,7 @@ async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
         Ok::<_, Failure>(group)
     });
     let members = try_join_all(begin).await?;
-    let first = [(counting::allocated() - heap) as f64, begun.elapsed().as_secs_f64()];
+    let first = [(counting_allocator::allocated() - heap) as f64, begun.elapsed().as_secs_f64()];
     let (figures, members) = under_load(&log, first, members, span).await?;
     drop(members);
     log.close().await?;
@@ -128,7 +128,7 @@ async fn with_openraft(options: LogOptions, groups: u64, span: Duration) -> Resu
     let (config, network) = (Arc::new(config.validate()?), Network::default());
     let dir = tempfile::tempdir()?;
     let log = options.open_async(dir.path()).await?;
-    let (heap, begun) = (counting::allocated(), Instant::now());
+    let (heap, begun) = (counting_allocator::allocated(), Instant::now());
     let begin = (0..groups).map(async |id| {
         let (store, config) = (log.group(id).await?, Arc::clone(&config));
         let member = Member::new(1, config, network.of(id), store, Machine::default()).await?;
@@ -137,7 +137,7 @@ async fn with_openraft(options: LogOptions, groups: u64, span: Duration) -> Resu
         Ok::<_, Failure>(member)
     });
     let members = try_join_all(begin).await?;
-    let first = [(counting::allocated() - heap) as f64, begun.elapsed().as_secs_f64()];
+    let first = [(counting_allocator::allocated() - heap) as f64, begun.elapsed().as_secs_f64()];
     let (figures, members) = under_load(&log, first, members, span).await?;
     try_join_all(members.iter().map(|member| member.shutdown())).await?;
     drop(members);

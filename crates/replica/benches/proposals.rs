@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{Apply, Node, NodeConfig, RaftLog, RaftOptions, drive_all};
 use seawall_replica::{Host, InMemory, Replica};
-use seawall_test_support::counting;
+use seawall_test_support::counting_allocator;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 #[global_allocator]
-static ALLOCATOR: counting::Counting = counting::Counting;
+static ALLOCATOR: counting_allocator::Counting = counting_allocator::Counting;
 
 const DATA: usize = 256;
 const TICK: Duration = Duration::from_millis(100);
@@ -108,7 +108,7 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
     let dir = tempfile::tempdir()?;
     let log = RaftOptions::new().node_id(1).open(dir.path())?;
     let host = Host::start(log, [(1, "127.0.0.1:0")]).await?;
-    let (before, mut replicas) = (counting::allocated(), Vec::new());
+    let (before, mut replicas) = (counting_allocator::allocated(), Vec::new());
     for group in 1..=groups {
         let count = |count: &mut u64, _: Vec<u8>| *count += 1;
         replicas.push(host.create(group, [1], InMemory::new(0, count)).await?);
@@ -117,7 +117,7 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
         replica.watch().wait_for(|view| view.leader == Some(1)).await?;
     }
     tokio::time::sleep(3 * TICK).await;
-    let heap = (counting::allocated() - before) as f64 / groups as f64;
+    let heap = (counting_allocator::allocated() - before) as f64 / groups as f64;
     let rate = load(replicas, clients, span).await?;
     host.shutdown().await;
     Ok((rate, heap))

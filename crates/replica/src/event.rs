@@ -9,7 +9,7 @@ use seawall::raft::{NodeStatus, RepairMessage, SnapshotReceiving};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::admin::{Request, Responder};
+use crate::admin_request::{Request, Responder};
 use crate::admission::Load;
 
 /// Leads to a running group: its driver, and its slot there.

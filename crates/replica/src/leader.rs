@@ -5,8 +5,8 @@ use std::collections::{HashSet, VecDeque};
 use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
 
-use crate::admin::{Request, Responder};
-use crate::membership::AdminQueue;
+use crate::admin_queue::AdminQueue;
+use crate::admin_request::{Request, Responder};
 use crate::metadata_changes::{Controller, Group};
 use crate::reads::NO_TIMEOUT;
 use crate::telemetry::Metrics;

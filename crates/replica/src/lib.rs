@@ -67,7 +67,8 @@ pub mod cluster {}
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 
-mod admin;
+mod admin_queue;
+mod admin_request;
 mod admission;
 mod applier;
 mod clock;
@@ -93,7 +94,6 @@ mod leader_and_members;
 mod liveness;
 mod mailbox;
 mod member;
-mod membership;
 mod metadata;
 mod metadata_changes;
 mod network;

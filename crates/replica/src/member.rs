@@ -9,7 +9,7 @@ use seawall::raft::raft::eraftpb::{EntryType, Message, MessageType};
 use seawall::raft::{Apply, Node, NodeError, NodeResult, Output};
 use tokio::time::Instant;
 
-use crate::admin::{Operation, Reply, Request};
+use crate::admin_request::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::admin::{Operation, Reply, Request};
+use crate::admin_queue::REPLY_TICKS;
+use crate::admin_request::{Operation, Reply, Request};
 use crate::applier::{AnyApplier as _, Applier};
 use crate::command_encoding::Data as _;
 use crate::error::Error;
 use crate::event::{EventKind, Route};
 use crate::leader_and_members::View;
 use crate::mailbox::Mailbox;
-use crate::membership::REPLY_TICKS;
 use crate::network::{MAX_TEXT, Source};
 use crate::pending_proposals::Outcome;
 use crate::runtime::{Runtime, Started};

@@ -10,7 +10,7 @@ use crate::groups::error::{Error, Result, StreamProblem};
 use crate::groups::index::contents::{Seen, SharedGroup};
 use crate::groups::index::terms::Terms;
 use crate::groups::state::{Position, Start};
-use crate::groups::tag::end_offset;
+use crate::groups::stream_tag::end_offset;
 use crate::util::mutant::mutant;
 
 /// The subset of [`Contents`](crate::groups::index::contents::Contents) that validation needs.

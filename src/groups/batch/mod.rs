@@ -17,8 +17,8 @@ use super::error::{Error, Result, StreamProblem};
 use super::index::contents::{ConflictSet, Contents, SharedGroup, Touched};
 use super::inner::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
+use super::stream_tag::{self, Role, Tag};
 use super::summary::changes::Change;
-use super::tag::{self, Role, Tag};
 use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
 use draft::{Draft, check_start};
@@ -199,8 +199,8 @@ impl WriteBatch {
     /// [`Error::NoSuchGroup`]; [`Error::Stream`] if it would change a stream's name.
     pub fn set(&mut self, group: u64, field: Field, at: Position, bytes: &[u8]) -> Result<()> {
         let nth = self.existing(group)?;
-        let at = tag::escape(field, at, bytes);
-        if field == tag::FIELD {
+        let at = stream_tag::escape(field, at, bytes);
+        if field == stream_tag::FIELD {
             self.check_tag(nth, Tag::of(at, bytes))?;
         }
         self.set_stored(nth, field, at, bytes)
@@ -212,7 +212,7 @@ impl WriteBatch {
             contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream).map(|tag| tag.key.to_vec())
         };
         let name = untagged(&self.draft(nth)?.group.contents.read());
-        name.map_or(Ok(()), |name| self.set_stored(nth, tag::FIELD, Tag::position(0), &name))
+        name.map_or(Ok(()), |name| self.set_stored(nth, stream_tag::FIELD, Tag::position(0), &name))
     }
 
     fn set_stored(&mut self, nth: usize, field: Field, at: Position, bytes: &[u8]) -> Result<()> {

@@ -20,8 +20,8 @@ use crate::groups::id_map::ById;
 use crate::groups::index::contents::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
+use crate::groups::stream_tag::Role;
 use crate::groups::summary::changes::{Change, Changes};
-use crate::groups::tag::Role;
 use crate::{Batch, Placement, RecordOffset};
 
 /// The contents of a batch.

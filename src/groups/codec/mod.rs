@@ -20,7 +20,7 @@
 //! A State record holds everything about a group except its entries. Field, purge and truncation
 //! records are deltas to it.
 
-pub(super) mod fields;
+pub(super) mod primitives;
 pub(super) mod state_record;
 pub(super) mod tombstone;
 

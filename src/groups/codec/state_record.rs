@@ -6,7 +6,7 @@
 //! | = 1 u8   |
 //! ```
 
-use super::fields::{Cursor, Put};
+use super::primitives::{Cursor, Put};
 use crate::groups::error::ContentProblem;
 use crate::groups::state::{Root, Start, State};
 

@@ -14,7 +14,7 @@
 
 use std::num::NonZeroU16;
 
-use super::fields::{Cursor, Put};
+use super::primitives::{Cursor, Put};
 use crate::format::record::RecordHeader;
 use crate::groups::error::ContentProblem;
 use crate::{Lsn, SegmentId};

@@ -16,12 +16,12 @@ use super::tombstones::Tombstones;
 use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
 use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
+use crate::groups::entry_waiters::EntryWaiters;
 use crate::groups::error::{Error, Missing, Result};
 use crate::groups::state::{Field, Position, Root, Start, State};
-use crate::groups::subscribers::EntryWaiters;
+use crate::groups::stream_tag::end_offset;
 use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
-use crate::groups::tag::end_offset;
 use crate::{Lsn, RecordHead};
 
 /// One group, shared by the log, its batches and its handles.

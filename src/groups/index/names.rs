@@ -11,7 +11,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::contents::SharedGroup;
-use crate::groups::tag::{Role, Tag};
+use crate::groups::stream_tag::{Role, Tag};
 
 /// The groups that have a key, by id: one, except that untagged streams may share a name.
 type Holders = Vec<Arc<SharedGroup>>;

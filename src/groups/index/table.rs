@@ -17,9 +17,9 @@ use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
-use crate::groups::summary::recent::Recent;
+use crate::groups::stream_tag::{self, Role};
+use crate::groups::summary::change_cache::Recent;
 use crate::groups::summary::{SegmentSummary, builder};
-use crate::groups::tag::{self, Role};
 use crate::util::yielding::yielding;
 use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
@@ -97,7 +97,8 @@ impl Groups {
     pub(crate) fn prepare_for_streams(&self) -> Result<(), Error> {
         for group in self.all() {
             let contents = group.contents.read();
-            if let Some(version) = contents.state().get(tag::FIELD).and_then(|(at, _)| tag::newer_version(at))
+            if let Some(version) =
+                contents.state().get(stream_tag::FIELD).and_then(|(at, _)| stream_tag::newer_version(at))
             {
                 let problem = ContentProblem::UnknownVersion(version.into());
                 return Err(Error::Content { group: group.id, index: 0, lsn: contents.state_lsn(), problem });

@@ -11,7 +11,7 @@ use super::{
     ALL_FLAGS, Before, CUT, Effect, EntryRange, FIELDS, FRESH, PURGED, RANGE_CUTS, RANGE_SIZED, REMOVED,
     RESET, ROOT, SegmentSummary, Suffix, TOMBSTONES, VERSION, WITH_TOMBSTONES,
 };
-use crate::groups::codec::fields::Cursor;
+use crate::groups::codec::primitives::Cursor;
 use crate::groups::codec::state_record::decode_root;
 use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::ContentProblem;

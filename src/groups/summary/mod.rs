@@ -37,14 +37,14 @@
 //! one.
 
 pub(super) mod builder;
+pub(super) mod change_cache;
 pub(super) mod changes;
 mod decode;
-pub(super) mod recent;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::codec::fields::Put;
+use super::codec::primitives::Put;
 use super::codec::state_record::encode_root;
 use super::codec::tombstone::Tombstone;
 use super::index::location::Stored;

@@ -14,7 +14,7 @@ use ::raft::eraftpb::{
 };
 
 use crate::groups::ContentProblem;
-use crate::groups::protocol::{Cursor, Put};
+use crate::groups::raft_interface::{Cursor, Put};
 
 /// Indexed by protobuf enum value.
 const TRANSITIONS: [ConfChangeTransition; 3] =

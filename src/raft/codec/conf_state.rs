@@ -8,7 +8,7 @@
 use ::raft::eraftpb::ConfState;
 
 use crate::groups::ContentProblem;
-use crate::groups::protocol::{Cursor, Put};
+use crate::groups::raft_interface::{Cursor, Put};
 
 const VERSION: u8 = 1;
 

@@ -15,7 +15,7 @@
 use ::raft::eraftpb::{Entry, EntryType};
 use bytes::Bytes;
 
-use crate::groups::protocol::Cursor;
+use crate::groups::raft_interface::Cursor;
 use crate::groups::{Appender, ContentProblem, EntryKind, Result as GroupsResult};
 
 /// The information encoded in an entry's kind.

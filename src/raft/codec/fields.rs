@@ -5,7 +5,7 @@ use ::raft::eraftpb::ConfState;
 
 use super::conf_state::{decode_conf, encode_conf};
 use super::forced_recovery::decode_forced;
-use crate::groups::protocol::Cursor;
+use crate::groups::raft_interface::Cursor;
 use crate::groups::{ContentProblem, Field, Position, State};
 use crate::raft::state::{Durable, Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 

@@ -4,7 +4,7 @@
 //! version u8 = 1 | seconds since 1970 u64 | twice: length varint, a ConfState (see `conf_state`): before, after
 //! ```
 
-use crate::groups::protocol::{Cursor, Put};
+use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
 use crate::raft::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::state::ForcedConf;

@@ -6,7 +6,7 @@ use super::error::RecoverResult;
 use super::members::{Members, all, is_quorum, sorted};
 use crate::error::LogUuid;
 use crate::groups::EntryKind;
-use crate::groups::protocol::{Contents, Kind};
+use crate::groups::raft_interface::{Contents, Kind};
 use crate::raft::codec::entry;
 use crate::raft::error::{Error, Missing};
 use crate::raft::reconcile::check_conf_state;

@@ -11,8 +11,8 @@
 
 mod copy;
 mod error;
-pub(super) mod mark;
-mod record;
+pub(super) mod in_progress_file;
+mod migrated_file;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +26,7 @@ use crate::io::{Disk, open_directory, sync_names};
 pub use copy::OldGroup;
 pub use error::MigrationError;
 #[doc(hidden)]
-pub use record::{Progress, Record};
+pub use migrated_file::{Progress, Record};
 
 type Result<T> = std::result::Result<T, MigrationError>;
 
@@ -101,7 +101,7 @@ impl RaftOptions {
                 log
             }
         };
-        mark::clear(&**log.wal().disk())?;
+        in_progress_file::clear(&**log.wal().disk())?;
         Ok(log)
     }
 }
@@ -141,14 +141,14 @@ fn receive<S: Storage>(
     progress: &BTreeMap<u64, Progress>,
 ) -> Result<()> {
     let disk = &**log.wal().disk();
-    if !log.groups().is_empty() && !mark::is_set(disk)? {
+    if !log.groups().is_empty() && !in_progress_file::is_set(disk)? {
         // The node may have run on this log already, so none of it may be replaced.
         return check_not_ahead(progress, |id| {
             let state = log.group(id)?.recovered();
             Some(Progress { term: state.term, vote: state.vote, last: state.last_index })
         });
     }
-    mark::set(disk)?;
+    in_progress_file::set(disk)?;
     log.groups().into_iter().try_for_each(|id| log.remove_group(id))?;
     groups.iter().try_for_each(|group| group.copy_to(log))
 }

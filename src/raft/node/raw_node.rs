@@ -64,7 +64,7 @@ use super::pending_writes::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
 use crate::groups::Position;
-use crate::groups::protocol::{Terms, Versions};
+use crate::groups::raft_interface::{Terms, Versions};
 use crate::raft::reconcile::check_members;
 use crate::raft::storage::{initial_state_of, last};
 use crate::raft::validate_batch::compacted;

@@ -7,7 +7,7 @@ use crc32fast::Hasher;
 
 use crate::error::{Corruption, CorruptionReason, LogUuid};
 use crate::format::TEMPORARY;
-use crate::groups::protocol::{Cursor, Put};
+use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
 use crate::raft::codec::conf_state::decode_conf;
 use crate::raft::state::SnapshotRef;

@@ -25,7 +25,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::SnapshotSource;
 use crate::groups::Position;
-use crate::groups::protocol::Contents;
+use crate::groups::raft_interface::Contents;
 use crate::raft::codec::fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};

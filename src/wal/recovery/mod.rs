@@ -34,8 +34,8 @@
 //! last valid block, and new blocks go to another file.
 
 mod broken_chain;
-mod corruption;
 mod failover_block;
+mod find_corruption;
 mod intact_prefix;
 mod listing;
 mod own_files;
@@ -65,8 +65,8 @@ use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
 pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
-pub(crate) use corruption::{proven_by, walk};
 pub(crate) use failover_block::restore_blocks;
+pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
 pub(crate) use own_files::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};

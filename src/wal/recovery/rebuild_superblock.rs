@@ -21,7 +21,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::corruption::proven_by;
+use super::find_corruption::proven_by;
 use super::intact_prefix::has_blocks;
 use super::listing::{Candidate, Listing, identity};
 use super::segment_chain::Catalog;

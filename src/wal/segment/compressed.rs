@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::locate::Located;
-use super::record::is_intact;
+use super::record_types::is_intact;
 use super::{RecordHead, Segment, StoredRecord, blocks};
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};

@@ -5,6 +5,7 @@
 //! or `raft-prost` adds those for the Raft layer.
 #![allow(missing_docs, clippy::new_without_default)]
 
+pub mod bench_helpers;
 #[cfg(feature = "raft")]
 pub mod bit_rot;
 #[cfg(feature = "raft")]
@@ -13,7 +14,7 @@ pub mod codec;
 #[cfg(feature = "sim")]
 pub mod common;
 pub mod copy;
-pub mod counting;
+pub mod counting_allocator;
 #[cfg(feature = "sim")]
 pub mod crash;
 #[cfg(feature = "sim")]
@@ -24,20 +25,19 @@ pub mod errors;
 pub mod full_disk;
 #[cfg(feature = "sim")]
 pub mod fuzz;
-pub mod gate;
+pub mod gated_disk;
 pub mod golden;
 #[cfg(feature = "raft")]
 pub mod killed;
 #[cfg(feature = "raft")]
+pub mod multi_group_cluster;
+#[cfg(feature = "raft")]
 pub mod node;
 pub mod process;
-#[cfg(feature = "raft")]
-pub mod processes;
 #[cfg(feature = "raft")]
 pub mod raft;
 #[cfg(feature = "raft")]
 pub mod raw_loop;
-pub mod rounds;
 #[cfg(feature = "raft")]
 pub mod soak;
-pub mod watched;
+pub mod watched_disk;

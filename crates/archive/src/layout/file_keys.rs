@@ -8,7 +8,7 @@ use seawall::format::DATA_START;
 use seawall::format::segment::parse_file_name;
 use seawall::{Lsn, SegmentId};
 
-use super::identity::MAX_NUMBER;
+use super::identity_and_claims::MAX_NUMBER;
 
 /// The prefix of segment files.
 pub(crate) const SEGMENTS: &str = "segments/";

@@ -13,7 +13,7 @@
 use seawall::Lsn;
 
 use super::envelope;
-use super::identity::MAX_NUMBER;
+use super::identity_and_claims::MAX_NUMBER;
 use super::manifest::Contents;
 use super::restore_point::{Link, Point, PointId};
 use crate::error::Result;

@@ -12,7 +12,7 @@ use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::envelope::{self, LAYOUT, Lines};
 use super::file_keys::FileRef;
-use super::identity::MAX_NUMBER;
+use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;
 

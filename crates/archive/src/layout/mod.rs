@@ -3,7 +3,7 @@
 pub(crate) mod compression;
 pub(crate) mod envelope;
 pub(crate) mod file_keys;
-pub(crate) mod identity;
+pub(crate) mod identity_and_claims;
 pub(crate) mod legacy;
 pub(crate) mod manifest;
 pub(crate) mod parts;

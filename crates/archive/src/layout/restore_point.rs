@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use seawall::Lsn;
 
-use super::identity::MAX_NUMBER;
+use super::identity_and_claims::MAX_NUMBER;
 use super::legacy;
 use crate::time::{LAST_SECOND, at_second};
 

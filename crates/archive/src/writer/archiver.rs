@@ -10,7 +10,7 @@ use seawall::{Lsn, Source, Wal};
 use super::attach::{Expectation, attach};
 use super::continuity::{link, segments_of};
 use super::expiry::{Expiry, Pass};
-use super::holds::Holds;
+use super::pinned_data::Holds;
 use super::timeline_writer::{Draft, Session};
 use super::upload::Uploader;
 use crate::catalog::Catalog;

@@ -6,12 +6,12 @@ use std::io;
 use seawall::{Capture, Wal};
 
 use super::continuity::Previous;
-use super::holds::Holds;
+use super::pinned_data::Holds;
 use super::timeline_writer::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::envelope;
-use crate::layout::identity::{Claim, IDENTITY, Identity};
+use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;

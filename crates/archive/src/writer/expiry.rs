@@ -13,7 +13,7 @@ use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::file_keys::{SEGMENTS, file_name};
-use crate::layout::identity::Claim;
+use crate::layout::identity_and_claims::Claim;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::{Point, PointId};
 use crate::restorable_times::points_of;

@@ -13,7 +13,7 @@ mod attach;
 mod background;
 mod continuity;
 mod expiry;
-mod holds;
+mod pinned_data;
 mod restore_point_age;
 mod timeline_writer;
 mod upload;

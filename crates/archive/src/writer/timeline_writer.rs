@@ -7,7 +7,7 @@ use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::identity::{Claim, Identity};
+use crate::layout::identity_and_claims::{Claim, Identity};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;

@@ -41,7 +41,7 @@ impl Location {
 
     #[cfg(not(feature = "cloud"))]
     fn open_bucket(&self, _: &str, _: &str) -> Result<Box<dyn Store>, String> {
-        Err(crate::disabled::hint("access to buckets", "cloud"))
+        Err(crate::disabled_commands::hint("access to buckets", "cloud"))
     }
 
     /// The directory whose owner and permissions a restored log gets. Every archive has it. For a

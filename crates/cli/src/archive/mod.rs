@@ -11,7 +11,7 @@ mod verify;
 
 use serde_json::json;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::time;

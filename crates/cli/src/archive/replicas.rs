@@ -11,8 +11,8 @@ use std::path::Path;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 
 use crate::failure::Failure;
-use crate::usage::{Kind, kind};
-use crate::view;
+use crate::open_log_view;
+use crate::space_usage::{Kind, kind};
 
 /// The outcome for the Raft groups of a restored log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,11 +29,11 @@ pub(super) struct Replicas {
 /// the archive recorded that. `cluster` is the id of the node that the log is for, if the whole
 /// cluster is being restored.
 pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -> Result<Replicas, Failure> {
-    let log = view::open_damaged(dir)?;
+    let log = open_log_view::open_damaged(dir)?;
     let kind = if is_raft == Some(false) { Kind::Records } else { kind(dir, &log) };
     let is_raft = is_raft.unwrap_or(kind == Kind::Raft);
     let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
-    let is_readable = || has_raft_layer && crate::usage::can_read_groups(&log);
+    let is_readable = || has_raft_layer && crate::space_usage::can_read_groups(&log);
     if (is_raft || kind == Kind::Groups) && !is_readable() {
         return match cluster {
             None => Ok(Replicas { are_unreadable: true, ..Replicas::default() }),
@@ -56,12 +56,12 @@ pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
 fn prepare_groups(_: &Path, _: Option<u64>) -> Result<Replicas, Failure> {
-    Err(Failure::Undone(crate::disabled::hint("the Raft layer", "raft-protobuf")))
+    Err(Failure::Undone(crate::disabled_commands::hint("the Raft layer", "raft-protobuf")))
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn prepare_groups(dir: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
-    let log = RaftOptions::new().wal(view::options()).allow_other_records(true).open(dir)?;
+    let log = RaftOptions::new().wal(open_log_view::options()).allow_other_records(true).open(dir)?;
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
     groups.iter().try_for_each(check_snapshot)?;
     let removed = cluster.map_or(Ok(0), |node| remove_foreign(&log, &groups, node))?;

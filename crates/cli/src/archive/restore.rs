@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::location::Location;
 use super::print::{failed, point, point_json, with_progress};
 use super::replicas::{Replicas, prepare};
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::NewLog;
 use crate::output::{say, warn};

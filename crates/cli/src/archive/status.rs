@@ -7,7 +7,7 @@ use seawall_archive::{Status, Store, status};
 use serde_json::json;
 
 use super::print::{self, failed, point, point_json, seconds, utc};
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::style;

@@ -6,7 +6,7 @@ use seawall_archive::{Error, Report, Store, verify};
 use serde_json::{Value, json};
 
 use super::print::{self, failed, point, point_json, with_progress};
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::style;

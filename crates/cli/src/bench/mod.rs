@@ -5,7 +5,7 @@
 //! them equally. All files are in a temporary subdirectory that is removed at the end, even after
 //! Ctrl-C; a log in DIR is not touched.
 
-mod file_system;
+mod fsync_plausibility;
 mod interrupt;
 mod latency;
 mod workload;
@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::style;
-use file_system::FileSystemKind;
+use fsync_plausibility::FileSystemKind;
 use latency::Latencies;
 use workload::{Device, Load, Log};
 

@@ -25,7 +25,7 @@ use std::path::Path;
 
 pub(crate) use args::Args;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::groups;
 use crate::new_log::migration::{Migration, warn_if_converted};

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use crate::corruption::Damage;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::map::Picture;
+use crate::open_log_view::Seen;
 use crate::output::{self, say};
-use crate::view::Seen;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {

@@ -21,17 +21,17 @@ pub(crate) use self::command::{Args, run};
 pub(crate) use self::model::Picture;
 use self::model::{CELLS, Cell, Kind, Strip};
 use crate::failure::Failure;
-use crate::usage::{self, Groups, Liveness, liveness, size};
-use crate::view::{self, Seen};
+use crate::open_log_view::{self, Seen};
+use crate::space_usage::{self, Groups, Liveness, liveness, size};
 
 impl Picture {
     /// Reads the whole log in `dir`, skipping corrupt records. Works while a writer is running.
     pub(crate) fn look(dir: &Path) -> Result<Seen<Picture>, Failure> {
         let look = |log: &LogView| {
-            let (groups, wrong) = usage::groups(usage::kind(dir, log), log)?;
+            let (groups, wrong) = space_usage::groups(space_usage::kind(dir, log), log)?;
             Picture::of(log, groups.filter(|_| log.damage().is_none() && wrong.is_empty()).as_ref())
         };
-        let mut seen = view::read_best_effort(dir, look, Picture::is_damaged)?;
+        let mut seen = open_log_view::read_best_effort(dir, look, Picture::is_damaged)?;
         if !seen.is_certain {
             seen.found.title += ", uncertain: it was changing";
         }

@@ -13,12 +13,12 @@ use seawall::raft::lost_quorum::Survey;
 use self::apply::apply;
 pub(crate) use self::args::Args;
 use self::decision::Decision;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
+use crate::open_log_view;
 use crate::output::say;
 use crate::repair::directories::open;
-use crate::usage::{self, Kind};
-use crate::view;
+use crate::space_usage::{self, Kind};
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let of_one = [("--undo-dir", args.undo_dir.is_some()), ("--node-id", args.node_id.is_some())];
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 }
 
 fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
-    let mut options = RaftOptions::new().wal(view::options());
+    let mut options = RaftOptions::new().wal(open_log_view::options());
     if let Some(id) = args.node_id {
         options = options.node_id(id);
     }
@@ -48,8 +48,9 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
     for dir in &args.dirs {
         // If this build lacks the log's codec, it cannot tell whether the groups are Raft groups.
         // `Survey::of` below then reports the missing codec.
-        let is_foreign = |log| usage::kind(dir, &log) == Kind::Groups && usage::can_read_groups(&log);
-        if view::open_damaged(dir).is_ok_and(is_foreign) {
+        let is_foreign =
+            |log| space_usage::kind(dir, &log) == Kind::Groups && space_usage::can_read_groups(&log);
+        if open_log_view::open_damaged(dir).is_ok_and(is_foreign) {
             let why = format!(
                 "{} holds groups of another protocol: this is for groups of the raft crate",
                 dir.display()

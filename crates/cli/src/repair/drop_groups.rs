@@ -16,8 +16,8 @@ use super::print::{print_done, print_problems};
 use super::undo::with_undo_hint;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage::{self, Kind};
-use crate::{style, view};
+use crate::space_usage::{self, Kind};
+use crate::{open_log_view, style};
 
 const REJOIN: &str = "THE DROPPED REPLICAS LOSE ENTRIES AND VOTES THAT THEY HAD ACKNOWLEDGED. This node must not vote or rejoin as the \
                       same node in those groups: remove it from them, and add it again under a new id";
@@ -50,10 +50,10 @@ pub(super) fn run(
 ) -> Result<(Vec<Corruption>, Option<Repaired>), Failure> {
     // If the log cannot even be viewed, creating the plan reports why.
     let look = |log: LogView| {
-        let kind = usage::kind(&args.dir, &log);
-        (kind, usage::are_replicas(kind, &log))
+        let kind = space_usage::kind(&args.dir, &log);
+        (kind, space_usage::are_replicas(kind, &log))
     };
-    let (kind, are_replicas) = view::open_damaged(&args.dir).map_or((Kind::Raft, true), look);
+    let (kind, are_replicas) = open_log_view::open_damaged(&args.dir).map_or((Kind::Raft, true), look);
     let (plan, done) = match kind {
         Kind::Groups => of_groups(args, disk, are_replicas)?,
         Kind::Raft => of_raft(args, disk)?,
@@ -81,9 +81,9 @@ pub(crate) struct Cost {
 /// so that --drop-groups does not apply.
 pub(crate) fn cost(dir: &Path) -> Option<Cost> {
     let disk = open(dir).ok()?;
-    match usage::kind(dir, &view::open_damaged(dir).ok()?) {
+    match space_usage::kind(dir, &open_log_view::open_damaged(dir).ok()?) {
         Kind::Groups => {
-            let plan = DropPlan::of(&disk, &view::options()).ok()?;
+            let plan = DropPlan::of(&disk, &open_log_view::options()).ok()?;
             let groups = plan.dropped().keys().copied().collect();
             Some(Cost { groups, others: plan.survivors().count() })
         }
@@ -96,7 +96,7 @@ pub(crate) fn cost(dir: &Path) -> Option<Cost> {
 fn cost_of_raft(disk: &Arc<dyn Disk>) -> Option<Cost> {
     use seawall::raft::RaftOptions;
     use seawall::raft::repair::DropPlan;
-    let plan = DropPlan::of(disk, &RaftOptions::new().wal(view::options())).ok()?;
+    let plan = DropPlan::of(disk, &RaftOptions::new().wal(open_log_view::options())).ok()?;
     let groups = plan.dropped().iter().map(|dropped| dropped.group).collect();
     Some(Cost { groups, others: plan.survivors().len() })
 }
@@ -110,7 +110,7 @@ fn cost_of_raft(_: &Arc<dyn Disk>) -> Option<Cost> {
 type Outcome = Result<(Plan, Option<Repaired>), Failure>;
 
 fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
-    let plan = DropPlan::of(disk, &view::options())?;
+    let plan = DropPlan::of(disk, &open_log_view::options())?;
     let dropped = plan.dropped().iter().map(|(group, lost)| {
         let indexes = plan.indexes(*group).unwrap_or_default();
         Dropped {
@@ -147,7 +147,7 @@ fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
 fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Outcome {
     use seawall::raft::RaftOptions;
     use seawall::raft::repair::DropPlan;
-    let plan = DropPlan::of(disk, &RaftOptions::new().wal(view::options()))?;
+    let plan = DropPlan::of(disk, &RaftOptions::new().wal(open_log_view::options()))?;
     let seen = Plan {
         are_replicas: true,
         problems: plan.problems().to_vec(),

@@ -3,7 +3,7 @@
 mod args;
 pub(crate) mod directories;
 mod drop_groups;
-mod from;
+mod from_peer;
 mod print;
 mod remaining_groups;
 mod standby;
@@ -19,10 +19,10 @@ pub(crate) use self::drop_groups::{Cost, cost};
 use self::print::{document, print_end, print_plan, print_problems};
 use self::remaining_groups::RemainingGroups;
 use self::undo::{undo, with_undo_hint};
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage;
+use crate::space_usage;
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.give_up_standby {
@@ -33,7 +33,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         return undo(args, &disk, as_json);
     }
     if let Some(other) = &args.from {
-        return from::run(args, &disk, other, as_json);
+        return from_peer::run(args, &disk, other, as_json);
     }
     if args.drop_groups {
         let (problems, done) = drop_groups::run(args, &disk, as_json)?;
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let mut plan = Plan::of(&disk, choice(args))?;
     let groups = RemainingGroups::of(&args.dir, &plan);
     let problems = [plan.problems(), groups.as_ref().map_or(&[], RemainingGroups::tombstones)].concat();
-    if let Some(Layer { directory, ending }) = usage::files_of_raft(&args.dir) {
+    if let Some(Layer { directory, ending }) = space_usage::files_of_raft(&args.dir) {
         plan = plan.with_directory(directory, ending);
     }
     let done = match args.yes {

@@ -8,8 +8,8 @@ use seawall::repair::Plan;
 use serde_json::{Value, json};
 
 use crate::output::say;
-use crate::usage::{self, Kind};
-use crate::{style, view};
+use crate::space_usage::{self, Kind};
+use crate::{open_log_view, style};
 
 const REJOIN: &str = "THIS RAFT REPLICA LOSES ENTRIES AND VOTES THAT IT HAD ACKNOWLEDGED. It must not vote or rejoin as the same \
                       node: remove it from its groups, and add it again under a new id";
@@ -30,14 +30,14 @@ pub(super) struct RemainingGroups {
 impl RemainingGroups {
     /// Evaluates the groups that remain after the plan. `None` if the log has no groups.
     pub(super) fn of(dir: &Path, plan: &Plan) -> Option<RemainingGroups> {
-        let log = view::decoding(plan.remaining());
-        let kind = usage::kind(dir, &log);
+        let log = open_log_view::decoding(plan.remaining());
+        let kind = space_usage::kind(dir, &log);
         let read = match kind {
             Kind::Raft => of_raft(dir, &log),
             Kind::Groups => of_groups(&log),
             Kind::Records => return None,
         };
-        let is_raft = usage::are_replicas(kind, &log);
+        let is_raft = space_usage::are_replicas(kind, &log);
         let ((last, incomplete), unread) = match read {
             Ok(read) => (read, None),
             Err(why) => (Default::default(), Some(why)),

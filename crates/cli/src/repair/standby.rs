@@ -7,10 +7,10 @@ use seawall::{Error, LogView, Lsn};
 use serde_json::json;
 
 use super::args::Args;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
+use crate::open_log_view;
 use crate::output::say;
-use crate::view;
 
 /// The log's standby directory, and whether it is present.
 fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
@@ -27,7 +27,7 @@ pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let found = standby(args)?;
     // An application whose log needs its own codec can do the same with `Options::give_up_standby`.
     let opened = match args.yes && found.is_some() {
-        true => Some(view::options().create_if_missing(false).give_up_standby(true).open(&args.dir)),
+        true => Some(open_log_view::options().create_if_missing(false).give_up_standby(true).open(&args.dir)),
         false => None,
     };
     // The standby is detached even if segments that only it held are now missing.

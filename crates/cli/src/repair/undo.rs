@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::args::Args;
 use super::directories::{complete_copies, last_undo_dir, open};
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 

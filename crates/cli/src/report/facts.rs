@@ -9,8 +9,8 @@ use crate::failure::Failure;
 use crate::groups::{self, Row};
 use crate::map::Picture;
 use crate::repair::{self, Cost};
-use crate::usage::{self, Segment};
-use crate::{verify, view};
+use crate::space_usage::{self, Segment};
+use crate::{open_log_view, verify};
 
 pub(super) struct Facts {
     pub(super) dir: PathBuf,
@@ -64,16 +64,18 @@ pub(super) struct Files {
 impl Facts {
     pub(super) fn of(dir: &Path, as_json: bool) -> Result<Facts, Failure> {
         let found = verify::verify_with_progress(dir, as_json)?;
-        let contents = match view::read_best_effort(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
-            Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),
-            Err(Failure::Damaged(why)) => Err(why),
-            Err(e) => return Err(e),
-        };
-        let standby = view::read(dir, |log| Ok::<_, Failure>(log.standby().map(Path::to_owned)), |_| false)
-            .ok()
-            .flatten();
+        let contents =
+            match open_log_view::read_best_effort(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
+                Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),
+                Err(Failure::Damaged(why)) => Err(why),
+                Err(e) => return Err(e),
+            };
+        let standby =
+            open_log_view::read(dir, |log| Ok::<_, Failure>(log.standby().map(Path::to_owned)), |_| false)
+                .ok()
+                .flatten();
         let cost = if found.verdict == Verdict::Damaged { repair::cost(dir) } else { None };
-        let layer = usage::files_of_raft(dir);
+        let layer = space_usage::files_of_raft(dir);
         let snapshots = layer.map_or_else(Files::default, |layer| {
             Files::ending_with(&dir.join(layer.directory), &layer.ending)
         });
@@ -112,8 +114,8 @@ fn path_of(dir: &Path) -> std::io::Result<PathBuf> {
 
 impl Contents {
     fn of(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-        let (groups, wrong) = usage::groups(usage::kind(dir, log), log)?;
-        let (segments, _) = usage::segments(log, groups.as_ref())?;
+        let (groups, wrong) = space_usage::groups(space_usage::kind(dir, log), log)?;
+        let (segments, _) = space_usage::segments(log, groups.as_ref())?;
         let rows = groups.as_ref().map(|groups| groups::rows(groups, &segments));
         let refused = log.damage().is_some() || !wrong.is_empty();
         let map = Picture::of(log, groups.filter(|_| !refused).as_ref())?;

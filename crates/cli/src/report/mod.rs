@@ -15,7 +15,7 @@ use seawall::Verdict;
 use serde_json::json;
 
 use self::facts::Facts;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
 

@@ -12,10 +12,10 @@ use seawall::error::{Corruption, quoted};
 use super::advice::{self, Answer, Grade, Step, list};
 use super::facts::{Contents, Facts, Files};
 use crate::groups::{Row, State};
+use crate::open_log_view::CHANGED;
+use crate::space_usage::Segment;
 use crate::time::utc;
-use crate::usage::Segment;
 use crate::verify::Problem;
-use crate::view::CHANGED;
 
 const STYLE: &str = include_str!("page.css");
 

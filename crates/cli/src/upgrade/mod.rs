@@ -22,12 +22,12 @@ use std::sync::Arc;
 use seawall::LogView;
 use seawall::io::Disk;
 
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::groups::{compare, write};
 use crate::new_log::migration::{Migration, warn_if_converted};
+use crate::open_log_view::decoding;
 use crate::style;
-use crate::view::decoding;
 use groups::{Groups, Plan};
 use legacy_disk::LegacyDisk;
 

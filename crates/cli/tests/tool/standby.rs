@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::tool_support::{seawall, text};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::{Options, Wal};
-use seawall_test_support::gate::{HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{HangingDisk, quick_dir};
 
 /// Forty records, of which the first ones are in `first` and the others in `second`.
 fn log_in_two_directories(dir: &Path) -> Wal {

@@ -14,7 +14,7 @@ use seawall::Options;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall_openraft::{Log, LogOptions};
-use seawall_test_support::gate::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 use crate::support::Nodes;
 

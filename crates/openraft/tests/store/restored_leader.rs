@@ -10,7 +10,7 @@ use openraft::{Config, RaftMetrics};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_openraft::LogOptions;
-use seawall_test_support::gate::HangingDisk;
+use seawall_test_support::gated_disk::HangingDisk;
 
 use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};

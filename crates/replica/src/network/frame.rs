@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::protobuf;
-use crate::admin::{Reply, Request};
+use crate::admin_request::{Reply, Request};
 use crate::admission::Load;
 use crate::cursor::{Cursor, put_u64};
 
@@ -249,7 +249,7 @@ impl Body {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::Operation;
+    use crate::admin_request::Operation;
     use crate::golden;
 
     const STALL: Duration = Duration::from_secs(10);

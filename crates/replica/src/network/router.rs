@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::duplicate_member::Runs;
 use super::frame::{Body, Frame};
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
-use crate::admin::{Reply, Request};
+use crate::admin_request::{Reply, Request};
 use crate::dedup::CommandHeader;
 use crate::event::{EventKind, Route};
 use crate::host_context::Context;

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 
 use crate::format::crc32;
-use crate::groups::protocol::{Cursor, Put};
+use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, EntryKind, Position};
 use crate::raft::codec::entry::data_of_payload;
 

@@ -47,7 +47,7 @@ use super::error::{NodeError, NodeResult};
 use super::raw_node::Raw;
 use super::status::CorruptEntry;
 use super::{Node, trace};
-use crate::groups::protocol::Rewrite;
+use crate::groups::raft_interface::Rewrite;
 use crate::groups::{EntryKind, Position};
 use crate::raft::SnapshotPolicy;
 use crate::raft::corrupt::mark_snapshot;

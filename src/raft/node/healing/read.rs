@@ -11,7 +11,7 @@ use std::ops::Range;
 use ::raft::GetEntriesContext;
 use ::raft::eraftpb::{Entry, EntryType, Snapshot};
 
-use crate::groups::protocol::is_unreadable;
+use crate::groups::raft_interface::is_unreadable;
 use crate::raft::codec::fields;
 use crate::raft::{Error, GroupStorage, Result};
 use crate::util::size::in_memory;

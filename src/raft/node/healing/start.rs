@@ -1,7 +1,7 @@
 //! Starts a node although its snapshot, or an entry that the start reads, is corrupt.
 
 use super::read::configured_through;
-use crate::groups::protocol::is_unreadable;
+use crate::groups::raft_interface::is_unreadable;
 use crate::raft::{Error, GroupStorage, Result, Start};
 
 /// Like [`GroupStorage::start_from`] for a state machine at `index`, but raft may start elsewhere:

@@ -17,9 +17,9 @@
 mod attach;
 mod failover;
 mod last_block;
+mod prefetch;
 mod probe;
 mod state;
-mod timed_read;
 
 pub(super) use failover::Retry;
 pub(super) use state::Standby;

@@ -12,6 +12,7 @@
 //! An *episode* is the life of one cluster: a few thousand steps with faults, then a fault-free
 //! phase in which all groups must make progress. It runs on one thread and its logs have no
 //! background threads, so the seed determines the run.
+mod bit_rot;
 mod events;
 mod faults;
 pub mod machine;
@@ -22,7 +23,6 @@ mod process;
 mod promises;
 mod read_faults;
 mod requests;
-mod rot;
 mod schedule;
 mod settle;
 mod stalls_and_wipes;

@@ -8,6 +8,7 @@ use seawall::Lsn;
 use seawall::io::sim::{CrashStyle, Rng};
 use seawall::raft::{Driven, NodeError, Output, drive_all};
 
+use super::bit_rot::{self, Rot};
 use super::events::{Checked, Event, Events, Kind, MessageSummary, Tally, Violation};
 use super::faults::FaultyProcesses;
 use super::network::{Envelope, FaultRates, Network};
@@ -15,7 +16,6 @@ use super::oracle::Oracle;
 use super::process::{Persistence, Process, Replica, Setup};
 use super::promises::{Promises, Submitted};
 use super::requests::Requests;
-use super::rot::{self, Rot};
 use super::schedule::Weights;
 use super::stalls_and_wipes::Hangs;
 use super::{Checks, Sabotage};
@@ -331,7 +331,7 @@ impl Cluster {
     /// Sends the messages, queues the entries to apply, and answers the reads.
     fn pass_on(&mut self, id: u64, out: Output) -> Checked {
         let Output { group, messages, apply, reads, repairs, wanted_snapshot, .. } = out;
-        for message in messages.into_iter().chain(repairs.iter().map(rot::wrap)) {
+        for message in messages.into_iter().chain(repairs.iter().map(bit_rot::wrap)) {
             self.note(Event::Sent(MessageSummary::of(group, &message)));
             self.tally.snapshots_sent += u64::from(message.get_msg_type() == MessageType::MsgSnapshot);
             self.network.send(self.now, Envelope { group, message }, &mut self.rng);

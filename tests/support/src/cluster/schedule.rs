@@ -7,12 +7,12 @@ use seawall::io::sim::Rng;
 use seawall::raft::{Apply, Node, NodeError, NodeResult};
 
 use super::Sabotage;
+use super::bit_rot::Rot;
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::{End, style};
 use super::machine::{Machine, digest};
 use super::nodes::{Cluster, Drive};
 use super::process::{Database, Persistence};
-use super::rot::Rot;
 
 /// Proposals never time out, because a wall-clock timeout would make runs nondeterministic.
 const NEVER: Duration = Duration::from_secs(1 << 30);

@@ -16,7 +16,6 @@ pub mod cursor;
 pub mod damage;
 pub mod decode;
 pub mod directory;
-pub mod evidence;
 pub mod forge;
 pub mod open_arbitrary;
 pub mod open_mutated;
@@ -26,6 +25,7 @@ pub mod raft_arbitrary;
 pub mod raft_model;
 #[cfg(feature = "raft")]
 pub mod raft_ops;
+pub mod read_back;
 pub mod real_log;
 pub mod seeds;
 pub mod verify_tool;

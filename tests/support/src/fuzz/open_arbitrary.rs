@@ -6,7 +6,7 @@ use seawall::{Error, Wal};
 
 use super::cursor::Cursor;
 use super::directory::{Files, arbitrary, difference, disk_of, files_of, options, shared};
-use super::evidence::{Shown, show};
+use super::read_back::{Shown, show};
 
 /// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {

@@ -9,7 +9,7 @@ use seawall::{Error, Lsn, Wal};
 use super::cursor::Cursor;
 use super::damage::damage;
 use super::directory::{Files, difference, disk_of, files_of, options, shared};
-use super::evidence::{Shown, proven, show};
+use super::read_back::{Shown, proven, show};
 use super::real_log::{RealLog, logs};
 
 /// Runs this fuzz target on one input.

@@ -7,7 +7,7 @@ use seawall::io::sim::{Rng, SimDisk};
 use seawall::{Batch, Lsn, Options, Wal};
 
 use super::directory::{Files, files_of, options, shared};
-use super::evidence::Written;
+use super::read_back::Written;
 
 /// A log and its expected contents.
 #[derive(Debug)]

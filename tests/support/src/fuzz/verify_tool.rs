@@ -6,8 +6,8 @@ use seawall::{Error, Verdict, verify_on};
 
 use super::cursor::Cursor;
 use super::directory::{Files, arbitrary, difference, disk_of, files_of, options, shared};
-use super::evidence::show;
 use super::open_mutated::damaged;
+use super::read_back::show;
 
 /// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {

@@ -1,6 +1,6 @@
 //! Fixtures and helpers for the tests of the Raft layer.
 pub mod model;
-pub mod watched;
+pub mod space_monitor;
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, Storage};

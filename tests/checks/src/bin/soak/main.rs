@@ -33,7 +33,8 @@ use args::Args;
 use sample::{Sample, sample};
 
 #[global_allocator]
-static ALLOCATOR: seawall_test_support::counting::Counting = seawall_test_support::counting::Counting;
+static ALLOCATOR: seawall_test_support::counting_allocator::Counting =
+    seawall_test_support::counting_allocator::Counting;
 
 /// A segment's size in bytes.
 const SEGMENT: u64 = 4 << 20;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use seawall::raft::RaftLog;
-use seawall_test_support::counting;
+use seawall_test_support::counting_allocator;
 use seawall_test_support::soak::Fallible;
 
 use crate::SEGMENT;
@@ -50,7 +50,7 @@ pub(crate) fn sample(log: &RaftLog, dir: &Path, seconds: f64, operations: f64) -
         segments: space.disk_bytes,
         live: space.live_bytes,
         resident: resident()?,
-        heap: counting::allocated() as u64,
+        heap: counting_allocator::allocated() as u64,
         descriptors: fs::read_dir("/proc/self/fd")?.count() as u64,
         threads: fs::read_dir("/proc/self/task")?.count() as u64,
         operations,

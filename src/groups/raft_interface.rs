@@ -15,7 +15,7 @@
 //! | report an incomplete group | `incomplete` |
 
 pub(crate) use super::codec::Kind;
-pub(crate) use super::codec::fields::{Cursor, Put};
+pub(crate) use super::codec::primitives::{Cursor, Put};
 pub(crate) use super::error::incomplete;
 pub(crate) use super::index::contents::{Contents, Versions};
 pub(crate) use super::index::table::Groups;

@@ -12,11 +12,11 @@ use super::args::Args;
 use super::directories::{open, undo_dir};
 use super::print::print_done;
 use super::undo::with_undo_hint;
-use crate::exit::Health;
+use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::usage::{self, Kind};
-use crate::{style, view};
+use crate::space_usage::{self, Kind};
+use crate::{open_log_view, style};
 
 /// The unreadable entries and snapshots and, with --yes, the result of the repair.
 type Outcome = Result<(Vec<Wanted>, Vec<Wanted>, Option<Repaired>), Failure>;
@@ -24,7 +24,8 @@ type Outcome = Result<(Vec<Wanted>, Vec<Wanted>, Option<Repaired>), Failure>;
 pub(super) fn run(args: &Args, disk: &Arc<dyn Disk>, other: &Path, as_json: bool) -> Result<Health, Failure> {
     let source = open(other)?;
     // If the log cannot even be viewed, creating the plan reports why.
-    let kind = view::open_damaged(&args.dir).map_or(Kind::Groups, |log| usage::kind(&args.dir, &log));
+    let kind =
+        open_log_view::open_damaged(&args.dir).map_or(Kind::Groups, |log| space_usage::kind(&args.dir, &log));
     let (entries, snapshots, done) = match kind {
         Kind::Groups => of_groups(args, disk, &source)?,
         Kind::Raft => of_raft(args, disk, &source)?,
@@ -70,7 +71,7 @@ fn apply<E: Into<Failure>>(
 }
 
 fn of_groups(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Outcome {
-    let plan = CopyPlan::of(disk, source, &view::options())?;
+    let plan = CopyPlan::of(disk, source, &open_log_view::options())?;
     let plan = if is_archived(args) { plan.keep_segments() } else { plan };
     Ok((plan.entries().to_vec(), Vec::new(), apply(args, |undo_dir| plan.apply(undo_dir))?))
 }
@@ -78,7 +79,7 @@ fn of_groups(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Outco
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn of_raft(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Outcome {
     use seawall::raft::{RaftOptions, repair};
-    let plan = repair::CopyPlan::of(disk, source, &RaftOptions::new().wal(view::options()))?;
+    let plan = repair::CopyPlan::of(disk, source, &RaftOptions::new().wal(open_log_view::options()))?;
     let plan = if is_archived(args) { plan.keep_segments() } else { plan };
     Ok((plan.entries().to_vec(), plan.snapshots().to_vec(), apply(args, |undo_dir| plan.apply(undo_dir))?))
 }

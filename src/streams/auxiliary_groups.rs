@@ -10,7 +10,7 @@
 //! The key is the group's tag. It is never valid UTF-8, so it cannot collide with a stream's name,
 //! and it contains the stream's id, so a later stream with the same name does not inherit the data.
 
-use crate::groups::tag::{self, Tag};
+use crate::groups::stream_tag::{self, Tag};
 use crate::groups::{Field, Group, GroupLog, Position, Result, State, WriteBatch};
 use crate::util::mutant::mutant;
 use crate::wal::manager::random_salt;
@@ -70,7 +70,7 @@ pub(super) fn put(
         group.add_to(batch)?;
         return batch.set(group.id(), VALUE, at, bytes);
     }
-    let state = State::new().with(VALUE, at, bytes).with(tag::FIELD, Tag::position(0), key);
+    let state = State::new().with(VALUE, at, bytes).with(stream_tag::FIELD, Tag::position(0), key);
     batch.create_group(random_id(), None, state)
 }
 

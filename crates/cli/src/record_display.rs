@@ -7,8 +7,8 @@ use seawall::groups::GroupView;
 use seawall::{Error, Label, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
+use crate::space_usage::Kind;
 use crate::streams::Entry;
-use crate::usage::Kind;
 
 #[derive(clap::Args)]
 pub(crate) struct Filter {

@@ -16,7 +16,7 @@ use seawall::raft::{Node, NodeResult};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::admin::{Operation, Reply, Request, Responder};
+use crate::admin_request::{Operation, Reply, Request, Responder};
 use crate::error::Error;
 use crate::liveness::ACTIVE_TICKS;
 use crate::metadata::{Control, StoredAddress};
