@@ -14,7 +14,8 @@ use crate::util::trace::event;
 
 impl Group {
     /// The entries that are known to be corrupt or on an unreadable sector, ascending. Reads
-    /// nothing: it lists the tombstones and the findings since the log was opened.
+    /// nothing: it lists the tombstones (placeholders for entries that were unreadable when their
+    /// segment was freed), and the corrupt entries found since the log was opened.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -116,7 +117,8 @@ impl Group {
         Ok(())
     }
 
-    /// Records that the protocol's file to which this field value refers is corrupt.
+    /// Records that one of the protocol's own files, such as a snapshot, is corrupt. `file` is the
+    /// state field that refers to that file, with its value.
     pub(crate) fn mark_corrupt_file(&self, file: &FileReference) {
         self.corruption().add_file(self.id(), file);
     }
@@ -128,8 +130,8 @@ impl Group {
 }
 
 impl GroupLog {
-    /// Whether the log still has a segment with corrupt bytes that purges are to free. A purge has
-    /// a budget, so that may take several.
+    /// Whether the log still has a segment with corrupt bytes that purges are to free. Each purge
+    /// relocates a limited number of bytes, so freeing the segment may take several purges.
     #[must_use]
     pub fn has_corrupt_segment(&self) -> bool {
         self.all_groups().corrupt.should_free(self.wal().first_lsn())

@@ -16,7 +16,7 @@ use crate::util::mutant::mutant;
 use crate::{Error as LogError, Lsn, Wal};
 
 /// A timestamp is in the future if it is more than this far ahead of the clock. Entries that are
-/// appended during a lookup are a little ahead of it.
+/// appended during a lookup are a little ahead of the clock reading that the lookup uses.
 const SLACK: Duration = Duration::from_secs(60);
 
 impl Group {
@@ -67,7 +67,8 @@ impl Group {
 
     /// Like [`Group::find_size`], for many groups of one log in a row.
     pub(crate) fn find_size_with(&self, sizes: &mut Sizes<'_>, bytes: u64) -> Result<u64> {
-        // Runs that cannot be measured count as empty, so that the caller retains more.
+        // Ranges of entries whose size cannot be read count as empty, so that the caller retains
+        // more.
         drop(sizes.of_group(self.contents(), Accuracy::Exact));
         let contents = self.read()?;
         Ok(contents.positions.newest(bytes).unwrap_or_else(|| contents.first_index()))
@@ -145,7 +146,8 @@ impl Cutoff {
     /// for those whose own timestamp is in the future.
     pub(crate) fn first_kept(&self, group: &Group, end: u64, old_below: u64) -> Result<u64> {
         let (mut lo, mut hi) = (group.indexes()?.start, end);
-        // Start with the first entry: in most calls for retention, it is young.
+        // Start with the first entry: in most calls for retention it has not expired, which ends
+        // the search.
         let mut probe = lo;
         while lo < hi {
             // Entries are in order of time, so one of unknown age is old if a later one is.
@@ -188,7 +190,8 @@ impl Cutoff {
             Ok(Some(date)) if !is_future(date) && group.read()?.tombstone(index).is_some() => Age::Unknown,
             Ok(Some(date)) if !is_future(date) => Age::Young,
             Err(e) if !is_unreadable(&e) => return Err(e.into()),
-            // A relocated entry is younger than its block if the clock was behind then.
+            // A relocated entry's own timestamp can be later than its block's, if the clock was
+            // behind during relocation. So check the entry's timestamp too.
             Err(LogError::Corruption(_)) => match group.wal().unverified_date(lsn) {
                 Some(date) if is_future(date) => Age::FutureDate,
                 date if lsn < self.since && date.is_none_or(|date| self.is_after(date)) => Age::Old,

@@ -272,9 +272,9 @@ impl GroupLog {
     }
 
     /// Like [`GroupLog::submit_with`], with a choice of how to wait under backpressure. Returns
-    /// `None` if the batch would block and `wait` does not. `lost` receives each state that a reset
-    /// or removal discards. It runs under the commit lock, so it must not block or call into the
-    /// log.
+    /// `None` if the batch would have to wait and `wait` does not allow blocking. `lost` receives
+    /// each state that a reset or removal discards. It runs under the commit lock, so it must not
+    /// block or call into the log.
     pub(crate) fn submit_noting(
         &self,
         batch: &WriteBatch,

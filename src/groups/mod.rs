@@ -68,9 +68,10 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `error`, `id_map`, `state`, `tag`, `options` | errors; maps by group id; positions and fields; the mark of a stream; options |
+//! | `error`, `id_map`, `options` | errors; maps by group id; options |
+//! | `state`, `stream_tag` | positions and fields; the tag that makes a group a stream |
 //! | `codec` | the encoding of records |
-//! | `index`, `summary`, `subscribers` | groups in memory; a segment's effect on them, stored in its footer; tasks that wait for an entry |
+//! | `index`, `summary`, `entry_waiters` | groups in memory; segment footers; async readers |
 //! | `replay` | rebuilding the groups at open |
 //! | `inner`, `batch`, `read` | the WAL with its groups; writing; reading |
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |

@@ -18,7 +18,7 @@ pub(super) struct PurgeLimits {
     /// The background thread purges each time this many bytes have been appended.
     pub(super) every: Option<u64>,
     /// Whether to open a log that has records but never had a group. A purge frees those records
-    /// unless they are held.
+    /// unless the application retains them with `Wal::hold`.
     pub(super) free_others: bool,
 }
 

@@ -15,7 +15,7 @@ use super::state::EntryKind;
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
 
-/// Number of positions pass up under one lock.
+/// The number of positions that are looked up per acquisition of the group's lock.
 const STRIDE: usize = 256;
 
 /// Prefetch distance, in entries. When groups interleave, each entry is on a different page.

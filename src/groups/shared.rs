@@ -15,10 +15,11 @@ use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 /// Owned by every public handle. Clones refer to the same log.
 #[derive(Clone)]
 pub(super) struct Shared {
-    /// Dropped first. `None` in a log without threads, and in the handles of the threads.
+    /// Declared first, so that the scrubber stops before the other fields are dropped. `None` in a
+    /// log without threads, and in the handles of the threads.
     scrubber: Option<Arc<Scrubber>>,
-    /// Dropped before `store`, which joins the purge thread. That thread's own handle has `None`
-    /// here.
+    /// Dropping this joins the purge thread, so it is dropped before `store`. That thread's own
+    /// handle has `None` here.
     purger: Option<Arc<Purger>>,
     store: Arc<Store>,
     after_purge: Option<AfterPurge>,
@@ -70,7 +71,7 @@ impl Shared {
         Ok(purged)
     }
 
-    /// Submits a batch. Returns `None` if the batch would block and `wait` does not.
+    /// Submits a batch. Returns `None` under backpressure if `wait` does not allow blocking.
     pub(super) fn submit(
         &self,
         batch: &WriteBatch,

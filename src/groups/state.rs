@@ -129,7 +129,7 @@ impl Default for State {
 
 impl State {
     /// A state without fields.
-    // See `Batch::new`.
+    // Not inlined, for the reason given at `Batch::new`.
     #[inline(never)]
     #[must_use]
     pub fn new() -> State {
@@ -167,7 +167,7 @@ impl State {
         self.set_stored(field, stream_tag::escape(field, at, bytes), bytes);
     }
 
-    /// Sets a field to a position in its stored form: see [`tag`].
+    /// Sets a field to a position in its stored form: see [`stream_tag`](super::stream_tag).
     pub(super) fn set_stored(&mut self, field: Field, at: Position, bytes: &[u8]) {
         self.put(field, Head::of(field, at, bytes.len()).as_bytes(), bytes);
     }

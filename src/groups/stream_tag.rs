@@ -10,9 +10,10 @@
 //!
 //! The lowest byte of NAMED is a version, which also covers the contents of auxiliary groups.
 //!
-//! The last two rows would otherwise be the same bytes. [`escape`] keeps them apart on the way in,
-//! and [`unescape`] hides the difference on the way out, so the application can still use the
-//! field. In an older log they are the same bytes, and only the application knows which is meant.
+//! The last two rows would otherwise be the same bytes. [`escape`] keeps them apart when the field
+//! is written, and [`unescape`] hides the difference when it is read, so the application can still
+//! use the field. In an older log they are the same bytes, and only the application knows which is
+//! meant.
 
 use super::state::{Field, Position};
 use crate::util::mutant::mutant;
@@ -41,9 +42,9 @@ pub(crate) struct Tag<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Stream,
-    /// A stream from before there were tags, or an application's group of that time with text in
-    /// the field. It is listed as a stream, but neither trimmed nor bound by the rules of streams
-    /// until the application uses it as one.
+    /// A stream written by a release without tags, or an application's group of that time with text
+    /// in the field. It is listed as a stream, but neither trimmed nor bound by the rules of
+    /// streams until the application uses it as one.
     UntaggedStream,
     Auxiliary,
 }
@@ -94,8 +95,8 @@ pub(super) fn unescape(field: Field, stored: Position) -> Position {
     if field == FIELD && stored == (Position { index: 0, term: ESCAPED }) { ORIGIN } else { stored }
 }
 
-/// The offset after a stream's entry. An entry's term counts the offsets up to it, minus one per
-/// entry.
+/// The offset after a stream's entry. An entry's term is the number of offsets up to and including
+/// that entry, minus the number of entries.
 pub(crate) fn end_offset(entry: Position) -> u64 {
     entry.index.saturating_add(1).saturating_add(entry.term)
 }

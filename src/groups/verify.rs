@@ -110,7 +110,7 @@ struct Pass<T, E> {
 }
 
 impl<T, E: Problem> Pass<T, E> {
-    /// A fault for each problem.
+    /// Pairs each problem with the segment whose release would invalidate it.
     fn faults(&self) -> Vec<GroupFault> {
         let is_whole = self.problems.iter().all(|e| wal_corruption(e).is_none());
         self.problems.iter().map(|e| GroupFault::of(e, self.oldest, is_whole)).collect()
@@ -136,9 +136,9 @@ impl Problem for Error {
     }
 }
 
-/// Repeats `look` until the problems are confirmed. Corruption in the WAL's segments also triggers
-/// another pass, because it hides the groups after it. It is omitted from the result, since the
-/// WAL's own verification reports it.
+/// Repeats `look` until its problems cannot be caused by a concurrent writer. Corruption in the
+/// WAL's segments also triggers another pass, because it hides the groups after it. It is omitted
+/// from the result, since the WAL's own verification reports it.
 fn read_until_confirmed<T, E: Problem>(
     disk: &Arc<dyn Disk>,
     look: impl Fn() -> Result<Pass<T, E>, E>,

@@ -20,11 +20,13 @@ use crate::{Flush, Ticket};
 /// would otherwise lose every race.
 const MAX_CONFLICTS: usize = 4;
 
-/// The longest pause. The turnstile is only a hint, so a timeout rules out deadlocks.
+/// The longest pause. The lock that pauses writers (`GroupLog::turnstile`) is only advisory, so
+/// waits for it can time out, which rules out deadlocks.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
-/// The number of auxiliary groups that are removed together with their stream. Any others are
-/// invisible from then on, and the next trim removes them.
+/// The maximum number of auxiliary groups (consumer positions and clock marks) that are removed
+/// together with their stream. Any others are invisible from then on, and the next trim removes
+/// them.
 const MAX_AUXILIARY: usize = 64;
 
 /// Appends, consumer positions and removals that become durable atomically.

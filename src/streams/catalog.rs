@@ -68,7 +68,7 @@ impl Streams {
         Ok(streams)
     }
 
-    /// The stream may not be durable yet.
+    /// Finds or creates the stream with this name. Its creation may not be durable yet.
     fn find_or_create(&self, name: &str, flush: Flush) -> Result<Stream> {
         check_name(name)?;
         self.log.wal().opener().check()?;

@@ -55,7 +55,7 @@ impl Keep {
     }
 }
 
-/// The entries below `end` existed at `time`, in seconds since 1970.
+/// A clock mark: the entries below `end` existed at `time`, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     end: u64,
@@ -129,7 +129,7 @@ impl<'a> Planner<'a> {
         let expired =
             stored.iter().filter(|mark| time_of(mark.time).is_some_and(|time| cutoff.is_after(time)));
         let old_below = mutant!(expired.map(|mark| mark.end).max().unwrap_or(0), ClockMarks => 0);
-        // Entries that are not durable yet are young.
+        // Entries that are not durable yet never count as expired.
         let end = group.durable_end()?;
         let first = cutoff.first_kept(group, end, old_below)?.max(at_least);
 

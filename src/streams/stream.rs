@@ -61,8 +61,8 @@ impl Stream {
 
     /// A random number that is drawn when the stream is created, and stored with it. A consumer
     /// that keeps its offset elsewhere should keep this too: if the id differs, the stream was
-    /// removed and created again, and its offsets restarted at 0. It is 0 for a stream from before
-    /// there were ids.
+    /// removed and created again, and its offsets restarted at 0. It is 0 for a stream written by a
+    /// release without stream ids.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id

@@ -60,7 +60,7 @@ impl Streams {
             expiries.extend(plan.last_expired.map(|last| (stream.group().clone(), last)));
             marks.extend(plan.marks.map(|marks| (stream.clone(), marks)));
         }
-        // It may hold a segment open.
+        // The planner may hold a segment open, which would keep its space from being freed.
         drop(planner);
 
         let unconfirmed = others.iter().map(|stream| stream.name().to_owned()).collect();
@@ -101,8 +101,9 @@ fn apply(
     submit_in_batches(log, expiries, 0, reserve, &stage, records)
 }
 
-/// Applies the expiries from the reserve, as long as each round frees a segment. A trim that spent
-/// the reserve without that would, after a few hundred calls, leave nothing for one that could.
+/// Writes the purge records into the reserve (the disk space set aside for a full disk), as long as
+/// each round frees a segment. Trims that spent the reserve without freeing a segment would use it
+/// up in a few hundred calls, leaving nothing for a later trim that could free one.
 fn apply_on_full_disk(
     log: &GroupLog,
     mut expiries: Vec<Expiry>,

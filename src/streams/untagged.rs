@@ -1,4 +1,4 @@
-//! Streams from before there were tags.
+//! Streams written by a release without stream tags (see `groups::stream_tag`).
 //!
 //! Their bytes equal those of an application's group with text in field 11, so the log cannot prove
 //! that they are streams. The application can: it *confirms* one by looking it up by name, or by

@@ -88,7 +88,7 @@ impl Draft {
     }
 
     /// The term to store for a new entry at `index`. In a stream the term encodes the offset, so it
-    /// must not decrease, and 0 stands for an entry with a single offset.
+    /// must not decrease, and a `term` of 0 asks for an entry that takes a single offset.
     #[inline]
     pub(in crate::groups) fn term_to_store(&self, index: u64, term: u64) -> Result<u64> {
         if !mutant!(self.group.is_stream(), StreamOffsets => false) {

@@ -24,7 +24,8 @@ use crate::{Placement, SubmitOptions, Ticket, Wait};
 use draft::{Draft, check_start};
 use ops::{InBatch, Replaces, Staged, push_state};
 
-/// The largest field that may be written from the reserve, in a batch that frees space.
+/// The largest field value, in bytes, that a batch may set and still use the reserve (the disk
+/// space that the log sets aside so that it can free segments on a full disk).
 const SMALL: usize = 1 << 10;
 
 /// A batch of at least this size wastes at most half of its block on padding.
@@ -36,9 +37,10 @@ pub(crate) enum ReserveUse {
     Never,
     /// Only if the batch frees space: see [`WriteBatch::may_use_reserve`].
     IfFreeing,
-    /// The same, but the protocol vouches that the batch leads to freeing space.
+    /// Only if the batch is small. It need not free space itself: the protocol guarantees that
+    /// space can be freed once the batch is durable.
     Precondition,
-    /// All of it. The caller has checked that a segment can then be freed.
+    /// The whole reserve. The caller has checked that a segment can then be freed.
     All,
 }
 
@@ -206,7 +208,8 @@ impl WriteBatch {
         self.set_stored(nth, field, at, bytes)
     }
 
-    /// Stages a tag for the group in slot `nth`, if it is a stream from before there were tags.
+    /// Stages a tag for the group in slot `nth`, if it is a stream written by a release that had no
+    /// stream tags.
     pub(crate) fn tag_stream(&mut self, nth: usize) -> Result<()> {
         let untagged = |contents: &Contents| {
             contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream).map(|tag| tag.key.to_vec())
@@ -374,7 +377,7 @@ impl WriteBatch {
     ///
     /// Each commit takes at least a block, so purging many groups one by one could exhaust the
     /// reserve before any segment can be freed. The last part of the reserve is therefore kept for
-    /// dense batches and for relocation.
+    /// batches of at least `DENSE` bytes and for relocation.
     pub(super) fn may_use_reserve(&self) -> bool {
         let is_eligible = match self.reserve {
             ReserveUse::Never => false,
@@ -400,9 +403,9 @@ impl WriteBatch {
         })
     }
 
-    /// Submits the batch unless one of its groups has a conflicting change. Returns `None` if the
-    /// batch would block and `wait` does not. `lost` is called under the commit lock with each
-    /// state that a reset or removal discards.
+    /// Submits the batch unless one of its groups has a conflicting change. Returns `None` under
+    /// backpressure if `wait` does not allow blocking. `lost` is called under the commit lock with
+    /// each state that a reset or removal discards.
     pub(crate) fn submit(
         &self,
         how: SubmitOptions,

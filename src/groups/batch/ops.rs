@@ -265,7 +265,8 @@ pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u
     let (header, fields) = (encode_header(root), root.state.as_bytes());
     let at = match kind {
         StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&header, fields]),
-        // A restated State merges several records, so it may exceed the record size limit.
+        // A State that relocation rewrites combines the fields of several records, so it may exceed
+        // the record size limit.
         StateKind::Restated => batch.push_restated(label, &[&header, fields]),
     };
     Stored::last_of(batch, at)

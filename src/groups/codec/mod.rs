@@ -11,7 +11,7 @@
 //! 0xc0..0xcb  field of the state group   the field's index  the field's term  the field's bytes
 //! 0xd0        purged             group   last index gone    its term          none
 //! 0xd1        truncated          group   first index gone   0                 none
-//! 0xe0        State              group   first index        term before it    see `root`
+//! 0xe0        State              group   first index        term before it    see `state_record`
 //! 0xe1        created            group   first index        term before it    as State; what the id meant before is gone
 //! 0xe2        reset              group   first index        term before it    as State; the entries before are gone
 //! 0xe3        removed            group   0                  0                 none

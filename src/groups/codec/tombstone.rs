@@ -38,7 +38,7 @@ pub(in crate::groups) struct Tombstone {
 }
 
 impl Tombstone {
-    /// For a record whose header survives.
+    /// The tombstone for a record whose header survives.
     pub(in crate::groups) fn with_header(
         segment: SegmentId,
         lsn: Lsn,
@@ -50,7 +50,8 @@ impl Tombstone {
         Tombstone { flags, codec, len: header.payload_len, checksum: header.payload_crc, date, segment, lsn }
     }
 
-    /// For a record whose header is lost, and whose stored payload had at most `max_len` bytes.
+    /// The tombstone for a record whose header is lost, and whose stored payload had at most
+    /// `max_len` bytes.
     pub(in crate::groups) fn without_header(segment: SegmentId, lsn: Lsn, max_len: u64) -> Self {
         let len = u32::try_from(max_len).unwrap_or(u32::MAX);
         Tombstone { flags: 0, codec: 0, len, checksum: 0, date: 0, segment, lsn }
@@ -61,7 +62,7 @@ impl Tombstone {
         Tombstone { flags: self.flags | QUARANTINED, ..self }
     }
 
-    /// The original's date as it was found, if it had one.
+    /// The append time that was stored in the original record, unverified, if it had one.
     pub(in crate::groups) fn date(&self) -> Option<u32> {
         (self.flags & DATED != 0).then_some(self.date)
     }

@@ -97,8 +97,8 @@ pub(in crate::groups) struct Touched([bool; 3]);
 impl Touched {
     pub(in crate::groups) const ALL: Touched = Touched([true; 3]);
 
-    /// The sets that a reset or removal depends on. It discards fields 8 to 11 whatever their
-    /// values.
+    /// The sets that a reset or removal depends on. Either operation discards fields 8 to 11
+    /// whatever their values, so it does not depend on them.
     pub(in crate::groups) const LOG_AND_PURGE: Touched = Touched([true, true, false]);
 
     pub(in crate::groups) fn only(set: ConflictSet) -> Touched {
@@ -590,8 +590,8 @@ mod tests {
         assert_eq!(group.durable_below, 0);
     }
 
-    /// The remains of several segments are relocated together, and an older segment may hold the
-    /// later entry.
+    /// The live entries of several segments are relocated together, and an older segment may hold
+    /// the later entry.
     #[test]
     fn entries_relocated_in_any_order_stay_durable() {
         let mut group = with_entries(1, 1..10);

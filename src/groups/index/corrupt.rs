@@ -18,10 +18,10 @@ use crate::{Lsn, StreamRange};
 /// Bounds the memory during an outage of the disk, when every read fails.
 const MAX_ENTRIES: usize = 1 << 16;
 
-/// The most ranges that health lists.
+/// The maximum number of ranges in `Health::unreadable`.
 const MAX_RANGES: usize = 100;
 
-/// A field and its value.
+/// The state field that refers to one of the protocol's files, and that field's value.
 pub(crate) type FileReference = (Field, Position, Vec<u8>);
 
 /// See the module's documentation. A group's lock may be taken while a lock here is held.
@@ -105,7 +105,7 @@ impl KnownCorruption {
         (group.contents.read().state().get(field) == Some((at, &bytes))).then_some(at)
     }
 
-    /// Adds the corrupt entries and files to the ranges that health lists.
+    /// Adds the corrupt entries and files to `ranges`, for `Health::unreadable`.
     pub(in crate::groups) fn list(&self, groups: &Groups, ranges: &mut Vec<StreamRange>) {
         let mut ids: Vec<u64> = self.entries.lock().keys().map(|(group, _)| *group).collect();
         ids.extend(self.files.lock().keys());

@@ -1,6 +1,6 @@
 //! The index from a group's entry indexes to LSNs.
 //!
-//! It is a sequence of runs, ascending by index:
+//! The index is a sequence of *runs*, ranges of consecutive entries, ascending by index:
 //!
 //! ```text
 //!   index   101 .. 180  | 181 .. 350 | 351 .. 360 | 361 ..
@@ -25,7 +25,7 @@
 //! rest.
 //!
 //! Mapped bytes are not trusted: readers compare each record's label with the entry that they
-//! pass up.
+//! looked up.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -327,8 +327,8 @@ impl Positions {
         *self = Positions::default();
     }
 
-    /// Replaces the positions kept of one segment by a slice of the segment's own array. Positions
-    /// that the array does not confirm stay as they are.
+    /// Replaces the in-memory positions of one segment's entries by a slice of the segment's own
+    /// array. Positions that the array does not confirm stay as they are.
     pub(super) fn adopt(&mut self, slice: Slice, from: &Arc<SegmentPositions>) {
         self.change(|runs| adopt(runs, slice, from));
     }

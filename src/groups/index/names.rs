@@ -13,7 +13,8 @@ use parking_lot::RwLock;
 use super::contents::SharedGroup;
 use crate::groups::stream_tag::{Role, Tag};
 
-/// The groups that have a key, by id: one, except that untagged streams may share a name.
+/// The groups registered under one key, by ascending id. There is only one, except that streams
+/// from a release without stream tags may share a name.
 type Holders = Vec<Arc<SharedGroup>>;
 
 /// See the module's documentation.

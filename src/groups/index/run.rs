@@ -1,4 +1,5 @@
-//! `Run`: the positions of consecutive entries of one group, mapped or in memory. See `index`.
+//! `Run`: the positions of consecutive entries of one group, mapped or in memory. See the [parent
+//! module](super).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -181,8 +182,8 @@ pub(in crate::groups) struct Uncounted {
 pub(in crate::groups) struct Counted {
     /// The record sizes for memory runs.
     records: HashMap<Lsn, u64>,
-    /// The sizes of mapped runs or their trimmed prefixes, keyed by the run's end. `None` if a
-    /// prefix is no longer readable.
+    /// The sizes of mapped runs or their trimmed prefixes, keyed by the run's end index. `None` if
+    /// a prefix is no longer readable.
     parts: HashMap<u64, (Run, Option<u64>)>,
 }
 

@@ -82,7 +82,8 @@ impl Groups {
         if let Some(tag) = tag.filter(|tag| tag.role != Role::UntaggedStream) {
             self.names.add(tag, group);
         }
-        // Auxiliary groups have random ids, out of the application's way.
+        // A stream's auxiliary groups have large random ids, which must not affect the ids that
+        // `unused_id` returns.
         if tag.is_none_or(|tag| tag.role != Role::Auxiliary) {
             self.highest_id.fetch_max(group.id, Ordering::Relaxed);
         }
@@ -90,7 +91,7 @@ impl Groups {
             .fetch_add(contents.record.map_or(0, |record| record.bytes.into()), Ordering::Relaxed);
     }
 
-    /// Registers the names of the groups that may be streams from before there were tags.
+    /// Registers the names of the groups that may be streams from a release without stream tags.
     ///
     /// # Errors
     /// [`Error::Content`] if a group has a tag of a newer version.
@@ -141,7 +142,8 @@ impl Groups {
     }
 
     /// The part of the reserve that is kept for purging every group once and relocating every
-    /// State. A few groups need none: they cannot use up the reserve with one commit each.
+    /// State. It is 0 in a log with few groups, which cannot use up the reserve with one commit
+    /// each.
     pub(in crate::groups) fn reserve_needed(&self) -> u64 {
         const FEW_GROUPS: u64 = 16;
         let groups = self.by_id.read().len() as u64;
@@ -220,8 +222,8 @@ impl Summarizer for GroupSummarizer {
     }
 
     fn reserve_headroom(&self) -> u64 {
-        // Half as much again, so that enough is left after the first segment made from the reserve.
-        // Rounding makes resizing rare.
+        // Ask for 1.5 times the need, so that enough is left after a first segment has been created
+        // from the reserve. Rounding makes resizing rare.
         (self.groups.reserve_needed() / 2 * 3).next_multiple_of(64 << 10)
     }
 

@@ -1,7 +1,7 @@
 //! The entries of a group that are tombstones.
 //!
-//! A tombstone is live while the group's index has its entry at its LSN. Purges, truncations and
-//! resets therefore need not update this table.
+//! A tombstone is live while the group's index still maps the entry to the tombstone's LSN. Purges,
+//! truncations and resets therefore need not update this table.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Decisions about spending the reserve on a full disk.
 //!
-//! The reserve comes back only when a segment is freed. Writes that use it without getting that far
-//! leave the log unable to free anything, so each spender first checks that its goal is in reach.
+//! The reserve is disk space that the log sets aside for the writes that free space. It is refilled
+//! only when a segment is freed. Writes that use it up without freeing a segment leave the log
+//! unable to free anything, so each user first checks that what is left is enough.
 
 use super::space::{Sizes, span};
 use crate::SegmentInfo;
@@ -37,15 +38,15 @@ pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, 
 pub(crate) struct Forecast {
     /// The groups whose planned purge removes entries from that segment, by ascending id.
     pub(crate) needed: Vec<u64>,
-    /// The number of purge records that the reserve can take, and still relocate the rest of the
-    /// segment.
+    /// The number of purge records that fit into the reserve while leaving enough to relocate the
+    /// segment's remaining live records.
     pub(crate) affordable: u64,
     /// The number of purge records that may be written even if they free nothing: those that fit
     /// into the first quarter of the reserve, and leave what a later attempt may need.
     pub(crate) spare: u64,
 }
 
-/// `planned` has the new first index of each group.
+/// Predicts the effect of purging groups. `planned` has the new first index of each group.
 pub(in crate::groups) fn forecast(store: &Store, planned: &ById<u64>) -> Result<Forecast> {
     let mut sizes = Sizes::of(&store.wal);
     let end = store.wal.segments().first().map(|oldest| oldest.end_lsn).unwrap_or_default();

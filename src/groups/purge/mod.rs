@@ -65,7 +65,7 @@ const CHEAP: u64 = 8;
 /// log after each purge.
 const MAX_PINS: usize = 100;
 
-/// Relocated bytes per appended byte.
+/// The number of bytes that a purge may relocate per byte appended since the previous purge.
 const PACE: u64 = 4;
 
 /// The result of a purge.

@@ -247,7 +247,8 @@ impl<'a> Relocation<'a> {
                         let old = group.contents.read().tombstone(index);
                         let may_replace = old.is_none() && mutant!(is_urgent, CorruptionPins => false);
                         let body = if may_replace { entries.prepare_tombstone(&error, new)? } else { old };
-                        // A relocated entry is younger than its block if the clock was behind then.
+                        // A relocated entry's own timestamp can be later than its block's, if the
+                        // clock was behind during relocation.
                         let found = if matches!(error, LogError::Io { .. }) { present } else { new.date() };
                         self.moved.unreadable.get_or_insert(error);
                         let Some(body) = body else {
@@ -263,8 +264,8 @@ impl<'a> Relocation<'a> {
                     }
                 };
                 let date = present.map(|present| match date {
-                    // The time is unknown. Err on the young side, because retention drops entries
-                    // by age.
+                    // The time is unknown. Assume the present, because retention drops entries by
+                    // age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
@@ -281,7 +282,8 @@ impl<'a> Relocation<'a> {
     /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.
     pub(in crate::groups) fn restore(&mut self) -> Result<()> {
         let wal = &self.store.wal;
-        // An entry is relocated into a segment at most once, so its tombstone's must be sealed.
+        // Restore only tombstones in sealed segments, so that this does not relocate an entry into
+        // the same segment twice.
         let sealed = wal.segments().iter().rfind(|s| s.sealed).map_or(Lsn::ZERO, |s| s.end_lsn);
         // Reading a bad sector can take seconds, so each file gets one failed attempt.
         let mut failed = BTreeSet::new();
@@ -311,8 +313,8 @@ impl<'a> Relocation<'a> {
         self.flush()
     }
 
-    /// Submits `record` as the entry that the group has at `from`. Returns `false` if the entry
-    /// has moved or ended since.
+    /// Submits `record` as the entry that the group has at `from`. Returns `false` if the entry has
+    /// been relocated or removed since.
     pub(super) fn one(
         mut self,
         group: &Arc<SharedGroup>,

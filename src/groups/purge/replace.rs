@@ -14,7 +14,7 @@
 //! | the next header or the block's end | also an upper bound of the length |
 //!
 //! The checksum cannot be compared if the codec is randomized, as a cipher is, or if the record was
-//! relocated and has lost the date that its checksum includes.
+//! relocated and has lost the append time that its checksum includes.
 
 use std::sync::Arc;
 
@@ -34,15 +34,16 @@ use crate::util::trace::event;
 use crate::wal::segment::Remains;
 use crate::{Codec, Error as LogError, Lsn, SegmentReader, StoredRecord};
 
-/// No record was written before this time. A date that is lower has not survived.
+/// No record was written before this Unix time, so a lower timestamp must be corrupt.
 const EARLIEST_DATE: u32 = 1_700_000_000;
 
 /// The surviving part of an entry's record.
 pub(in crate::groups) enum Original {
     Intact(EntryKind, StoredRecord),
-    /// The header, and the date as it was found.
+    /// Only the header is intact. The second value is the record's append time, unverified.
     Header(RecordHeader, u32),
-    /// An upper bound of the stored length, or `None` if it has not been computed.
+    /// Not even the header is intact. Holds an upper bound of the stored length, or `None` if it
+    /// has not been computed.
     Nothing(Option<u64>),
 }
 
@@ -89,7 +90,8 @@ impl Original {
             Original::Intact(..) => return Ok(()),
             Original::Header(header, date) => (header, *date),
             Original::Nothing(bound) => {
-                // A corrupt summary may have supplied the LSN, and then it bounds nothing.
+                // A corrupt summary may have supplied the LSN, and then the LSN gives no bound on
+                // the length.
                 let measure = || segment.summary().map(|_| segment.max_payload_len(lsn, segment.end_lsn()));
                 let fits = |stored: &[u8], most| stored.len() as u64 <= most;
                 let fits_encoded = |most| codecs.iter().filter_map(encode).any(|stored| fits(&stored, most));

@@ -1,6 +1,7 @@
 //! Relocation of entries whose record cannot be read at its LSN.
 //!
-//! Segments are freed oldest first, so one such entry would pin the whole log. In order:
+//! Segments are freed oldest first, so one such entry would pin the whole log. These steps are
+//! tried in order:
 //!
 //! 1. The LSN may come from a corrupt summary, so the segment is scanned for the record.
 //! 2. The record is read again, and one flipped bit in its header is corrected.
@@ -8,10 +9,11 @@
 //! 4. Beyond the bound, or on a full disk, the entry is replaced by a tombstone, which keeps all
 //!    that a replacement can be checked against. Reading it still fails with `Corruption`.
 //!
-//! A read error may go away, and must then have cost nothing. So the segment's file is quarantined
-//! before step 4. Reads of the tombstone try that file, and so does each purge, which restores the
-//! entry if it can. The file is deleted when no tombstone needs it. A full disk also takes it, but
-//! only if all of it can be read and the records still fail their checksums.
+//! A read error may be transient, and must then lose no data. So the segment's file is quarantined
+//! (kept after the segment is freed) before step 4. Reads of the tombstone try that file, and so
+//! does each purge, which restores the entry if it can. The file is deleted when no tombstone needs
+//! it. On a full disk it is deleted even while tombstones refer to it, but only if all of it can be
+//! read and the records still fail their checksums.
 //!
 //! A record that only fails to decode is intact, and is copied as it is stored.
 
@@ -36,7 +38,8 @@ pub(super) enum Read {
     Unreadable(LogError, EntryKind, Tombstone),
 }
 
-/// Reads the entries of one segment. The work that an unreadable entry causes is done once.
+/// Reads the entries of one segment. The scans that an unreadable entry requires are done once per
+/// segment.
 pub(super) struct EntryReader<'a> {
     store: &'a Store,
     segment: &'a SegmentReader,

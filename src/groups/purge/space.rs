@@ -10,10 +10,11 @@
 //!               group 7    purged      8   overwritten
 //! ```
 //!
-//! These figures are derived from the groups' positions rather than stored. A run of positions
-//! knows the size of its records from the batch that wrote them or from the segment's summary.
-//! After a run is trimmed, a few purges estimate its size; after that, and for [`Space`], its
-//! record headers are read once. A test compares the result with a full recount.
+//! These figures are derived from the groups' positions rather than stored. A run (the positions of
+//! consecutive entries of one group) knows the size of its records from the batch that wrote them
+//! or from the segment's summary. After a run is trimmed, a few purges estimate its size; after
+//! that, and for [`Space`], its record headers are read once. A test compares the result with a
+//! full recount.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -58,7 +58,8 @@ impl CopyPlan {
         let damage = Damage::of(disk, options)?;
         let view = LogView::open_damaged_on(source)?.with_codecs_of(options);
         let groups = salvage(view.segments())?.0.into_iter().collect();
-        // The application may hold other records only while it runs.
+        // A purge would also free records that belong to no group: the application protects those
+        // with `Wal::hold` only while it runs. So purge only if there are none.
         let heads = || damage.view.segments().iter().flat_map(SegmentReader::salvage).flatten();
         let frees_segments = heads().all(|head| head.label.is_some_and(|l| LABEL_KINDS.contains(&l.kind)));
         let (entries, copies) = (Vec::new(), Vec::new());
@@ -126,8 +127,8 @@ impl CopyPlan {
 
     /// Performs the repair: copies all files into `undo_dir`, as
     /// [`DropPlan::apply`](super::DropPlan::apply) does, and replaces the entries that have a copy.
-    /// If none is left and the log has only groups, it then purges until the corrupt segments are
-    /// freed.
+    /// If every unreadable entry has a copy and all records of the log belong to groups, it then
+    /// purges until the corrupt segments are freed.
     ///
     /// # Errors
     /// As [`DropPlan::apply`](super::DropPlan::apply).

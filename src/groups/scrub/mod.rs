@@ -1,8 +1,8 @@
 //! The scrubber: finds corruption in sealed segments before their entries are needed.
 //!
 //! A pass reads each segment from the device. If anything in it fails its checksum, the live
-//! entries there are read one by one, and the unreadable ones are recorded. Those of which the page
-//! cache still has an intact copy are rewritten at once. Purges then free the segment.
+//! entries there are read one by one, and the unreadable ones are recorded. Those that are still
+//! intact in the page cache are rewritten at once. Purges then free the segment.
 
 pub(super) mod worker;
 
@@ -31,8 +31,9 @@ pub struct ScrubReport {
     pub problems: Vec<LogError>,
 }
 
-/// A protocol's check of a group's own files, which it reads at the given pace. It records the
-/// corruption that it returns, unless `is_stopped` is set, which makes every read fail.
+/// A protocol's check of a group's own files, which it reads at the given pace. The check both
+/// records and returns any corruption, unless the flag is set: the scrubber has then been stopped,
+/// which makes every read fail.
 pub(crate) type ScrubFiles = Arc<dyn Fn(&Group, &Pace, &AtomicBool) -> Option<LogError> + Send + Sync>;
 
 /// Scrubs the log once. `wait` is called before each read, and ends the pass by returning `false`.
@@ -84,7 +85,8 @@ fn segment(
     let file = wal.disk().open(cached.file_name(), Access::Read).and_then(|file| Uncached::open(file, pace));
     let segment = cached.through(file.ok()?).ok()?;
     let problem = segment.verify_sealed().err()?;
-    // The file of a released segment may have been recycled.
+    // A failed read proves corruption only if the scrubber has not been stopped and the segment has
+    // not been released, after which its file may have been recycled.
     let counts = || runs() && wal.segment_reader(segment.id()).is_ok();
     let lsns = segment.first_lsn()..segment.end_lsn();
     for group in yielding(groups.all()) {

@@ -12,7 +12,8 @@ use crate::groups::error::Result;
 use crate::groups::shared::Shared;
 use crate::io::Opener;
 
-/// The longest delay of the first pass, which leaves the disk to the application's start.
+/// The longest delay of the first pass, which keeps the scrubber from competing with the
+/// application's startup I/O.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(60);
 
 /// The longest interval. It keeps `Instant` arithmetic from overflowing.
@@ -60,7 +61,7 @@ impl Scrubber {
         Scrubber { opener, stop: Arc::default(), thread: Mutex::new(None) }
     }
 
-    /// Starts the thread, unless it runs. `shared` must not own this scrubber.
+    /// Starts the thread, unless it is already running. `shared` must not own this scrubber.
     pub(in crate::groups) fn start(
         &self,
         shared: Shared,

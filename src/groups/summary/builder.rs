@@ -28,7 +28,7 @@ use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 /// Builds the summary of a sealed segment from its cached changes.
 ///
 /// # Errors
-/// [`Error::Internal`] if one change contradicts another.
+/// [`LogError::Internal`] if one change contradicts another.
 pub(in crate::groups) fn summarize_changes(
     segment: &SegmentReader,
     changes: &[Changes],
@@ -264,7 +264,7 @@ impl EffectBuilder {
         }
     }
 
-    /// Removes entries up to `to`, even if there are none beyond.
+    /// Removes entries up to `to`, which may lie beyond the last entry.
     fn purge(&mut self, to: Position) -> Result<(), ContentProblem> {
         check_index(to.index)?;
         self.effect.purged = Some(to);
@@ -352,7 +352,7 @@ impl EffectBuilder {
     }
 }
 
-/// The highest number is not a valid index: a log needs the one after its last.
+/// Rejects `u64::MAX` as an index: a group must be able to represent the index after its last one.
 fn check_index(index: u64) -> Result<(), ContentProblem> {
     if index == u64::MAX { Err(ContentProblem::Field("index")) } else { Ok(()) }
 }

@@ -1,9 +1,9 @@
 //! Summaries: the effect of a segment on each group, in one value.
 //!
 //! A [`SegmentSummary`] is the net effect of a segment's records. It is built when the segment is
-//! sealed, normally from the changes cached at write time ([`recent`]), and stored in the segment's
-//! footer. Open applies it instead of scanning the segment. For a segment without a footer, the
-//! summary is rebuilt from the record headers, so there is only one replay path.
+//! sealed, normally from the changes cached at write time ([`change_cache`]), and stored in the
+//! segment's footer. Open applies it instead of scanning the segment. For a segment without a
+//! footer, the summary is rebuilt from the record headers, so there is only one replay path.
 //!
 //! ```text
 //! head   version u16 | width u8 (4 or 8) | 0 u8 | groups u32 | first LSN u64 | end LSN u64
@@ -75,12 +75,12 @@ const RANGE_SIZED: u8 = 2;
 /// The effect on a group's data in older segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Before {
-    /// It is kept.
+    /// The older data is kept.
     #[default]
     Unchanged,
-    /// Its entries are discarded.
+    /// The older entries are discarded.
     EntriesGone,
-    /// All of it is discarded.
+    /// The older entries and state are discarded.
     Gone,
 }
 
@@ -108,7 +108,7 @@ pub(super) struct Effect {
     pub(super) state: State,
     /// The entries relocated into the segment, ascending.
     pub(super) relocated: Vec<EntryRange>,
-    /// The index and LSN of those that are tombstones.
+    /// The index, LSN and body of the relocated entries that are tombstones.
     pub(super) tombstones: Vec<(u64, Lsn, Tombstone)>,
     pub(super) suffix: Suffix,
 }
