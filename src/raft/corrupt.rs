@@ -44,8 +44,9 @@ impl GroupStorage {
         Ok(self.as_group().replace(Position { index: copy.index, term: copy.term }, kind, &payload)?)
     }
 
-    /// Index and term of the newest snapshot, if it is known to be corrupt. Any snapshot that the
-    /// log continues may then be saved, even at the same or a lower index.
+    /// Index and term of the newest snapshot, if it is known to be corrupt. A replacement may then
+    /// be saved at any applied index from the compaction point on, even if that is not above the
+    /// corrupt snapshot's index.
     #[must_use]
     pub fn corrupt_snapshot(&self) -> Option<(u64, u64)> {
         let at = self.shared().is_here().then(|| self.as_group().corrupt_file())??;

@@ -162,7 +162,8 @@ impl RaftShared {
     }
 
     /// Durably makes a complete file the group's newest snapshot, or removes the file on failure.
-    /// The snapshot field has its own conflict set, so a newer one makes no other batch conflict.
+    /// Conflicts on the snapshot field are detected separately from the other fields, so saving a
+    /// snapshot does not invalidate a concurrent batch that leaves that field alone.
     pub(crate) fn commit_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
         let saved = self.submit_snapshot_reference(group, conf, file);
         if saved.is_err() {
@@ -185,8 +186,8 @@ impl RaftShared {
         loop {
             let mut batch = self.log.batch();
             batch.set(id, fields::SNAPSHOT, value.at, &value.bytes)?;
-            // A newer one may have been installed or saved while the file was being written. If
-            // that happens from here on, the batch is refused and this check is repeated.
+            // A newer snapshot may have been installed or saved while the file was being written.
+            // If that happens from here on, the batch is refused and this check is repeated.
             let is_corrupt = group.corrupt_file().is_some();
             let now = group.read()?;
             validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
@@ -194,7 +195,9 @@ impl RaftShared {
             drop(now);
             let old = fixed.snapshot();
             if old.is_some_and(|old| old.at.index > file.at.index) {
-                // Conflict with a compaction that relies on the later snapshot.
+                // This snapshot replaces a corrupt one at a higher index. Rewrite the applied index
+                // unchanged, to force a conflict with a concurrent compaction that relies on that
+                // higher index.
                 batch.set(id, fields::APPLIED, fixed.applied, &[])?;
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.

@@ -83,7 +83,8 @@ impl CopyPlan {
     }
 }
 
-/// The other log's snapshot of a group, if it is intact and this log continues it.
+/// The other log's snapshot of a group, if it is intact, and its last entry is applied here and
+/// matches this log.
 fn find(plan: &below::CopyPlan, files: &SnapshotFiles, group: u64) -> Result<SnapshotSource, &'static str> {
     let (ours, theirs) = (plan.damage.groups.get(&group), plan.source.1.get(&group));
     let (ours, theirs) = ours.zip(theirs).ok_or("the other log does not have the group")?;

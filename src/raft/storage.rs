@@ -53,7 +53,7 @@ pub struct Recovered {
     /// Index and term of the newest snapshot kept beside the log.
     pub snapshot: Option<(u64, u64)>,
     /// Index and term up to which the state machine was reported as durably applied; `None` if
-    /// snapshots are kept.
+    /// the group stores snapshot files (`SnapshotPolicy::Kept`).
     pub durably_applied: Option<(u64, u64)>,
     /// Index and term of a snapshot that was announced to a durable state machine, and that the log
     /// does not have.
@@ -178,7 +178,7 @@ impl GroupStorage {
     }
 
     /// Index and term up to which the state machine was reported as durably applied; `None` if
-    /// snapshots are kept.
+    /// the group stores snapshot files (`SnapshotPolicy::Kept`).
     #[must_use]
     pub fn durably_applied(&self) -> Option<(u64, u64)> {
         match fields::fixed_of(self.try_read()?.state()).snapshots {
@@ -286,7 +286,8 @@ impl GroupStorage {
             let Some(file) = self.snapshot_ref()? else { return Ok(None) };
             match self.shared.snapshots().open(self.id(), file) {
                 Ok(source) => return Ok(Some(source)),
-                // A newer one has replaced it, and the file is gone or about to be removed.
+                // A newer snapshot has replaced this one, and the file is gone or about to be
+                // removed.
                 Err(_) if self.snapshot_ref()? != Some(file) => {}
                 Err(e) => return Err(e.into()),
             }

@@ -3,7 +3,7 @@
 //! A [`View`] is a group's state as a batch sees it: the state when the batch first touched the
 //! group, plus the batch's changes. Each method either returns an error and changes nothing, or
 //! updates the view exactly as the group will be updated. Terms of entries are looked up in the
-//! batch's draft.
+//! batch's draft, the `groups` layer's record of the changes that the batch will make.
 
 use ::raft::eraftpb::{ConfState, Entry};
 
@@ -325,7 +325,8 @@ pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Resu
 }
 
 /// Checks that the application may save a snapshot at `index`. Returns the position of that entry.
-/// If the newest snapshot `is_corrupt`, any snapshot that the log continues may replace it.
+/// If the newest snapshot `is_corrupt`, its replacement may have the same or a lower index, down to
+/// the compaction point.
 pub(crate) fn save_snapshot(
     id: u64,
     contents: &Contents,

@@ -79,7 +79,7 @@ struct Queue {
     has_task: bool,
     is_saving: bool,
     is_snapshot_requested: bool,
-    /// Applied since the last snapshot.
+    /// The number and the bytes of the entries applied since the last snapshot.
     entries: u64,
     bytes: u64,
     last_snapshot_length: u64,
@@ -239,7 +239,8 @@ impl<M: StateMachine> Applier<M> {
         let mut queue = self.queue.lock();
         queue.entries += count;
         queue.bytes += effects.bytes + count * ENTRY_OVERHEAD;
-        // With a snapshot above the command, a restart no longer needs the option.
+        // Once a snapshot covers a skipped command, a restart no longer needs
+        // `HostOptions::skip_command`.
         queue.is_snapshot_requested |= !effects.skipped.is_empty();
         drop(queue);
         for index in &effects.skipped {
@@ -293,7 +294,7 @@ impl<M: StateMachine> Applier<M> {
             Ok(Ok(sink)) => sink,
             Ok(Err(why)) | Err(why) => return self.finish_saving(index, Err(why)),
         };
-        // Commands do not wait for the sync.
+        // Sync the snapshot in a separate task, so that commands are applied meanwhile.
         context.tasks.spawn(async move {
             let length = sink.written();
             let synced = self.context().tasks.block(move || sink.finish().map_err(|e| e.to_string())).await;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::admin_request::{Request, Responder};
 use crate::admission::Load;
 
-/// Leads to a running group: its driver, and its slot there.
+/// The destination of a running group's events: its driver's inbox, and its slot in that driver.
 #[derive(Clone)]
 pub(crate) struct Route {
     driver: mpsc::Sender<Event>,

@@ -18,7 +18,7 @@ use crate::settings::{PROTOCOL, Settings};
 use crate::state_machine::StateMachine;
 use crate::transport::{AnyTransport, Tcp, Transport};
 
-/// A command crosses the network in one frame.
+/// The upper bound for `largest_command`, because a command must fit into one network frame.
 const MAX_COMMAND: u64 = 16 << 20;
 
 /// Options for starting a [`Host`].

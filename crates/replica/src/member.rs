@@ -93,7 +93,8 @@ pub(crate) struct Member {
     network_generation: u64,
     /// The identity file says that this replica has lost its data, and the node knows.
     is_recovering: bool,
-    /// The node is behind the state machine, and applies membership changes without output.
+    /// The node started below the state machine's applied index. It rereads the entries in between,
+    /// and applies their membership changes without reporting them in its output.
     is_rereading: bool,
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
@@ -164,8 +165,8 @@ impl Member {
         self.network.send(to, Frame { group: self.node.group(), cluster_id: self.metadata.cluster_id, body })
     }
 
-    /// Records a refusal of the node, which to Raft is a lost message. A node that has failed
-    /// reports that when it is driven.
+    /// Records the error of a call that the node refused; to Raft, that is just a lost message. A
+    /// node that has failed reports that when it is driven.
     fn check(&self, result: NodeResult<()>) {
         match result {
             // Backpressure is not a problem.
@@ -467,7 +468,7 @@ impl Member {
     }
 }
 
-/// The two halves of a turn, before and after the node is driven.
+/// The work in each iteration of the driver's loop, before and after the node is driven.
 impl Member {
     /// Passes on what the handles and the applier have left in the mailbox.
     pub(crate) fn prepare(&mut self) {
@@ -597,7 +598,7 @@ impl Member {
         if has_campaigned {
             self.context().metrics.elections.increment(1);
         }
-        // A member of protocol 1 is not sent these, and so counts as silent.
+        // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
         out.repairs.into_iter().for_each(|message| _ = self.send(message.to(), Body::Repair(message)));
         for snapshot in out.snapshots {
             send_snapshot(&self.network, self.route.clone(), out.group, snapshot);

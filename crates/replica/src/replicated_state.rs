@@ -44,7 +44,7 @@ pub(crate) struct Effects {
     /// The outcomes of the local session's commands, by number.
     pub(crate) outcomes: Vec<(u64, Outcome)>,
     pub(crate) is_session_evicted: bool,
-    /// Set if it has changed.
+    /// The group's new metadata, if the batch changed it.
     pub(crate) metadata: Option<Metadata>,
     /// The index and value of the last digest that was computed.
     pub(crate) digest: Option<(u64, u64)>,
@@ -164,7 +164,7 @@ impl<M: StateMachine> State<M> {
     }
 
     /// Applies entries from the front, in one transaction, until none is left or `time` is used up.
-    /// `session` is the local one.
+    /// `session` is this replica's own session, whose commands' outcomes are returned.
     pub(crate) fn apply(
         &mut self,
         entries: &mut VecDeque<Entry>,

@@ -97,7 +97,8 @@ impl Runtime {
         let (context, group) = (self.context(), storage.id());
         let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
         let repairs = context.settings.max_protocol >= 2;
-        // A failed load would leave the state machine half changed, so the snapshot is read twice.
+        // A failed load would leave the state machine half changed, so a snapshot that a peer could
+        // replace is verified in full before it is loaded.
         let can_fetch = repairs && storage.conf_state().voters.iter().any(|id| *id != context.id);
         let snapshot = |applied| match storage.recovered().snapshot {
             Some((index, _)) if index <= applied => Ok(None),
@@ -122,7 +123,7 @@ impl Runtime {
         voters.sort_unstable();
         let first = voters.iter().min_by_key(|id| id.wrapping_add(group) % voters.len() as u64);
         if first == Some(&context.id) && (is_new || voters.len() == 1) {
-            // If it cannot, it waits for its timeout like the others.
+            // If the node cannot campaign now, it waits for its election timeout like the others.
             node.campaign().ok();
         }
 

@@ -84,7 +84,8 @@ impl Settings {
         self.tick.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
     }
 
-    /// Always true, except in the negative controls of the simulation.
+    /// Always true, except when the simulation has disabled `guard` to show that it detects the
+    /// missing check.
     pub(crate) fn enforces(&self, guard: Guard) -> bool {
         !cfg!(feature = "test-hooks") || self.disabled_guard != Some(guard)
     }

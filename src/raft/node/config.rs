@@ -156,8 +156,9 @@ impl NodeConfig {
     /// [`Output::wanted_snapshot`](super::Output::wanted_snapshot) asks for. Off by default.
     ///
     /// If [`GroupStorage::find_corrupt_snapshot`](crate::raft::GroupStorage::find_corrupt_snapshot)
-    /// finds one at the start, pass the position of the state machine without that snapshot to
-    /// [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from the leader.
+    /// finds a corrupt snapshot at startup, pass the position of the state machine without that
+    /// snapshot to [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from
+    /// the leader.
     pub fn repair_from_peers(mut self, on: bool) -> Self {
         self.repairs = on;
         self

@@ -33,7 +33,7 @@
 //! a leader is a voter      Raft::{become_leader, maybe_commit,   membership/: a removed leader
 //!                          on_persist_entries}                   steps down
 //!
-//! each Ready is advanced   RawNode::{ready, commit_ready},       drive.rs: no other call can
+//! each Ready is advanced   RawNode::{ready, commit_ready},       ready_loop.rs: no other call can
 //! once, in order, before   Unstable::{stable_entries,            intervene
 //! any other call           stable_snap},
 //!                          RaftLog::maybe_persist_snap
@@ -136,7 +136,8 @@ of_raw_node! {
 }
 
 impl Raw {
-    /// Starts raft on this group. Without `guarded`, corruption fails the node.
+    /// Starts raft on this group. With `guarded`, raft's reads stop before a corrupt entry; without
+    /// it, reading one fails the node.
     pub(super) fn start(
         config: &Config,
         group: &GroupStorage,

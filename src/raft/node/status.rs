@@ -181,8 +181,8 @@ pub struct NodeStatus {
     /// The first 100 corrupt entries as of the last tick, with
     /// [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers).
     pub corrupt: Vec<CorruptEntry>,
-    /// Whether it started without its corrupt snapshot, and applies nothing until it has a
-    /// leader's.
+    /// Whether the node's snapshot was corrupt at startup, so that the node applies nothing until
+    /// it receives a snapshot from a leader.
     pub awaits_snapshot: bool,
     /// Corrupt entries that it has replaced since it started.
     pub repaired: u64,

@@ -155,7 +155,8 @@ impl SnapshotDir {
         self.remove_all(gone)
     }
 
-    /// Removes the named obsolete files, if the caller is the only holder.
+    /// Removes the named obsolete files, if the caller is the only one that is blocking their
+    /// removal (see `holders`).
     pub(super) fn sweep_named(&self, names: &[String], durable: Lsn) {
         let mut obsolete = self.obsolete.lock();
         if self.opener.is_here() && self.holders.load(Ordering::Acquire) == 1 {

@@ -29,7 +29,7 @@ impl SnapshotDir {
         self.open(group, file)?.verify_rest()
     }
 
-    /// Like [`SnapshotDir::verify`], but reads from the device, at this pace.
+    /// Like [`SnapshotDir::verify`], but bypasses the page cache, and is rate-limited by `pace`.
     pub(crate) fn scrub(&self, group: u64, file: SnapshotRef, pace: &Pace) -> Result<(), Error> {
         let mut source = self.open(group, file)?;
         source.file = Uncached::open(Arc::clone(&source.file), pace).map_err(|e| source.failed(e))?;

@@ -141,7 +141,7 @@ impl Frame {
         }
     }
 
-    /// The lowest protocol version whose speakers may be sent this frame.
+    /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> u8 {
         match &self.body {
             _ if self.cluster_id != 0 => 2,

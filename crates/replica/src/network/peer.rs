@@ -16,7 +16,7 @@ use crate::telemetry::{Gauge, event};
 const MAX_FRAMES: usize = 8192;
 const MAX_BYTES: usize = 32 << 20;
 
-/// A frame of this weight is not queued while an identical one is.
+/// A frame of at least this many bytes is not queued while an identical frame is in the queue.
 const LARGE: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +200,8 @@ impl Peer {
         async move { changes.changed().await.unwrap_or_default() }
     }
 
-    /// From the latest handshake that this host began, or in which the caller showed its directory.
+    /// The peer's versions, from the latest handshake that this host began, or that the peer began
+    /// and in which it identified its data directory.
     pub(super) fn versions(&self) -> Option<Versions> {
         *self.versions.lock()
     }
@@ -239,7 +240,8 @@ impl Peer {
         self.interest.load(Ordering::Relaxed) > 0
     }
 
-    /// Ends the backoff of both lanes, and makes an idle control lane connect.
+    /// Ends the reconnect backoff of both connections, and opens the control connection if it is
+    /// idle.
     pub(super) fn retry_now(&self) {
         self.control.retry.notify_one();
         self.bulk.retry.notify_waiters();

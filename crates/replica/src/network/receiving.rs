@@ -32,7 +32,8 @@ const DEAD_AFTER: Duration = Duration::from_secs(20);
 /// The interval of keepalives to a caller of protocol 2.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// Frames up to this weight bypass the limit on inbound bytes, so heartbeats never wait for it.
+/// Frames of up to this many bytes bypass the limit on inbound bytes, so heartbeats never wait for
+/// it.
 const SMALL: usize = 1024;
 
 pub(super) fn start(network: &Arc<Network>) {

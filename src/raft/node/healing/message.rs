@@ -31,11 +31,11 @@ pub struct RepairMessage {
 /// A statement about one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Item {
-    /// The sender asks for it.
+    /// The sender asks for a copy of the entry.
     Wanted,
-    /// The sender does not have it, or cannot read it.
+    /// The sender does not have the entry, or cannot read it.
     Lacking,
-    /// The sender's snapshot covers its index.
+    /// The sender's snapshot covers the entry's index.
     Compacted,
     Copy(EntryKind, Bytes),
 }

@@ -59,7 +59,8 @@ const RETRY_TICKS: u64 = 4;
 /// Ticks between attempts to read a corrupt record again. A bad sector can block for seconds.
 const REREAD_TICKS: u64 = 100;
 
-/// Bytes that are checked after a newly found corrupt entry, so that one request covers a sector.
+/// Bytes that are checked after a newly found corrupt entry, so that one request covers all the
+/// entries of a bad sector.
 const LOOK_AHEAD: u64 = 256 << 10;
 
 /// The most corrupt entries that the status lists.
@@ -73,7 +74,7 @@ pub(super) struct Healing {
     ticks: u64,
     /// The tick of the next request, and the index that it begins with.
     next_request: (u64, u64),
-    /// The state machine had the entries up to here at the start: see [`start`].
+    /// The state machine's applied index when the node started: see [`start`].
     pub(super) already_applied: u64,
     pub(super) repaired: u64,
 }
@@ -81,7 +82,8 @@ pub(super) struct Healing {
 #[derive(Debug, Default)]
 struct Wanted {
     term: u64,
-    /// The tick from which the node no longer counts on a copy.
+    /// The tick from which the entry is overdue: the node keeps asking for a copy, but also tries
+    /// to do without one.
     overdue_at: u64,
     reread_at: u64,
     /// The members that have replied without a copy, and those of them that have compacted it.
@@ -94,7 +96,7 @@ impl Healing {
         Healing { already_applied, ..Healing::default() }
     }
 
-    /// The overdue entries above `index`.
+    /// The corrupt entries above `index` for which no copy has arrived within an election timeout.
     fn overdue(&self, index: u64) -> impl DoubleEndedIterator<Item = (&u64, &Wanted)> {
         self.wanted.range(index.saturating_add(1)..).filter(|(_, wanted)| wanted.overdue_at <= self.ticks)
     }
@@ -219,7 +221,8 @@ impl Node {
         }
     }
 
-    /// Asks all members for the next corrupt entries, in turn, so that lost ones starve no others.
+    /// Asks all members for the next corrupt entries, round-robin, so that entries which no member
+    /// has do not starve the others.
     fn request_copies(&mut self) {
         let (now, (_, from)) = (self.healing.ticks, self.healing.next_request);
         let all = self.healing.wanted.range(from..).chain(self.healing.wanted.range(..from));
@@ -267,7 +270,7 @@ impl Node {
     }
 }
 
-/// Doing without a copy.
+/// Fallbacks for corruption for which no member supplies a copy.
 impl Node {
     /// Replaces a corrupt snapshot, and compacts overdue entries that the state machine has
     /// applied.
@@ -319,14 +322,15 @@ impl Node {
             && raft.leader_id != 0
         {
             // The leader's snapshot must reach the last index, which may not commit without this
-            // acknowledgement. Raft only sends rejections now, so it would not repeat a lost one.
+            // acknowledgement. While a snapshot is requested, raft rejects every append, so it
+            // would not repeat a lost acknowledgement.
             let mut ack =
                 Message { to: raft.leader_id, from: raft.id, term: raft.term, ..Message::default() };
             ack.set_msg_type(MessageType::MsgAppendResponse);
             ack.index = log.last_index();
             self.out.messages.extend((log.last_term() == raft.term).then_some(ack));
         } else if !is_requested && self.lost.known().is_none() && !self.persists.any_snapshot() {
-            // Raft refuses until the log ends with an entry of the current leader.
+            // Raft refuses the request until the log ends with an entry of the current leader.
             drop(self.with_raft(Raw::request_snapshot)?);
         }
         Ok(())

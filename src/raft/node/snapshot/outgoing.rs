@@ -45,7 +45,7 @@ pub struct OutgoingSnapshot {
 struct Progress {
     bytes: AtomicU64,
     aborted: AtomicBool,
-    /// Its data could not be read.
+    /// The snapshot's data could not be read.
     is_unreadable: AtomicBool,
 }
 
@@ -219,7 +219,8 @@ impl Outgoing {
 }
 
 impl Transfer {
-    /// Whether it was dropped, or has made no progress for too long.
+    /// Whether the snapshot was dropped before it was read to the end, or has made no progress for
+    /// too long.
     fn is_lost(&mut self, now: u64, deadline: u64) -> bool {
         let bytes = self.progress.bytes.load(Ordering::Relaxed);
         if self.seen.0 != bytes {
