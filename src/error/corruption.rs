@@ -32,8 +32,8 @@ pub struct Corruption {
     /// Whether the file is a side file of a higher layer, rather than a segment or the superblock.
     #[cfg_attr(feature = "serde", serde(skip))]
     beside: bool,
-    /// Whether the superblock and all segments are missing, and only the reserve shows that the
-    /// directory held a log.
+    /// Whether the superblock and all segments are missing, and only the reserve file (disk space
+    /// set aside for a full disk) shows that the directory held a log.
     #[cfg_attr(feature = "serde", serde(skip))]
     only_reserve_left: bool,
 }

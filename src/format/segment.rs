@@ -34,7 +34,7 @@ const HEADER_MAGIC: u32 = u32::from_le_bytes(*b"SWSH");
 pub(super) const GENERATION_LEN: usize = 80;
 const HEADER_LEN: usize = 64;
 
-/// The identity of a file from when it is prepared until it is removed or recycled.
+/// One use of a segment file, from when it is preallocated until it is removed or recycled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation {
     /// The format version of the file.
@@ -53,7 +53,8 @@ pub struct Generation {
     pub block_align: u32,
     /// Whether unwritten space may still hold bytes of an earlier generation.
     pub recycled: bool,
-    /// The segment preallocated before this one. It existed when the superblock recorded this one.
+    /// The segment preallocated before this one. Its file existed when the superblock recorded this
+    /// segment.
     pub before: Option<SegmentId>,
 }
 

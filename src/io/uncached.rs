@@ -12,7 +12,7 @@ use crate::util::size::in_memory;
 /// The alignment of offsets, lengths and buffers that direct I/O needs.
 const ALIGN: usize = 4096;
 
-/// The size of a read from the device. A commit may have to wait for one.
+/// The size of a read from the device. A commit may queue at the device behind one such read.
 const WINDOW: usize = 128 << 10;
 
 /// Called before each read from the device, with its size. An error fails the read.
@@ -34,7 +34,8 @@ impl fmt::Debug for Uncached {
 }
 
 impl Uncached {
-    /// `file` must be a handle of its own, because this changes how it is read.
+    /// Wraps `file`, which must not be shared with other readers: each read temporarily sets
+    /// `O_DIRECT` on its descriptor.
     pub(crate) fn open(file: Arc<dyn File>, pace: &Pace) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(Uncached { len: file.len()?, file, pace: Arc::clone(pace), window: Mutex::default() }))
     }

@@ -86,7 +86,8 @@ impl Wal {
     pub(crate) fn date_in(&self, lsn: Lsn) -> Result<Option<SystemTime>> {
         let durable = self.log.durable_lsn();
         let segment = self.log.table().find(lsn).ok_or_else(|| self.log.released(lsn))?;
-        // A purge waits until its relocated records are durable, so this cannot be one of them.
+        // A purge waits until the records that it relocates are durable, so a record that is not
+        // durable yet is not a relocated one.
         if lsn >= durable {
             return Ok(None);
         }

@@ -652,14 +652,15 @@ impl Wal {
         self.log.segments.uuid()
     }
 
-    /// The owner that the directory is pinned to.
+    /// The owner id recorded in the superblock, such as a Raft node id. An open with a different
+    /// owner is refused.
     #[must_use]
     pub fn owner(&self) -> Option<u64> {
         self.log.segments.owner()
     }
 
-    /// Syncs all submitted batches, writes a final marker block, and releases the directory lock.
-    /// This closes all handles to the log.
+    /// Syncs all submitted batches, writes a final marker block (an empty block that proves the
+    /// previous one durable), and releases the directory lock. This closes all handles to the log.
     ///
     /// # Errors
     /// [`Error::Poisoned`] when submitted batches could not be made durable. The log is closed

@@ -14,7 +14,8 @@
 //!  a caller that writes without sync       unsynced      the committer
 //! ```
 //!
-//! "Manager" means the segment manager's thread.
+//! "Committer" means the background thread that flushes staged blocks, and "manager" the segment
+//! manager's thread.
 //!
 //! **Watching.** While the log is idle, the committer and the manager sleep without a timeout. A
 //! thread that begins I/O wakes one of them, unless one is already sleeping with a timeout, so most
@@ -108,7 +109,8 @@ impl CallTracker {
         if state.file.as_os_str() != file.as_os_str() {
             state.file = file.into();
         }
-        // A stalled thread that this one has replaced may have left its call behind.
+        // If this thread has replaced a stalled one, that thread's call may still be recorded as in
+        // progress. End it first.
         self.end(&mut state);
         (state.op, state.since) = (op, Some(now));
         drop(state);

@@ -32,7 +32,8 @@ impl Damage {
         for problem in found.groups.into_iter().flat_map(|of| of.problems) {
             match problem {
                 Problem::File(c) => damage.places.push(*c),
-                // It hides nothing from these commands. `verify` reports it.
+                // An inconsistency does not affect what these commands show, so only `verify`
+                // reports it.
                 Problem::Inconsistent(_) => {}
                 Problem::Incomplete { message, .. } | Problem::Other(message) => damage.refused.push(message),
             }

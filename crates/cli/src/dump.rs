@@ -46,8 +46,9 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
-                    // Only the newest segment's records can move to another file. If that cannot be
-                    // determined, assume that it was released.
+                    // The segment's file has left the log: either it was released, or its records
+                    // moved to another file, which only the newest segment's can. If the log cannot
+                    // be reopened to tell which, assume a release.
                     let is_newest = log.segments().last().is_some_and(|last| last.id() == segment.id());
                     let is_kept = || {
                         open_log_view::open_damaged(&args.dir).is_ok_and(|now| now.oldest() <= segment.id())

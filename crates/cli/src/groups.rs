@@ -60,7 +60,7 @@ pub(crate) struct Row {
     /// The stream that the group holds, if any.
     pub(crate) stream: Option<StreamInfo>,
     /// Whether the group holds data about a stream, such as a consumer position. The tables omit
-    /// it.
+    /// such groups.
     pub(crate) is_auxiliary: bool,
     pub(crate) total: Part,
     /// Live bytes by segment, oldest first.

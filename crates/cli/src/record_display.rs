@@ -43,7 +43,7 @@ impl Filter {
             && self.index.as_ref().is_none_or(|i| of(|l| l.sequence).is_some_and(|s| i.contains(&s)))
     }
 
-    /// Formats one line, without a line break, of a log that `kind` writes.
+    /// Formats a record as one line, without a line break. `kind` is the layer that wrote the log.
     pub(crate) fn line(
         &self,
         record: &DisplayRecord,
@@ -89,13 +89,14 @@ impl Filter {
 pub(crate) struct DisplayRecord {
     lsn: Lsn,
     label: Option<Label>,
-    /// The codec that is not available here, or that failed.
+    /// Set if `payload` is still encoded: the id of the codec, which this build lacks or which
+    /// failed to decode it.
     encoded_by: Option<NonZeroU16>,
     payload: Vec<u8>,
 }
 
 impl DisplayRecord {
-    /// Bytes of memory that it takes.
+    /// The record's size in memory, in bytes.
     pub(crate) fn size(&self) -> usize {
         size_of::<DisplayRecord>() + self.payload.len()
     }
@@ -164,7 +165,8 @@ fn hex(bytes: &[u8]) -> String {
 /// The payload as JSON, if all of it is one value of MessagePack. Bytes become lists of numbers,
 /// and keys strings.
 fn messagepack(payload: &[u8]) -> Option<serde_json::Value> {
-    // The default codec of `seawall-openraft` marks its two other forms with a prefix.
+    // The default codec of `seawall-openraft` marks its two fallback encodings with a prefix: 1 for
+    // MessagePack with serde's human-readable forms, 2 for JSON.
     let mut rest = match payload {
         [0xc1, 1, rest @ ..] => rest,
         [0xc1, 2, json @ ..] => return serde_json::from_slice(json).ok(),

@@ -185,8 +185,8 @@ pub(crate) fn groups(kind: Kind, log: &LogView) -> Result<(Option<Groups>, Vec<S
         Kind::Raft => groups_of_raft(log),
         Kind::Groups => {
             let (groups, wrong) = GroupView::salvage(log)?;
-            // Corruption is reported later, when the segments are read. Falling offsets do not keep
-            // the log from opening.
+            // Corruption is reported later, when the segments are read. Stream offsets that
+            // decrease do not keep the log from opening.
             let told = |e: &&GroupError| {
                 !matches!(
                     e,

@@ -30,21 +30,22 @@ pub(crate) fn json(stream: &StreamInfo) -> Value {
 pub(crate) struct Streams {
     view: GroupView,
     by_group: BTreeMap<u64, StreamInfo>,
-    /// The LSN at which each group was last created. Earlier records belong to another group.
+    /// The LSN at which each group was last created. Earlier records belong to a former group with
+    /// the same id.
     created: HashMap<u64, Lsn>,
 }
 
 /// A record of a stream.
 pub(crate) struct Entry<'a> {
     name: &'a str,
-    /// Unknown once the record was trimmed or replaced.
+    /// The record's first stream offset; unknown once the record was trimmed or replaced.
     first: Option<u64>,
     end: u64,
 }
 
 impl Streams {
-    /// For the records from the LSN `from` on. `None` if the log has no streams, or its groups
-    /// cannot be read.
+    /// Collects the streams, to describe the records from the LSN `from` on. `None` if the log has
+    /// no streams, or its groups cannot be read.
     pub(crate) fn of(log: &LogView, from: Lsn) -> Option<Streams> {
         let view = GroupView::salvage(log).ok()?.0;
         let by_group = Some(StreamInfo::all(&view)).filter(|streams| !streams.is_empty())?;

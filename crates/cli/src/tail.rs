@@ -38,7 +38,7 @@ const AT_ONCE: usize = 32 << 20;
 
 /// The position up to which records were printed.
 struct Progress {
-    /// Records that begin below were shown or skipped.
+    /// Records that begin below this LSN were shown or skipped.
     next: Lsn,
     /// Whether more records are already available.
     is_behind: bool,

@@ -85,7 +85,8 @@ impl From<&seawall::raft::Error> for Problem {
 }
 
 impl Problem {
-    /// The problem after a word that says whether the log still opens.
+    /// The problem as an output line, prefixed with "corrupt" if the log still opens, and otherwise
+    /// with "refused".
     fn line(&self) -> String {
         match self {
             Problem::File(c) if c.reason == CorruptionReason::Tombstone => format!("corrupt: {self}"),

@@ -39,9 +39,11 @@ use seawall::{Flush, Ticket};
 use crate::error::Result;
 use crate::threads::Threads;
 
-/// The vote; its position has only the term. Conflicts are detected together with the entries.
+/// The vote; its position has only the term. For detecting conflicts between concurrent batches,
+/// this field counts as part of the group's entries.
 pub(crate) const VOTE: Field = Field::ALL[0];
-/// The last purged log id. Conflicts are detected together with the purge position.
+/// The last purged log id. For detecting conflicts between concurrent batches, this field counts as
+/// part of the group's purge position.
 pub(crate) const PURGED: Field = Field::ALL[4];
 /// The last committed log id; empty without one.
 pub(crate) const COMMITTED: Field = Field::ALL[8];
@@ -83,7 +85,7 @@ impl NewEntries {
     }
 }
 
-/// See the module's documentation.
+/// One group's log, with openraft's values as encoded bytes. See the module's documentation.
 pub(crate) struct RawLog {
     log: GroupLog,
     group: Group,

@@ -99,7 +99,7 @@ pub struct SimDisk {
     directory: DirectoryId,
 }
 
-/// A directory, whatever its present name.
+/// The identity of a directory, which stays the same when it is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct DirectoryId(u64);
 
@@ -136,7 +136,7 @@ struct State {
     copied: u64,
 }
 
-/// The machine.
+/// The simulated machine, shared by all [`SimDisk`] handles on it.
 #[derive(Debug, Default)]
 struct World {
     state: State,

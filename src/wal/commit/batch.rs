@@ -163,7 +163,7 @@ impl Batch {
         self.add(Some(label), parts)
     }
 
-    /// Adds a record that restates data already in the log, so
+    /// Adds a record that repeats data which the log has already accepted, so
     /// [`Options::max_record_size`](crate::Options::max_record_size) does not apply.
     pub(crate) fn push_restated(&mut self, label: Label, parts: &[&[u8]]) -> RecordOffset {
         let largest = self.largest;

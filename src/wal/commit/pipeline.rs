@@ -37,13 +37,13 @@ pub(crate) struct Pipeline {
     /// Wakes threads that wait for something other than one block: buffer space, the next segment,
     /// a higher durable LSN, or the end of the log.
     pub(super) changed: Condvar,
-    /// Wakes the committer.
+    /// Wakes the committer, the background thread that flushes staged blocks.
     pub(super) work: Condvar,
     pub(super) progress: Arc<Progress>,
     pub(super) waits: WaitCounter,
     pub(super) committer_started: AtomicBool,
     pub(super) committer: Mutex<Option<JoinHandle<()>>>,
-    /// The thread that replaces the committer if that stalls.
+    /// The thread that replaces the committer if the committer stalls.
     pub(super) watchdog_thread: Mutex<Option<JoinHandle<()>>>,
     pub(super) watchdog: Arc<Watchdog>,
     pub(super) options: Checked,
@@ -185,7 +185,8 @@ impl Pipeline {
             if state.leader().committer() == CommitterState::Parked {
                 self.work.notify_one();
             } else {
-                // The committer will check by itself, unless it has stalled too.
+                // The committer will check for stalls without being woken, but it may stall too, so
+                // the segment manager's thread watches as well.
                 self.segments.watch_for_stalls();
             }
         })
@@ -318,7 +319,7 @@ impl Pipeline {
     }
 
     /// The size up to which batches may join a block. On a full disk, recovery copies the last
-    /// block into the reserve, which is sized for `max_staged`; batches that are exempt from
+    /// block into the reserve file, which is sized for `max_staged`; batches that are exempt from
     /// backpressure must not grow a block beyond that.
     fn max_block_body(&self, pool: SpacePool) -> u64 {
         match pool {
@@ -359,7 +360,7 @@ impl Pipeline {
         Ok(false)
     }
 
-    /// Wakes the committer to flush the staged blocks, unless there is a leader already.
+    /// Wakes the committer to flush the staged blocks, unless there is a flush leader already.
     pub(super) fn request_flush(&self, state: &mut State) {
         state.leader_mut().cancel_sync_delay();
         if !state.leader().is_held() && state.staging().has_work() {
@@ -419,7 +420,7 @@ impl Pipeline {
         }
     }
 
-    /// Flushes everything submitted so far on this thread. There must be no leader.
+    /// Flushes everything submitted so far on this thread. There must be no flush leader.
     fn flush_inline(&self, state: &mut MutexGuard<'_, State>) {
         state.leader_mut().acquire();
         let end = state.staging().submitted();
@@ -477,7 +478,8 @@ impl Pipeline {
         }
     }
 
-    /// Like [`Pipeline::wait_durable_beyond`], for a task. It is woken when it should poll again.
+    /// Like [`Pipeline::wait_durable_beyond`], for an async task. `task` is woken when it should
+    /// poll again.
     pub(crate) fn poll_durable_beyond(&self, lsn: Lsn, task: &Subscriber) -> Poll<Result<bool>> {
         self.opener.check()?;
         let mut state = self.state.lock();

@@ -120,8 +120,8 @@ impl Log {
         self.segments.table()
     }
 
-    /// Makes everything submitted durable, writes a final marker block, stops the threads, and
-    /// releases the lock.
+    /// Makes everything submitted durable, writes a final marker block (an empty block that proves
+    /// the previous one durable), stops the threads, and releases the lock.
     pub(crate) fn close(&self) -> Result<()> {
         self.opener.check()?;
         self.opener.may_close()?;

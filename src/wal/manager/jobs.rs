@@ -11,8 +11,8 @@ use crate::wal::segment::{Segment, SpacePool};
 use crate::wal::stall_detector::Monitor;
 
 /// With more queued jobs than this, they take priority over the next segment, and commits may have
-/// to wait. Otherwise a log that is written faster than its footers would have to be scanned in
-/// full after a crash. Each rotation queues two jobs.
+/// to wait. Without this limit, a log that fills segments faster than their footers are written
+/// would have to be scanned in full after a crash. Each rotation queues two jobs.
 const MAX_BACKLOG: usize = 4;
 
 /// Background work that no commit waits for.
@@ -30,7 +30,8 @@ pub(super) enum Job {
 #[derive(Debug)]
 pub(super) enum Work {
     CheckFiles,
-    /// Check the files, then prepare the segment with this id and first LSN.
+    /// Check that the log's files are still in place, then prepare the segment with this id and
+    /// first LSN.
     Prepare(SegmentId, Lsn, SpacePool),
     Job(Job),
 }

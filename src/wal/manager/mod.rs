@@ -131,7 +131,8 @@ pub(crate) struct SegmentManagerParts {
     pub(crate) segments: Vec<Arc<Segment>>,
     /// Files that are not part of the log and can be reused.
     pub(crate) recyclable: Vec<String>,
-    /// The file names of the segments that have a quarantine marker.
+    /// The file names of the segments that have a quarantine marker: an empty file that keeps the
+    /// segment's file from being recycled.
     pub(crate) quarantined: BTreeMap<SegmentId, String>,
     /// Files that are not part of the log and must be deleted.
     pub(crate) obsolete: Vec<String>,

@@ -28,7 +28,8 @@ impl SegmentManager {
         first_lsn: Lsn,
         pool: SpacePool,
     ) -> Result<Arc<Segment>> {
-        // A log that probes its directories fails back after a successful probe instead.
+        // Try to fail back to the primary at each new segment, unless the log probes its
+        // directories: it then fails back after a successful probe.
         if pool == SpacePool::Ordinary && !self.probes_directories() {
             self.try_fail_back();
         }
@@ -79,7 +80,8 @@ impl SegmentManager {
         is_appended
     }
 
-    /// Records a prepared segment in the superblock, along with the progress of the earlier ones.
+    /// Records a prepared segment in the superblock, along with the newest segment that has a block
+    /// and the durable LSN that this proves.
     pub(super) fn record_prepared(&self, segment: &Arc<Segment>) -> Result<()> {
         let started = self.table.newest_with_a_block();
         let mut superblock = self.superblock.lock();
@@ -104,8 +106,8 @@ impl SegmentManager {
     }
 
     /// Discards a prepared segment that has no block. Its file is deleted later, and only once the
-    /// superblock no longer leads to it: recovery must assume that such a file holds acknowledged
-    /// blocks.
+    /// superblock no longer refers to it, directly or through a later prepared segment: if such a
+    /// file is missing, recovery must assume that it held acknowledged blocks.
     pub(super) fn discard_segment(&self, segment: &Arc<Segment>) -> Result<()> {
         let Discard::RollBackTo(previous) = self.preallocator.begin_discard(segment) else { return Ok(()) };
         self.update_superblock(&mut self.superblock.lock(), |sb| {
@@ -169,7 +171,8 @@ impl SegmentManager {
     fn create_from_reserve(&self, id: SegmentId, first_lsn: Lsn) -> Result<Segment> {
         let align = u64::from(self.options.block_align);
         let block = align_up(BLOCK_HEADER as u64 + self.progress.largest_batch(), align);
-        // Footers that were written just now may have freed the unused end of an earlier piece.
+        // Footers that were written just now may have freed the unused end of an earlier segment
+        // made from the reserve. Return that space to the reserve first.
         match self.replenish_reserve(self.next_capacity(first_lsn)) {
             Err(e) if e.is_full() => {}
             replenished => replenished?,
@@ -249,7 +252,8 @@ impl SegmentManager {
     }
 
     /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
-    /// the reserve to rewrite the tail of the newest segment, which determines its size.
+    /// the reserve to rewrite the tail of the newest segment, so the largest possible tail
+    /// determines the reserve's size.
     fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.preallocator.current_capacity().max(next_capacity);

@@ -19,7 +19,7 @@ use crate::lsn::SegmentId;
 use crate::util::sync::Mutex;
 use crate::wal::segment::{Segment, size_of};
 
-/// The file names of the segments that have a marker.
+/// The file names of the quarantined segments, each of which has a marker file.
 pub(super) struct Quarantine(Mutex<BTreeMap<SegmentId, String>>);
 
 impl Quarantine {
@@ -46,7 +46,7 @@ impl SegmentManager {
         Ok(())
     }
 
-    /// The segments that have a marker, released or not.
+    /// The quarantined segments, released or not.
     pub(crate) fn quarantined(&self) -> Vec<SegmentId> {
         self.quarantine.0.lock().keys().copied().collect()
     }
@@ -69,7 +69,8 @@ impl SegmentManager {
             return Ok(());
         }
         let Some(name) = self.quarantine.0.lock().remove(&id) else { return Ok(()) };
-        // If a crash leaves only the file, it is recycled. If only the marker, this is repeated.
+        // A crash may undo either deletion. A segment file without its marker is recycled; a marker
+        // without its file keeps the segment listed as quarantined, so this call is repeated.
         let bytes = size_of(self.dirs.disk(), &name);
         self.recycler.discard_files([(quarantine_marker(&name), 0), (name, bytes)]);
         self.recycler.delete_obsolete(&self.monitor.release)

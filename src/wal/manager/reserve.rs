@@ -42,9 +42,10 @@ pub(super) struct Reserve {
 /// The space that batches may still take from the reserve.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReserveSpace {
-    /// The capacity of the segments that the reserve file yields, plus the rest of the last one.
+    /// The capacity of the segments that the reserve file can still yield, plus the unused space in
+    /// the last segment made from it.
     pub(crate) left: u64,
-    /// The value of `left` when the reserve is whole.
+    /// The value of `left` when the reserve has its full size.
     pub(crate) size: u64,
     /// The log has just been opened and has not yet tried to allocate the reserve, so it does not
     /// know whether the disk is full either.
@@ -56,9 +57,9 @@ pub(crate) struct ReserveSpace {
 }
 
 impl ReserveSpace {
-    /// Whether one more small batch would leave less than the layer needs to free a segment, if
-    /// the log were then reopened. A reserve that has been far too small since the open is better
-    /// spent than kept.
+    /// Whether one more small batch would leave less than the `needed` bytes with which the layer
+    /// above can free a segment, if the log were then reopened. Always `false` if the reserve has
+    /// stayed below a third of `needed` since the open: it is too small to be worth saving.
     pub(crate) fn is_below(self, needed: u64) -> bool {
         self.after_restart < needed && self.peak >= needed / 3
     }
@@ -111,7 +112,8 @@ impl Reserve {
     }
 
     /// The file size of the next segment from a reserve of `bytes`, for a block of `block` bytes.
-    /// If possible, the rest is at least as large, so that recovery can copy that segment's tail.
+    /// If possible, the remaining reserve is at least as large as that segment, so that recovery
+    /// can copy that segment's tail.
     fn piece_of(&self, bytes: u64, block: u64) -> u64 {
         let usual =
             (self.target.load(Ordering::Relaxed).max(bytes) / 4).min(bytes / 2) / PAGE as u64 * PAGE as u64;
@@ -185,7 +187,8 @@ impl Reserve {
         }
         let piece = mutant!(self.piece_of(had, block), WholeReserve => had);
         let converted = convert(&disk, piece);
-        // After a failure, the request for the next segment tries again, and reports it.
+        // If the remaining reserve cannot be recreated, the request for the next segment tries
+        // again, and reports the error.
         let rest =
             (converted.is_ok() && piece < had).then(|| make_reserve(&disk, had - piece, false, tracker));
         bytes.store(rest.and_then(Result::ok).unwrap_or(0), Ordering::Relaxed);

@@ -67,7 +67,7 @@ pub struct Health {
     pub oldest_write: Option<Duration>,
     /// The error of the last segment preallocation, if it failed because the disk or a quota is
     /// full. Space that is already preallocated can still be written. A segment created from the
-    /// reserve does not clear this error.
+    /// reserve (disk space set aside for freeing space) does not clear this error.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::optional_text"))]
     pub full: Option<Error>,
     /// Number of segments read without a memory mapping although the options ask for one and the
@@ -86,7 +86,7 @@ pub struct Health {
     /// entries that have tombstones are known until the others are found again.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
     pub unreadable: Vec<StreamRange>,
-    /// Duration from which a call makes the log busy.
+    /// The stall threshold: a call that lasts this long makes the condition [`Condition::Busy`].
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) slow: Duration,
 }

@@ -72,7 +72,7 @@ pub trait Observer: Send + Sync {
     }
 
     /// A call reported by [`Observer::stalled`] has returned, successfully or with an error;
-    /// [`DiskCall::lasts`] is how long it took. Always reported after it.
+    /// [`DiskCall::lasts`] is how long it took. Always reported after the stall.
     fn resumed(&self, call: &DiskCall) {
         let _ = call;
     }

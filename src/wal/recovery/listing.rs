@@ -13,7 +13,7 @@ use crate::io::{Access, Disk, File, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::segments_from;
 
-/// A file with the name of a kept segment.
+/// A file that is named like a segment which has not been released.
 pub(super) struct Candidate {
     pub(super) name: String,
     pub(super) file: Arc<dyn File>,
@@ -25,7 +25,7 @@ pub(super) struct Candidate {
     pub(super) ours: bool,
 }
 
-/// See the module's documentation.
+/// The files of a log's directory, classified by their names and header pages.
 #[derive(Default)]
 pub(super) struct Listing {
     /// One file per segment id.
@@ -173,8 +173,8 @@ fn open(
     let Some((file, first)) = open_named(disk, name, access)? else { return Ok(Named::Foreign) };
     let generation = generation(disk, sb, &first, name)?;
     let header = SegmentHeader::decode(&first.header, sb.uuid);
-    // A file is recycled only when its segment is below the oldest kept one, so a kept segment has
-    // its own name.
+    // A file is renamed for recycling only after its segment was released. So if the header
+    // describes a retained segment, the file must have that segment's name.
     if let Ok(h) = header
         && (h.id, h.first_lsn) != named
         && h.id >= sb.oldest

@@ -88,7 +88,7 @@ pub(crate) struct Opened {
     pub(crate) segments: Vec<Arc<Segment>>,
     /// The current end of the log.
     pub(crate) tip: Tip,
-    /// The segment of the tip, if it can be appended to.
+    /// The segment in which the log ends, if it can be appended to.
     pub(crate) current: Option<Arc<Segment>>,
     /// The next segment id that no file has used.
     pub(crate) next_id: SegmentId,
@@ -117,7 +117,8 @@ pub(crate) struct Opened {
 pub(crate) struct Leftovers {
     /// Unused preallocated files and released files, which can be recycled.
     pub(crate) spare: Vec<String>,
-    /// Files whose header was valid: they must be removed, without being renamed first.
+    /// Former segments whose header is still valid. They must be removed rather than recycled:
+    /// under a new name, the header would still claim its old position in the log.
     pub(crate) replaced: Vec<String>,
 }
 
@@ -153,7 +154,8 @@ impl Opened {
             self.current = Some(named);
         }
         let durable = self.tip.end;
-        // Record only a segment with a durable block, because this field is evidence of one.
+        // Record only a segment with a durable block, because the next open takes the superblock's
+        // `newest` as proof that the segment has one.
         let newest = self.segments.last().filter(|s| !s.is_sealed_empty()).map(|s| s.id());
         let change = |sb: &mut Superblock| {
             sb.durable = sb.durable.max(durable);
@@ -171,7 +173,8 @@ impl Opened {
         Ok(())
     }
 
-    /// Must be called before the first change.
+    /// Makes the superblock safe to update and removes temporary files. Must be called before the
+    /// first change to the directory.
     fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
         with_reserve_fallback(dirs, &mut self.superblock, SuperblockFile::settle)?;
         remove_temporaries(dirs.disk(), &std::mem::take(&mut self.temporaries))?;
@@ -359,8 +362,8 @@ impl Tail {
             // The log may still be refused, so free only files that hold no records.
             Err(e) if e.is_full() => {
                 opened.make_ready_for_changes(dirs)?;
-                // The preallocated segment is among them. Clear it from the superblock first, or
-                // the next open would report it missing.
+                // The preallocated segment is among the files to be removed. Clear it from the
+                // superblock first, or the next open would report it missing.
                 with_reserve_fallback(dirs, &mut opened.superblock, |superblock| {
                     superblock.update(|sb| sb.ready = None)
                 })?;

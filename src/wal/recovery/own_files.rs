@@ -20,7 +20,7 @@ use crate::wal::segment::RESERVE_FILE;
 /// The name of the log's lock file.
 pub(crate) const LOCK: &str = "lock";
 
-/// The name of the mark that a restore from an archive leaves.
+/// The name of the file that marks a log as restored from an archive.
 pub(crate) const RESTORED: &str = "restored";
 
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {

@@ -53,7 +53,7 @@ pub(crate) struct Copied {
     temporary: String,
     has_name: bool,
     mmap: bool,
-    /// The segment that it will be.
+    /// The segment that the copy becomes when it is renamed.
     pub(crate) segment: Arc<Segment>,
     /// The digest of its last block.
     pub(crate) digest: u32,
@@ -117,7 +117,8 @@ impl Rewrite<'_> {
             capacity: need,
             block_align: self.from.generation.block_align,
             recycled: false,
-            // The file gets its final name only with a valid header, so the chain covers it.
+            // `before` links preallocated segments that have no header yet. This file gets its
+            // final name only with a valid header, which records its predecessor.
             before: None,
         };
         let file = match pool {
@@ -152,7 +153,7 @@ impl Rewrite<'_> {
     /// Returns the digest and the time of the last block.
     fn fill(&self, file: &dyn File, generation: &Generation, path: &Path) -> Result<(u32, u32)> {
         let io = |op| Error::at(op, path);
-        // The reserve may be longer, or too short.
+        // A file taken from the reserve may be too long or too short.
         file.set_len(generation.file_len()).map_err(io("truncate"))?;
         file.allocate(generation.file_len()).map_err(io("allocate"))?;
         let (identity, mut previous, mut at) = (generation.identity(), self.previous, self.start);

@@ -83,7 +83,7 @@ impl Reference {
         Some(Reference { id: p.id, by: member.segment.path.clone(), at: PAGE as u64, witness })
     }
 
-    /// The error for the segment being missing.
+    /// Fails with the corruption error for the referenced segment, which is missing.
     fn broken(self) -> Result<()> {
         let Reference { id, by, at, witness } = self;
         decide(Facts::of_files(Found::Missing))
@@ -123,7 +123,8 @@ impl Catalog {
         pairs.filter_map(|(member, next)| Some((member, next.header.predecessor?)))
     }
 
-    /// Moves the members out of `candidates`, newest first.
+    /// Follows the chain of predecessors from the newest segment, and moves each segment on it from
+    /// `candidates` to `members`.
     fn follow_chain(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -249,8 +250,8 @@ impl Candidate {
 }
 
 /// Checks that a segment and its successor are consistent. The successor begins at the
-/// predecessor's end if recovery sealed the predecessor, and otherwise at the predecessor's limit.
-/// Only recovery seals an empty segment.
+/// predecessor's end if recovery sealed the predecessor, and otherwise at the end of the
+/// predecessor's preallocated LSN range. Only recovery seals an empty segment.
 pub(super) fn check_neighbours(earlier: &ChainSegment, later: &ChainSegment) -> Result<()> {
     let Some(p) = later.header.predecessor else { return Ok(()) };
     let fits = p.id < later.segment.id()

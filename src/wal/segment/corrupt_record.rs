@@ -16,7 +16,8 @@ const CHUNK: usize = 1 << 20;
 pub(crate) enum Remains {
     /// All of it: the read succeeded this time, or one flipped bit in the header was corrected.
     Intact(StoredRecord),
-    /// The header. For a dated record, also the date as it was found, which may be corrupt.
+    /// The header. For a record that stores its original write time, also that time as it was
+    /// found, which may be corrupt.
     Header(RecordHeader, u32),
     /// Only its position.
     Nothing,

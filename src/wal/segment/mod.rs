@@ -145,13 +145,13 @@ pub(crate) struct Segment {
     /// See [`Segment::is_filled`].
     is_filled: AtomicBool,
     map: Option<Mapping>,
-    /// Held by this value and by everything mapped from the file, footer included.
+    /// Counts the users of the file: this value, and everything mapped from it, footer included.
     uses: UseCount,
-    /// `u64::MAX` until the segment is sealed.
+    /// The segment's end LSN; `u64::MAX` until the segment is sealed.
     end: AtomicU64,
     /// See [`Segment::seen`]; `u64::MAX` if the last block is not partial.
     seen: AtomicU64,
-    /// As of the last change or query by the log.
+    /// The file's size in bytes, as of the log's last change or query.
     file_len: AtomicU64,
     footer: OnceLock<LoadedFooter>,
     /// The time of the newest block, if any was written since the segment was opened.
@@ -174,8 +174,8 @@ fn warn_unmapped(path: &Path, e: &std::io::Error) {
 }
 
 impl Segment {
-    /// A segment over an open file that has at least the two pages. Maps it if `mmap` is set; if
-    /// mapping fails, it is read with `pread`.
+    /// A segment over an open file that has at least the two header pages. Maps it if `mmap` is
+    /// set; if mapping fails, it is read with `pread`.
     pub(crate) fn new(
         generation: Generation,
         file: Arc<dyn File>,
@@ -292,7 +292,7 @@ impl Segment {
         }
     }
 
-    /// Whether it is read without a mapping although its file could have one.
+    /// Whether the segment is read without a mapping although its file could have one.
     pub(crate) fn lacks_mapping(&self) -> bool {
         self.map.is_none() && self.file.as_std().is_some()
     }
@@ -399,8 +399,8 @@ impl Segment {
         Ok(Record { lsn, label, payload, stored_len })
     }
 
-    /// The fast path: returns the record at `lsn` if it is mapped, intact, and neither encoded,
-    /// compressed nor dated.
+    /// The fast path: returns the record at `lsn` if it is mapped, intact, neither encoded nor
+    /// compressed, and without a timestamp of its own.
     #[inline(always)]
     fn read_mapped(&self, lsn: Lsn, limit: Lsn) -> Option<Record> {
         let map = self.map.as_ref().filter(|_| !self.has_compressed.load(Ordering::Relaxed))?;

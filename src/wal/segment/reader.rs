@@ -31,8 +31,8 @@ pub trait Summarizer: Send + Sync + 'static {
     /// The segment is then left without a footer, and the next open scans it in full.
     fn summarize(&self, segment: &SegmentReader, records: u64) -> Result<Summary>;
 
-    /// The set of batches in `segment` is about to differ from those that were assigned to it: some
-    /// move out, or others move in.
+    /// A failover is about to move batches out of or into `segment`, so its content will differ
+    /// from the batches that were originally assigned to it.
     fn segment_moved(&self, segment: SegmentId) {
         let _ = segment;
     }
@@ -48,7 +48,8 @@ pub trait Summarizer: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The footer of `segment` is durable; `summary.body` is the mapping.
+    /// The footer of `segment` is durable; `summary.body` refers to the footer's bytes in the
+    /// mapped file.
     fn sealed(&self, segment: SegmentId, summary: &Summary);
 }
 

@@ -67,7 +67,8 @@ pub struct StoredRecord {
 /// was freed. A reader that does not know tombstones lacks this codec, and so fails on it too.
 pub(crate) const TOMBSTONE: NonZeroU16 = NonZeroU16::MIN.saturating_add(254);
 
-/// The start of a tombstone's payload. The codec id is reserved, but that was never enforced.
+/// The start of a tombstone's payload. The codec id alone does not identify a tombstone: it is
+/// reserved, but nothing has kept an application's codec from using it.
 const TOMBSTONE_MAGIC: &[u8] = b"SWTB";
 
 impl StoredRecord {

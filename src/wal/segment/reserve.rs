@@ -93,7 +93,8 @@ pub(crate) fn make_reserve(
 }
 
 /// Grows an allocated file of `bytes` by most of the free space, to less than `limit`, and returns
-/// its size. Halving alone could leave out half of the space that the reserve has had.
+/// its size. [`make_reserve`] halves its request until it fits, which alone could leave up to half
+/// of the available space unused.
 fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
     let span = bytes.min(limit - bytes);
     for step in (1..=4).map(|n| (span >> n) / PAGE as u64 * PAGE as u64).filter(|step| *step > 0) {

@@ -86,7 +86,7 @@ fn harm(facts: &Facts) -> String {
     }
 }
 
-/// The groups that are affected, as far as it is known.
+/// The groups that the corruption is known to affect.
 fn hit(facts: &Facts) -> Vec<u64> {
     let of = |c: &Corruption| c.hit.iter().map(|hit| hit.stream).collect::<Vec<u64>>();
     let mut groups: BTreeSet<u64> = facts.found.log.problems.iter().flat_map(of).collect();
