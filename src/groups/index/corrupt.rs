@@ -111,7 +111,13 @@ impl KnownCorruption {
         ids.extend(self.files.lock().keys());
         ids.sort_unstable();
         ids.dedup();
-        for group in ids.into_iter().filter_map(|id| groups.get(id)) {
+        for id in ids {
+            let Some(group) = groups.get(id) else {
+                // Findings in a removed group would count against `MAX_ENTRIES` for ever.
+                self.entries.lock().retain(|(other, _), _| *other != id);
+                self.files.lock().remove(&id);
+                continue;
+            };
             for at in self.entries(&group, 0..u64::MAX, usize::MAX).into_iter().chain(self.file(&group)) {
                 let has_it = |r: &StreamRange| r.stream == group.id && (r.first..=r.last).contains(&at.index);
                 if ranges.len() < MAX_RANGES && !ranges.iter().any(has_it) {

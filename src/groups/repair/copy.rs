@@ -103,7 +103,7 @@ impl CopyPlan {
             let (_, theirs) = read(&self.source.0, &self.source.1, group, at)?;
             Some(ours.payload() != theirs.payload())
         };
-        match (index.saturating_sub(NEIGHBORS)..index.saturating_add(NEIGHBORS))
+        match (index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS))
             .filter_map(differs)
             .any(|d| d)
         {

@@ -169,7 +169,7 @@ impl Health {
         matches!(self.condition(), Condition::Healthy)
     }
 
-    /// Whether a write has waited `limit` or longer without becoming durable, or never will become
+    /// Whether a write has waited longer than `limit` without becoming durable, or never will become
     /// durable. For a replica that asks this at each tick, the limit is an election timeout.
     #[must_use]
     pub fn is_stuck(&self, limit: Duration) -> bool {

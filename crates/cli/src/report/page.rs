@@ -179,7 +179,7 @@ fn groups(dir: &Path, rows: &[Row]) -> Markup {
                 }
             }
         } }
-        @if rows.len() > GROUPS { p.faint { "and " (rows.len() - GROUPS) " smaller ones: " code { "seawall groups " (quoted(dir)) } } }
+        @if largest.len() > GROUPS { p.faint { "and " (largest.len() - GROUPS) " smaller ones: " code { "seawall groups " (quoted(dir)) } } }
     }
 }
 
