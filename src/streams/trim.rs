@@ -25,11 +25,6 @@ pub struct Trimmed {
     pub records: u64,
     /// The segments that were freed, and any unreadable records that were in the way.
     pub purge: PurgeReport,
-    /// The names that were skipped, because the log cannot tell whether they belong to streams.
-    /// They come from a release without stream tags, where an application's own group could look
-    /// the same. Pass those that are streams to [`Streams::create_all`] once, and later trims
-    /// include them.
-    pub unconfirmed: Vec<String>,
 }
 
 /// A stream's group, and its last expired entry.
@@ -50,8 +45,7 @@ impl Streams {
         let log = self.log();
         log.wal().opener().check()?;
         let (mut planner, mut expiries, mut marks) = (Planner::new(log), Vec::new(), Vec::new());
-        let is_stream = |stream: &Stream| mutant!(stream.group().is_stream(), TrimsUnconfirmed => true);
-        let (streams, others): (Vec<_>, Vec<_>) = self.all().into_iter().partition(is_stream);
+        let streams = self.all();
         for stream in &streams {
             let plan = match planner.plan(stream, keep(stream.name())) {
                 Err(GroupError::NoSuchGroup { .. }) => continue,
@@ -63,8 +57,7 @@ impl Streams {
         // The planner may hold a segment open, which would keep its space from being freed.
         drop(planner);
 
-        let unconfirmed = others.iter().map(|stream| stream.name().to_owned()).collect();
-        let mut trimmed = Trimmed { unconfirmed, ..Trimmed::default() };
+        let mut trimmed = Trimmed::default();
         match apply(log, &expiries, ReserveUse::Never, &mut trimmed.records) {
             Err(e) if e.is_full() => apply_on_full_disk(log, expiries, e, &mut trimmed)?,
             applied => applied?,

@@ -2,8 +2,9 @@
 //!
 //! Their bytes equal those of an application's group with text in field 11, so the log cannot prove
 //! that they are streams. The application can: it *confirms* one by looking it up by name, or by
-//! appending to it through a [`Stream`]. Until then the group is listed and can be read, but is
-//! never trimmed. A confirmed stream gets a tag, so that the confirmation survives a restart.
+//! appending to it through a [`Stream`]. Until then the group is listed, read and trimmed, as
+//! that release did, but the rules for offsets do not apply to it. A confirmed stream gets a tag,
+//! so that the confirmation survives a restart.
 
 use super::bulk_commit::submit_in_batches;
 use super::stream::Stream;

@@ -153,32 +153,25 @@ fn untagged_streams_are_found_and_follow_the_rules() {
 }
 
 #[test]
-fn trim_skips_untagged_groups_until_they_are_used_as_streams() {
+fn untagged_streams_are_trimmed_unless_the_application_claims_their_group() {
     let env = Env::golden(UNTAGGED);
     env.set_clock(START + 20 * YEAR);
     let streams = env.open();
-    let trimmed = streams.trim(|_| for_an_hour()).unwrap();
-    assert_eq!((trimmed.records, trimmed.unconfirmed), (0, names(&streams)));
 
-    // The rules of streams do not apply to the application's group either.
+    // The rules for offsets do not apply to a group that was never used as a stream.
     let (own, mut batch) = (streams.log().group(100).unwrap(), streams.log().batch());
     let end = own.indexes().unwrap().end;
     let mut appender = batch.append(100, end).unwrap();
     [5, 0].into_iter().for_each(|term| assert!(appender.push(term, EntryKind::ZERO, &[b""]).is_ok()));
+    batch.set(100, NAME, Position::default(), b"owner").unwrap();
     streams.log().commit(batch).unwrap();
     assert_eq!(own.term(end + 1).unwrap(), Some(0));
 
-    streams.find("twice").unwrap();
-    streams.all()[0].append("to the stream named falling").unwrap();
-    assert_eq!(streams.trim(|_| Keep::all()).unwrap().unconfirmed, ["orders", "owner", "twice"]);
-    streams.create_all(["orders"]).unwrap();
-    streams.log().close().unwrap();
-
-    let streams = env.open();
+    // No stream has been looked up, as in a program that trims when it starts.
     env.set_clock(START + 21 * YEAR);
-    assert_eq!(streams.trim(|_| for_an_hour()).unwrap().unconfirmed, ["owner", "twice"]);
+    assert!(streams.trim(|_| for_an_hour()).unwrap().records > 0);
     assert_eq!(streams.stream("orders").unwrap().offsets().unwrap(), 501..501);
-    assert_eq!(streams.log().group(100).unwrap().indexes().unwrap(), 0..end + 2);
+    assert_eq!(own.indexes().unwrap(), 0..end + 2);
 }
 
 #[test]

@@ -105,7 +105,6 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("StreamTag", "an application's group is taken for a stream", STREAMS),
     ("StreamOffsets", "a write to a stream's group can lower its offsets", STREAMS),
     ("StreamIncarnation", "a consumer position is not tied to one stream", STREAMS),
-    ("TrimsUnconfirmed", "an application's group in an old log is trimmed", at("wal", &["streams_rules::trim_skips"])),
     ("FutureTime", "timestamps in the future are believed", CLOCK),
     ("ClockMarks", "records with a timestamp in the future never expire in an idle log", CLOCK),
     ("TrimsEarly", "a trim drops a record that has not expired", STREAMS),
