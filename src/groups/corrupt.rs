@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use super::error::{Error, Result};
 use super::group::Group;
-use super::index::corrupt::{FileReference, KnownCorruption};
+use super::index::known_corruption::{FileReference, KnownCorruption};
 use super::log::GroupLog;
 use super::purge::replace::{Rewrite, rewrite};
 use super::read::is_unreadable;

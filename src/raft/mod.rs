@@ -73,13 +73,13 @@
 mod async_fetch;
 mod batch;
 mod codec;
-mod corrupt;
 mod error;
 mod log;
 pub mod lost_quorum;
 pub mod migration;
 pub mod node;
 mod options;
+mod scrub_and_replace;
 mod validate_batch;
 /// The earlier name of [`lost_quorum`].
 #[doc(hidden)]

@@ -37,16 +37,17 @@
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
 //! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/timeline_writer.rs` |
-//! | The current timeline changes only after its writer has stopped, or by promotion. | `timelines.rs` |
+//! | The current timeline changes only after its writer has stopped, or by promotion. | `current_timeline.rs` |
 //! | An incomplete listing is never acted on. | `catalog.rs` |
 //! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `restorable_times.rs` |
-//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/restore_point_age.rs` |
+//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/retention_clock.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 mod catalog;
+mod current_timeline;
 mod error;
 mod layout;
 #[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
@@ -58,10 +59,10 @@ mod state_files;
 mod status_and_verify;
 mod store;
 mod time;
-mod timelines;
 mod truncate;
 mod writer;
 
+pub use current_timeline::promote;
 pub use error::{Error, Result};
 #[cfg(feature = "mutants")]
 #[doc(hidden)]
@@ -72,7 +73,6 @@ pub use status_and_verify::{Progress, Report, Role, Status, Timeline, status, ve
 #[cfg(feature = "object-store")]
 pub use store::Bucket;
 pub use store::{Directory, Store};
-pub use timelines::promote;
 pub use writer::{Archiver, Running, Saved};
 
 /// Compiles the code in the guide's chapter, which needs this package.

@@ -16,9 +16,9 @@
 //! it.
 
 use crate::catalog::Catalog;
+use crate::current_timeline::Succession;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
-use crate::timelines::Succession;
 
 /// The longest interval between two runs of the archiver, in seconds, that counts as elapsed time.
 /// A longer one is taken for a jump of the clock.

@@ -6,13 +6,13 @@ use std::time::SystemTime;
 use seawall::Lsn;
 
 use crate::catalog::Catalog;
+use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::restorable_times::{self, Span};
 use crate::time::{at_second, millis, seconds};
-use crate::timelines::Succession;
 
 /// Archivers of layout 1 (the previous archive format) read the clock before the log's state, so a
 /// restore point can contain blocks that are up to this many seconds newer than its time.

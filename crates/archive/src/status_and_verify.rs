@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use seawall::{LogUuid, Lsn};
 
 use crate::catalog::Catalog;
+use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::file_keys::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
@@ -19,7 +20,6 @@ use crate::restorable_times::{self, Span};
 use crate::restore_target::legacy_successor;
 use crate::store::{Client, Store};
 use crate::time::at_second;
-use crate::timelines::Succession;
 
 /// The progress of a restore or a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

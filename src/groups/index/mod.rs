@@ -383,7 +383,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
 }
 
 pub(super) mod contents;
-pub(super) mod corrupt;
+pub(super) mod known_corruption;
 pub(super) mod location;
 pub(super) mod names;
 pub(super) mod run;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use super::contents::{Contents, SharedGroup};
-use super::corrupt::KnownCorruption;
+use super::known_corruption::KnownCorruption;
 use super::names::Names;
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;

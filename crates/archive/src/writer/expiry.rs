@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use seawall::Wal;
 
-use super::restore_point_age::Stopwatch;
+use super::retention_clock::Stopwatch;
 use super::upload::Uploader;
 use crate::catalog::Catalog;
+use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::file_keys::{SEGMENTS, file_name};
 use crate::layout::identity_and_claims::Claim;
@@ -20,7 +21,6 @@ use crate::restorable_times::points_of;
 use crate::state_files::{Outage, Record, State};
 use crate::store::Client;
 use crate::time::seconds;
-use crate::timelines::Succession;
 
 /// Automatic expiry yields to the next run after this long.
 const TIME_SLICE: Duration = Duration::from_secs(30);
@@ -191,11 +191,7 @@ fn expired<'a>(
     let points = points_of(catalog, timelines);
     let stopwatch = Stopwatch::new(
         &points,
-        if pass.is_explicit {
-            super::restore_point_age::EXPLICIT
-        } else {
-            super::restore_point_age::AUTOMATIC
-        },
+        if pass.is_explicit { super::retention_clock::EXPLICIT } else { super::retention_clock::AUTOMATIC },
     );
     // The newest of the old restore points stays: it holds the state at the start of the period.
     let newest = stopwatch.newest_expired(&points, outage, now, pass.age.as_secs());

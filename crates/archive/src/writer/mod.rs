@@ -14,7 +14,7 @@ mod background;
 mod continuity;
 mod expiry;
 mod pinned_data;
-mod restore_point_age;
+mod retention_clock;
 mod timeline_writer;
 mod upload;
 

@@ -50,7 +50,7 @@ use super::{Node, trace};
 use crate::groups::raft_interface::Rewrite;
 use crate::groups::{EntryKind, Position};
 use crate::raft::SnapshotPolicy;
-use crate::raft::corrupt::mark_snapshot;
+use crate::raft::scrub_and_replace::mark_snapshot;
 use crate::util::mutant::mutant;
 
 /// Ticks between requests while none succeeds.

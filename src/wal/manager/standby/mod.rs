@@ -17,7 +17,7 @@
 mod attach;
 mod failover;
 mod last_block;
-mod prefetch;
+mod prefetch_with_timeout;
 mod probe;
 mod state;
 
