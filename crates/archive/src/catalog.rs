@@ -17,7 +17,7 @@ use crate::layout::restore_point::{Link, POINTS, Point};
 use crate::mutant::Mutant;
 use crate::store::Client;
 
-/// Attempts to get a usable listing.
+/// The number of attempts to get a complete and current listing of the archive's objects.
 const ATTEMPTS: usize = 3;
 
 /// The most corrupt manifests at the end of a timeline that are skipped in the search for a
@@ -41,7 +41,8 @@ pub(crate) struct Catalog<'a> {
     has_sentinels: bool,
 }
 
-/// Lists a prefix. Also returns whether the sentinel exists.
+/// Lists a prefix. Also returns whether `sentinel` exists: the object that sorts last in the
+/// prefix, and so shows that a listing is complete.
 fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<(Vec<String>, bool)> {
     for _ in 0..ATTEMPTS {
         let names = client.list(prefix)?;
@@ -135,7 +136,8 @@ impl<'a> Catalog<'a> {
         self.identity.as_ref()
     }
 
-    /// The identity, recovered from a manifest if necessary. In layout 1, its `archive` is 0.
+    /// The archive's identity, recovered from a manifest if necessary. In layout 1, its `archive`
+    /// is 0.
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.identity.clone().or_else(|| {
             let head = self.heads.values().max_by_key(|head| head.archive)?;
@@ -143,7 +145,9 @@ impl<'a> Catalog<'a> {
         })
     }
 
-    /// Whether both listings are known to be complete. Nothing may be deleted otherwise.
+    /// Whether the listings of both manifest prefixes (current and legacy) are known to be
+    /// complete, because each included its last object, the sentinel. Nothing may be deleted
+    /// otherwise.
     pub(crate) fn has_sentinels(&self) -> bool {
         self.has_sentinels
     }
@@ -192,7 +196,7 @@ impl<'a> Catalog<'a> {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
     }
 
-    /// The position of one of this catalog's restore points.
+    /// The index of `point` in this catalog's sorted list of restore points.
     pub(crate) fn position(&self, point: &Point) -> usize {
         self.points.partition_point(|other| (other.id, other.legacy) < (point.id, point.legacy))
     }

@@ -25,11 +25,11 @@ use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
 
-/// The shortest time, in seconds, for which a side branch must outlive the current timeline before
-/// it too may be the one in production.
+/// The shortest time, in seconds, for which a side branch (such as a trial restore) must outlive
+/// the current timeline before it too may be the one in production.
 const MIN_OUTLIVED: u64 = 600;
 
-/// The succession of timelines.
+/// Which timelines have been in production (*current*), and which others may be now.
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
     /// The timelines that have been current, in order. The last one still is, unless it has rivals.

@@ -170,9 +170,9 @@ pub enum Error {
     },
 }
 
-/// The defect of an object that does not exist.
+/// The `what` of [`Error::Damaged`] for an object that does not exist.
 pub(crate) const MISSING: &str = "missing";
-/// The defect of an object that fails its checksum.
+/// The `what` of [`Error::Damaged`] for an object that fails its checksum.
 pub(crate) const CORRUPT: &str = "not what was saved";
 
 impl Error {

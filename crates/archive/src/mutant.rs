@@ -11,9 +11,9 @@ pub enum Mutant {
     TrustListing,
     /// Do not check that the store still holds the same archive.
     SkipIdentity,
-    /// Do not look for missing parts.
+    /// Do not check, while archiving, that the file data uploaded earlier still exists.
     SkipPresenceCheck,
-    /// Do not look for corrupt parts.
+    /// Do not read uploaded file data back to find corruption.
     SkipScrub,
     /// Continue a timeline that another copy of the log has written to.
     SkipFence,
@@ -29,14 +29,14 @@ pub enum Mutant {
     IgnoreGaps,
     /// Drop the whole block that contains a requested LSN.
     RoundToBlock,
-    /// Report ranges without checking that their parts exist.
+    /// Report time ranges as restorable without checking that their file data is in the store.
     StatusIgnoresParts,
     /// If a second occurs twice because the clock stepped back, restore its later occurrence
     /// instead of refusing it. Also take jumps of the clock for elapsed time.
     TrustClock,
     /// Count clock jumps toward the age of restore points.
     AgeByClock,
-    /// Skip expiry after a failed run.
+    /// Do not expire old restore points after a failed run of the archiver.
     ExpireOnlyAfterSuccess,
 }
 

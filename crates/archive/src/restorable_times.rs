@@ -41,7 +41,8 @@ pub(crate) fn points_of<'a>(catalog: &'a Catalog<'_>, timelines: &[u32]) -> Vec<
     points.filter(|point| !point.is_fork_record()).collect()
 }
 
-/// The longest interval between two runs that is in line with the others: four times the median.
+/// The longest interval between two runs of the archiver, in seconds, that counts as usual: four
+/// times the median interval between `points`.
 pub(crate) fn usual_interval(points: &[&Point]) -> u64 {
     let pairs = points.iter().zip(points.iter().skip(1));
     let mut intervals: Vec<u64> = pairs.filter_map(|(a, b)| b.time.checked_sub(a.until())).collect();
@@ -49,7 +50,7 @@ pub(crate) fn usual_interval(points: &[&Point]) -> u64 {
     4 * intervals.get(intervals.len().saturating_sub(1) / 2).map_or(1, |median| (*median).max(1))
 }
 
-/// The spans of one timeline, sorted and disjoint.
+/// The restorable ranges of seconds on one timeline, sorted and disjoint.
 pub(crate) fn of_timeline<'a>(catalog: &'a Catalog<'_>, timeline: u32) -> Vec<Span<'a>> {
     spans(&points_of(catalog, &[timeline]), None)
 }

@@ -141,7 +141,7 @@ impl<'a> Plan<'a> {
         self.target.manifest.point.summary()
     }
 
-    /// The timeline of that restore point.
+    /// The timeline of the restore point that is read ([`Plan::saved`]).
     #[must_use]
     pub fn timeline(&self) -> u32 {
         self.target.manifest.point.id.timeline
@@ -187,7 +187,7 @@ impl<'a> Plan<'a> {
     /// As [`restore`].
     pub fn restore_on(&self, disk: Arc<dyn Disk>, mut progress: impl FnMut(Progress)) -> Result<Restored> {
         let archived = self.target.manifest.contents.superblock;
-        // Dropping this before `finish` removes everything that was written.
+        // Dropping `copy` before its `finish` removes everything that was written.
         let mut copy = UnfinishedBackup::begin(Arc::clone(&disk), archived)?;
         let mut directories: BTreeMap<&str, Arc<dyn Disk>> = BTreeMap::new();
         // Tools recognize a Raft log by its snapshot directory, so it must exist even if it is
@@ -302,7 +302,8 @@ struct Downloads<'a> {
 }
 
 impl Downloads<'_> {
-    /// `None` if the next part is missing or corrupt.
+    /// Returns the contents of the next part in the queue, or `None` if that part is missing or
+    /// corrupt.
     fn next(&mut self) -> Result<Option<Vec<u8>>> {
         if self.ready.as_slice().is_empty() {
             let mut bytes = 0;

@@ -105,7 +105,8 @@ fn at<'a>(
     let (earlier, later) = spans.split_at(spans.partition_point(|span| span.to < second));
     match (earlier.last(), later.first()) {
         (_, Some(span)) if span.from <= second => within(catalog, span, second),
-        // A restore "as of now" right after a run must not depend on when the clock ticks over.
+        // A restore "as of now" right after a run of the archiver must not depend on when the clock
+        // ticks over.
         (Some(_), None) if (latest.until_ms..latest.until_ms + 1000).contains(&millis(time)) => {
             Ok((latest, None))
         }

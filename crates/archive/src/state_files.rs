@@ -36,8 +36,8 @@ pub(crate) struct Record {
     pub(crate) outage: Outage,
 }
 
-/// Time that has passed without a successful run. It is stored so that restore points keep ageing
-/// while the store is full, even if the process restarts often.
+/// Time that has passed without a successful run of the archiver. It is stored so that restore
+/// points keep ageing while the store is full, even if the process restarts often.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outage {
     /// When the outage began: the last time of the latest restore point, in seconds since 1970.
@@ -52,7 +52,7 @@ pub(crate) fn hash_location(location: Option<&str>) -> u64 {
     location.map_or(0, |location| 1 << 32 | u64::from(crc32(location.as_bytes())))
 }
 
-/// Accesses the files in one log's directory.
+/// Accesses the archiver's state files in one log's directory.
 #[derive(Clone, Copy)]
 pub(crate) struct State<'a>(&'a dyn Disk);
 
@@ -65,7 +65,8 @@ impl<'a> State<'a> {
         self.0.path().join(DIRECTORY).join(format!("{archive:032x}"))
     }
 
-    /// The superblock's inode number, or else a hash of the directory's path.
+    /// Identifies the log's directory: the superblock's inode number, or else a hash of the
+    /// directory's path.
     pub(crate) fn directory_id(self) -> Result<u64> {
         let identity = self.0.open(superblock::FILE_NAME, Access::Read).and_then(|file| file.identity());
         let identity = identity.map_err(Error::io("open", self.0.path_of(superblock::FILE_NAME)))?;
@@ -94,8 +95,8 @@ impl<'a> State<'a> {
         Ok(self.records()?.into_iter().find(|record| record.archive == archive))
     }
 
-    /// Records have a fixed size below one sector, and are overwritten in place, so an update needs
-    /// no free space.
+    /// Writes `record` to its file in the log's directory. These files have a fixed size below one
+    /// sector, and are overwritten in place, so an update needs no free space.
     pub(crate) fn save(self, record: &Record) -> Result<()> {
         let Record { archive, location, directory, timeline, epoch, outage } = *record;
         let Outage { since, clock, elapsed } = outage;

@@ -44,7 +44,7 @@ pub struct Status {
     /// The last restore point that can be restored.
     pub last: (Lsn, SystemTime),
     /// The last time at which the log was seen to still end at [`Status::last`]. Every successful
-    /// run advances it, even if the log is idle, so this is the time to monitor.
+    /// run of the archiver advances it, even if the log is idle, so this is the time to monitor.
     pub until: SystemTime,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
@@ -86,13 +86,13 @@ pub struct Timeline {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// It is in production.
+    /// The timeline is in production.
     Current,
-    /// It was in production until a later timeline took over.
+    /// The timeline was in production until a later timeline took over.
     Former,
-    /// It began while the current one was running, as in a trial restore.
+    /// The timeline began while the current one was running, as in a trial restore.
     Side,
-    /// It is one of several timelines that may each be in production: see [`Error::Contested`].
+    /// The timeline is one of several that may each be in production: see [`Error::Contested`].
     Contested,
 }
 
@@ -104,7 +104,8 @@ pub struct Report {
     pub moments: usize,
     /// The restore points that cannot be restored: the log's end, and the time.
     pub lost: Vec<(Lsn, SystemTime)>,
-    /// The last restore point that can be restored, not counting side branches.
+    /// The last restore point that can be restored, not counting side branches such as trial
+    /// restores.
     pub last: Option<(Lsn, SystemTime)>,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
@@ -251,7 +252,7 @@ struct Health {
 struct Survey<'a> {
     catalog: Catalog<'a>,
     succession: Succession,
-    /// In the order of the catalog's restore points.
+    /// The condition of each restore point, in the catalog's order.
     health: Vec<Health>,
     /// The errors for missing or corrupt objects, keyed by object.
     problems: BTreeMap<String, Error>,
@@ -281,7 +282,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// `covered` has the usable length of each file; `problems` has the corrupt parts.
+    /// Determines the condition of each restore point in `catalog`. `covered` has the usable length
+    /// of each file; `problems` has the corrupt parts.
     fn of(
         catalog: Catalog<'a>,
         covered: &BTreeMap<String, u64>,

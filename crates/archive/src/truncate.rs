@@ -15,9 +15,9 @@ use crate::layout::manifest::predecessor_in;
 use crate::mutant::Mutant;
 use crate::restore_target::Cut;
 
-/// The segments that remain.
+/// The segments of a restored log that remain after its truncation.
 pub(crate) struct Truncated {
-    /// Prefixes of archived files.
+    /// The remaining segments, each a prefix of an archived file.
     pub(crate) segments: Vec<FileRef>,
     /// If the log is truncated inside a block, a new segment with that block's remaining records.
     /// Rewriting the block in place would give an archived file two different contents.
@@ -72,7 +72,7 @@ fn write_split(disk: &dyn Disk, split: &SplitBlock) -> Result<FileRef> {
     Ok(file)
 }
 
-/// A segment in the new directory.
+/// A downloaded segment in the directory of the restored log.
 struct Segment<'a> {
     archived: &'a FileRef,
     file: Arc<dyn File>,
@@ -102,7 +102,8 @@ impl<'a> Segment<'a> {
         Error::damaged(&self.archived.key, "not a chain of blocks")
     }
 
-    /// The first block that is not wholly before the cut.
+    /// The first block that is not wholly before `cut`, the time or LSN at which the restored log
+    /// ends.
     fn first_excluded(&self, cut: Cut) -> Result<Option<BlockHeader>> {
         let (identity, end) = (self.generation.identity(), self.archived.end_lsn());
         let mut at = match cut {

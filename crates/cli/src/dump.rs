@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         }
     }
     bar.finish_and_clear();
-    // Corruption that is not in any record, but in the evidence of where the log ends.
+    // Corruption that is not in any record, but in the metadata that proves where the log ends.
     if let Some(c) = log.damage().filter(|_| health == Health::Good) {
         return Err(Failure::Damaged(c.to_string()));
     }

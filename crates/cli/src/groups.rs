@@ -59,8 +59,8 @@ pub(crate) struct Row {
     pub(crate) state: State,
     /// The stream that the group holds, if any.
     pub(crate) stream: Option<StreamInfo>,
-    /// Whether the group holds data about a stream, such as a consumer position. The tables omit
-    /// such groups.
+    /// Whether the group holds data about a stream, such as a consumer position. The printed tables
+    /// omit such groups.
     pub(crate) is_auxiliary: bool,
     pub(crate) total: Part,
     /// Live bytes by segment, oldest first.
@@ -193,7 +193,8 @@ fn print(rows: &[Row], damage: &Damage) {
     }
 }
 
-/// Describes the forced recovery on this replica, if there was one.
+/// Describes the membership change that was forced on this replica after a lost quorum, if there
+/// was one.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) fn recovered(row: &Row) -> Option<String> {
     let State::Raft(state) = &row.state else { return None };

@@ -9,8 +9,8 @@ use seawall::{LogView, Options};
 use crate::failure::Failure;
 use crate::output;
 
-/// A log that changes during a read is read at least this many times, and for at least the duration
-/// below.
+/// A log that changes during a read is read at least this many times, and for at least
+/// [`RETRY_FOR`].
 const READS: usize = 3;
 const RETRY_FOR: Duration = Duration::from_secs(5);
 

@@ -51,7 +51,8 @@ impl Output {
     }
 }
 
-/// See [`say`].
+/// Prints `text` and a newline to standard output. The macro [`say`] expands to a call of this
+/// function.
 pub(crate) fn line(text: fmt::Arguments<'_>) {
     print(format!("{text}\n").as_bytes());
 }

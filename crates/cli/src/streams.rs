@@ -19,7 +19,7 @@ pub(crate) fn quoted(name: &str) -> String {
 pub(crate) fn json(stream: &StreamInfo) -> Value {
     let consumer = |(name, offset)| json!({ "name": name, "offset": offset });
     json!({
-        // As a string, because many JSON readers round 64-bit numbers.
+        // The id is written as a string, because many JSON readers round 64-bit numbers.
         "name": stream.name, "id": stream.id.to_string(),
         "first_offset": stream.offsets.start, "end_offset": stream.offsets.end,
         "consumers": stream.positions.iter().map(consumer).collect::<Vec<_>>(),

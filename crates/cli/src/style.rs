@@ -58,7 +58,8 @@ fn late_bytes_on(
     if let Ok(style) = ProgressStyle::with_template("{msg} {wide_bar} {percent} % {bytes} of {total_bytes}") {
         bar.set_style(style);
     }
-    // This thread is never joined. A bar that is gone or cleared by then is not drawn.
+    // This thread is never joined. A bar that is gone or cleared when the thread wakes is not
+    // drawn.
     let later = bar.downgrade();
     std::thread::spawn(move || {
         std::thread::sleep(wait);

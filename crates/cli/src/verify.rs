@@ -17,14 +17,14 @@ use crate::output::say;
 use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
 
-/// The result for a log.
+/// The result of verifying a log.
 pub(crate) struct Verified {
     pub(crate) log: VerifyReport,
     pub(crate) verdict: Verdict,
     pub(crate) groups: Option<OfGroups>,
 }
 
-/// The result for a log's groups.
+/// The result of verifying a log's groups.
 pub(crate) struct OfGroups {
     groups: usize,
     /// Number of valid Raft snapshots; `None` for groups of another protocol.
@@ -32,9 +32,10 @@ pub(crate) struct OfGroups {
     pub(crate) problems: Vec<Problem>,
 }
 
-/// A problem of the layer above the log.
+/// A problem with the log's groups or their snapshots.
 pub(crate) enum Problem {
-    /// Corruption in a snapshot file, or a tombstone.
+    /// Corruption in a snapshot file, or a tombstone: a record that stands for an entry which was
+    /// unreadable when its segment was freed.
     File(Box<Corruption>),
     /// An incomplete group: the missing part, and the full error message with its advice.
     Incomplete {

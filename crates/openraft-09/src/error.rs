@@ -83,8 +83,8 @@ pub enum Error {
         what: &'static str,
     },
 
-    /// The vote is lower than the stored one. A member whose vote regresses could vote twice in a
-    /// term.
+    /// The vote to be saved is lower than the stored one. A member whose vote regresses could vote
+    /// twice in a term.
     #[error(
         "group {group} has the vote {stored}, and the vote {offered} would regress it: check that no second node uses this group"
     )]

@@ -65,7 +65,8 @@ pub trait Codec: Send + Sync + 'static {
     }
 
     /// The length of the encoding of `value`, if it exceeds `max` and the codec can tell without
-    /// allocating it. The store then refuses the entry without encoding it. By default it cannot.
+    /// allocating it. The store then refuses the entry without encoding it. The default
+    /// implementation returns `None`.
     fn length_above<T: Serialize>(value: &T, max: u64) -> Option<u64> {
         let _ = (value, max);
         None
@@ -114,11 +115,12 @@ fn undecodable(why: io::Error) -> io::Error {
 #[derive(Clone, Copy, Debug)]
 pub enum MessagePack {}
 
-/// Starts a two-byte prefix. MessagePack never uses this byte.
+/// Starts the two-byte prefix of a value that is not stored as plain MessagePack. MessagePack never
+/// uses this byte.
 const ESCAPE: u8 = 0xc1;
-/// MessagePack with serde's human-readable forms follows.
+/// After [`ESCAPE`]: the value is MessagePack with serde's human-readable forms.
 const HUMAN_READABLE: u8 = 1;
-/// JSON follows.
+/// After [`ESCAPE`]: the value is JSON.
 const JSON: u8 = 2;
 
 type Encoder<T> = fn(&T, &mut Vec<u8>) -> io::Result<()>;
@@ -206,8 +208,8 @@ impl Codec for MessagePack {
     }
 
     fn encode_verified<T: Serialize + DeserializeOwned>(value: &T, to: &mut Vec<u8>) -> io::Result<()> {
-        // Tries the forms in order of preference. If none reproduces its bytes, as with a type that
-        // encodes with a random nonce, the first one that decodes at all is used.
+        // Tries the encodings in order of preference. If none reproduces its bytes, as with a type
+        // that encodes with a random nonce, the first one that decodes at all is used.
         let forms: [Encoder<T>; 3] = [Self::encode, encode_json, encode_compact];
         let (start, mut decodable, mut failure) = (to.len(), None, None);
         for encode in forms {
@@ -288,7 +290,7 @@ mod tests {
         assert_eq!(MessagePack::decode::<Request>(&encoded(&request)).unwrap(), request);
     }
 
-    /// Returns the stored bytes.
+    /// Checks that `value` round-trips, and returns its encoding.
     fn round_trip<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(value: T) -> Vec<u8> {
         let mut bytes = vec![7];
         MessagePack::encode_verified(&value, &mut bytes).unwrap();

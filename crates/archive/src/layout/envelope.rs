@@ -11,7 +11,8 @@ pub(crate) const LAYOUT: u32 = 2;
 
 const MAGIC: &str = "seawall archive ";
 
-/// Wraps `body`, which consists of whole lines.
+/// Puts the version line before `body`, which consists of whole lines, and a checksum line after
+/// it.
 pub(crate) fn encode(body: &str) -> Vec<u8> {
     let text = format!("{MAGIC}{LAYOUT}\n{body}");
     format!("{text}checksum {:08x}\n", crc32(text.as_bytes())).into_bytes()
@@ -25,7 +26,8 @@ pub(crate) fn decode<T>(
     parse: impl FnOnce(&mut Lines<'_>) -> Option<T>,
 ) -> Result<T> {
     let corrupt = || Error::damaged(name, CORRUPT);
-    // Later layouts keep the envelope, so a flipped bit in the version is not taken for an upgrade.
+    // The checksum is checked before the version. Later archive formats keep the same checksum
+    // line, so a flipped bit in the version is not taken for an upgrade.
     let (found, body) = open(bytes).ok_or_else(corrupt)?;
     if found > LAYOUT {
         return Err(Error::NewerLayout { name: name.to_owned() });

@@ -63,7 +63,7 @@ impl FileRef {
         file_name(&self.key)
     }
 
-    /// The subdirectory of a side file.
+    /// The subdirectory of the log that holds this snapshot file. `None` for a segment.
     pub(crate) fn directory(&self) -> Option<&str> {
         Some(self.key.strip_prefix(SIDE_FILES)?.split_once('/')?.0)
     }

@@ -20,7 +20,7 @@ pub(crate) const MAX_NUMBER: u64 = 1 << 63;
 /// Says which archive this is, and of which log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Random, and never 0.
+    /// The archive's id: random, and never 0.
     pub(crate) archive: u128,
     /// The log's UUID.
     pub(crate) log: String,
@@ -86,7 +86,8 @@ impl Claim {
 pub(crate) struct Promotion {
     /// Only the promotion with the highest serial number counts.
     pub(crate) serial: u32,
-    /// The highest timeline that existed at the time. The decision does not cover later ones.
+    /// The highest timeline that existed at the time of the promotion. The decision does not cover
+    /// later ones.
     pub(crate) newest: u32,
     pub(crate) timeline: u32,
 }

@@ -23,8 +23,8 @@ use crate::time::LAST_SECOND;
 pub(crate) const PREFIX: &str = "moments/";
 
 /// A layout-2 object that releases which know only layout 1 take for the latest manifest. They then
-/// refuse the archive instead of restoring stale data from it. The name also sorts last, so it
-/// serves as the sentinel of this prefix.
+/// refuse the archive instead of restoring stale data from it. The name also sorts last, so a
+/// listing of [`PREFIX`] that lacks it is known to be incomplete.
 pub(crate) const GUARD: &str = "moments/ffffffffffffffff-000000000000-9999999999999999999";
 
 /// The name of a layout-1 manifest.
@@ -91,7 +91,8 @@ pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
     keys.into_iter().map(convert).collect()
 }
 
-/// The position among `earlier` of the manifest that a fork record branched from.
+/// The position among `earlier` of the manifest that `fork` branched from. `fork` is a fork record:
+/// the first manifest that a restored log wrote in layout 1.
 pub(crate) fn source_of(fork: Key, earlier: &[Point]) -> Option<usize> {
     let from = fork.restored_from?;
     earlier.iter().rposition(|point| point.id.run == from && (from != 0 || point.end >= fork.end))

@@ -30,15 +30,15 @@ pub(crate) struct Contents {
     pub(crate) released: Vec<FileRef>,
 }
 
-/// The last block that has records. Crash recovery may move it to another file, so it is recognized
-/// by its content.
+/// A restore point's last block that has records. Crash recovery may move it to another file, so it
+/// is recognized by its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tail {
     pub(crate) start: Lsn,
     pub(crate) end: Lsn,
     pub(crate) fingerprint: u32,
-    /// The digest of the restore point's very last block, which may be an empty marker block after
-    /// this one.
+    /// The digest of the restore point's very last block, which may be an empty block (a durability
+    /// marker) after the block at `start`.
     pub(crate) last_digest: u32,
 }
 
@@ -159,7 +159,7 @@ impl Contents {
         format!("superblock {hex}\n{}", self.encode_files())
     }
 
-    /// Parses the part of a manifest that both layouts share.
+    /// Parses the part of a manifest that both archive formats (layouts 1 and 2) share.
     pub(super) fn parse(lines: &mut Lines<'_>) -> Option<Contents> {
         let mut page = [0; PAGE];
         for (byte, digits) in page.iter_mut().zip(lines.take("superblock")?.as_bytes().chunks(2)) {

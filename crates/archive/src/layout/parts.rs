@@ -142,7 +142,7 @@ impl Parts {
         Ok(())
     }
 
-    /// Takes over the entries of a newer listing.
+    /// Replaces the known parts of each file in `newer` with those that `newer` lists.
     pub(crate) fn replace(&mut self, newer: Parts) {
         self.0.extend(newer.0);
     }

@@ -70,8 +70,9 @@ impl Point {
         (self.end, at_second(self.time))
     }
 
-    /// Whether this only records where a log was restored to, as layout 1 did. The log may never
-    /// have run from there, so it is not a candidate for any time or for the latest restore point.
+    /// Whether this restore point only records where a log was restored to, as the previous archive
+    /// format (layout 1) did. The log may never have run from there, so it is not a candidate for
+    /// any time or for the latest restore point.
     pub(crate) fn is_fork_record(&self) -> bool {
         self.legacy.is_some_and(|key| key.restored_from.is_some())
     }

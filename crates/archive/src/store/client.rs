@@ -46,8 +46,9 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Returns whether the object now has these bytes. The object is read back, because a request
-    /// that the store's client retried can conflict with its own first attempt.
+    /// Creates the object unless it exists. Returns whether the object now has these bytes. The
+    /// object is read back, because a request that the store's client retried can conflict with its
+    /// own first attempt.
     pub(crate) fn put_if_absent(self, name: &str, bytes: &[u8]) -> Result<bool> {
         match guarded(|| self.store.put_if_absent(name, bytes)) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(Error::store("write", name)(e)),
@@ -63,8 +64,8 @@ impl<'a> Client<'a> {
         guarded(|| self.store.remove(name)).map_err(Error::store("remove", name))
     }
 
-    /// Removes an object that has been replaced. Failure only costs space until expiry, and
-    /// credentials without the right to delete must still be able to archive.
+    /// Removes an object that has been replaced. Errors are ignored: the object only costs space
+    /// until expiry, and credentials without the right to delete must still be able to archive.
     pub(crate) fn discard(self, name: &str) {
         drop(self.remove(name));
     }

@@ -57,15 +57,16 @@ impl Directory {
             Err(e) if e.kind() == io::ErrorKind::NotFound => place(),
             placed => placed,
         });
-        // The staged name is gone after a rename. If this fails, `remove_leftovers` retries later.
+        // The staged name is gone after a rename. If this removal fails otherwise,
+        // `remove_leftovers` retries later.
         drop(fs::remove_file(&staged));
         written?;
         let mut directories = parent.ancestors().take_while(|above| above.starts_with(&self.path));
         directories.try_for_each(|directory| RealDisk::open(directory)?.sync())
     }
 
-    /// Removes abandoned staged files, and the empty directories that layout 1 left behind. Neither
-    /// affects the archive, so errors are ignored.
+    /// Removes abandoned staged files, and the empty directories that the previous archive format
+    /// (layout 1) left behind. Neither affects the archive, so errors are ignored.
     fn remove_leftovers(&self) {
         let entries = |name: &str| fs::read_dir(self.path.join(name)).into_iter().flatten().flatten();
         for entry in entries(STAGING) {

@@ -37,7 +37,8 @@ pub struct Archiver {
     log: Arc<dyn Source>,
     store: Arc<dyn Store>,
     holds: Holds,
-    /// `None` until the first run, and after the store has changed unexpectedly.
+    /// The archiver's claim on a timeline, and its last manifest there. `None` until the first run,
+    /// and after the store has changed unexpectedly.
     session: Option<Session>,
     expectation: Expectation,
     uploader: Uploader,
@@ -245,7 +246,7 @@ impl Archiver {
             None => (3 * elapsed).clamp(MANUAL_LEASE.0, MANUAL_LEASE.1),
         };
         session.commit(client, Draft { contents, linked, end, now_ms, lease, is_raft })?;
-        // The volume may have been unmounted while the run was writing to it.
+        // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
             return Err(Error::ArchiveMissing {
                 record: State::of(&**wal.disk()).path_of(session.archive()),
@@ -285,7 +286,8 @@ impl Drop for Archiver {
             && !std::thread::panicking()
             && self.log.wal().opener().is_here()
         {
-            // If this fails, the lease runs out instead, as it does after a crash.
+            // Record that this archiver has stopped. If that fails, it counts as alive until its
+            // lease runs out, as after a crash.
             drop(session.release(Client::new(&*self.store)));
         }
     }

@@ -18,7 +18,7 @@ use crate::layout::restore_point::PointId;
 use crate::mutant::Mutant;
 use crate::state_files::{Outage, Record, State, hash_location};
 
-/// Inputs that do not come from the store or the log's directory.
+/// The archiver's expectations of the store, from its own earlier runs and its configuration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expectation {
     /// The archive that this archiver has already written to.
@@ -29,9 +29,10 @@ pub(super) struct Expectation {
 
 /// The restore points that the log may be continuing.
 struct Candidates {
-    /// The timeline that this directory wrote, if it may go on writing it.
+    /// The timeline that was last written from this log directory, if the log may continue it.
     own: Option<u32>,
-    /// The last restore point that this directory, or the one it was copied from, wrote.
+    /// The last restore point that was written from this log directory, or from the one it was
+    /// copied from.
     last: Option<Manifest>,
     origin: Option<Manifest>,
     is_split: bool,
@@ -119,7 +120,7 @@ fn establish_identity(
 }
 
 /// The highest epoch and the highest timeline in use. Claims that the listing does not show yet are
-/// found by reading.
+/// found by reading the claims of successive epochs until one is missing.
 fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32)> {
     let ids = catalog.points().iter().map(|point| (point.id.epoch, point.id.timeline));
     let listed = catalog.claims().last().map(|epoch| (*epoch, 0));
@@ -167,8 +168,8 @@ impl Candidates {
         Ok(Candidates { own, last, origin, is_split: has_intruder && !is_copy })
     }
 
-    /// Returns the timeline to continue, if any; the previous restore point; and the parent, in
-    /// case the timeline has no restore point yet.
+    /// Returns the timeline to continue, if any; the previous restore point; and the point at which
+    /// the log branched off, in case its timeline has no restore point yet.
     fn choose(self, capture: &Capture) -> Result<(Option<u32>, Option<Previous>, Option<Parent>)> {
         let own = self.own;
         let has_last = self.last.is_some();

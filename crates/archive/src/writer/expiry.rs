@@ -22,10 +22,11 @@ use crate::state_files::{Outage, Record, State};
 use crate::store::Client;
 use crate::time::seconds;
 
-/// Automatic expiry yields to the next run after this long.
+/// Automatic expiry stops after this long, so that it does not delay archiving. The archiver's next
+/// run resumes it.
 const TIME_SLICE: Duration = Duration::from_secs(30);
 
-/// The parameters of one pass.
+/// The parameters of one pass of expiry over the archive.
 #[derive(Clone, Copy)]
 pub(super) struct Pass {
     pub(super) age: Duration,
@@ -193,7 +194,8 @@ fn expired<'a>(
         &points,
         if pass.is_explicit { super::retention_clock::EXPLICIT } else { super::retention_clock::AUTOMATIC },
     );
-    // The newest of the old restore points stays: it holds the state at the start of the period.
+    // The newest of the old restore points stays: it holds the state at the start of the retention
+    // period.
     let newest = stopwatch.newest_expired(&points, outage, now, pass.age.as_secs());
     let Some(first_kept) = newest.and_then(|at| points.get(at)) else { return Vec::new() };
     let sides =
@@ -212,7 +214,7 @@ fn expired<'a>(
 /// Recognizes files that no manifest names and that no running archiver is about to name. A failed
 /// run or an interrupted expiry leaves such files.
 struct Orphans {
-    /// Segments before this one are orphans.
+    /// Segments with an earlier file name than this are orphans if no manifest names them.
     first_segment: Option<String>,
     includes_snapshots: bool,
 }
@@ -251,7 +253,7 @@ struct Remover<'a> {
 }
 
 impl Remover<'_> {
-    /// Returns `false` if the time ran out.
+    /// Removes the named objects. Returns `false` if it stopped because the deadline had passed.
     fn remove(&mut self, names: impl Iterator<Item = String>) -> Result<bool> {
         for name in names {
             self.client.remove(&name)?;

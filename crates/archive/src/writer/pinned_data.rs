@@ -13,7 +13,8 @@ use seawall::{Capture, FilesBeside, Hold, Lsn, Source};
 
 use crate::error::{Error, Result};
 
-/// How often the watchdog checks the limit.
+/// How often the watchdog thread checks that the data retained for the archiver is within its size
+/// limit.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The Raft snapshot files that belong to a [`Capture`] of the log. None of them is removed while
@@ -22,7 +23,8 @@ type SideFiles = Option<Box<dyn FilesBeside>>;
 
 pub(super) struct Holds {
     shared: Arc<Shared>,
-    /// Exists if data is retained between runs.
+    /// The thread that limits the size of retained data. It exists only if data is retained between
+    /// runs of the archiver.
     watchdog: Option<Watchdog>,
 }
 
@@ -35,7 +37,7 @@ struct Shared {
 
 #[derive(Default)]
 struct Held {
-    /// The state that the current run is archiving.
+    /// The state of the log, with its snapshot files, that the current run is archiving.
     capture: Option<(Capture, SideFiles)>,
     /// Keeps the log from freeing anything that is not archived. The LSN is the one from which the
     /// size of that backlog is measured.
@@ -75,7 +77,7 @@ impl Holds {
     }
 
     /// Calls `read` on the log state that the current run is archiving. Fails if that state was
-    /// dropped because it retained more than the limit.
+    /// dropped because it retained more bytes than allowed.
     pub(super) fn with_capture<T>(&self, read: impl FnOnce(&Capture) -> Result<T>) -> Result<T> {
         match &self.shared.held().capture {
             Some((capture, _)) => read(capture),
@@ -83,7 +85,7 @@ impl Holds {
         }
     }
 
-    /// Reads from the oldest captured segment that is still held.
+    /// Reads from the oldest segment that the current run of the archiver still retains.
     pub(super) fn read_segment(&self, from: u64, about: u64) -> Result<Vec<u8>> {
         self.with_capture(|capture| match capture.segments().next() {
             Some(segment) => Ok(segment.read(from, about)?),
@@ -98,7 +100,7 @@ impl Holds {
         }
     }
 
-    /// Reads from the captured snapshot files.
+    /// Calls `read` on the snapshot files that the current run is archiving.
     pub(super) fn with_side_files<T>(&self, read: impl FnOnce(&dyn FilesBeside) -> Result<T>) -> Result<T> {
         match &self.shared.held().capture {
             Some((_, Some(files))) => read(&**files),
@@ -110,8 +112,8 @@ impl Holds {
     pub(super) fn succeeded(&self, end: Lsn) -> Result<()> {
         let mut held = self.shared.held();
         if self.watchdog.is_some() {
-            // The new hold is taken before the old one is dropped, so nothing is released in
-            // between.
+            // The new `Hold`, which keeps the log from freeing segments, is taken before the old
+            // one is dropped, so nothing is freed in between.
             let wal = self.shared.log.wal();
             held.backlog = Some((wal.hold(end.max(wal.first_lsn()))?, end));
         }

@@ -36,9 +36,10 @@ impl Stopwatch {
         if step <= self.usual || Mutant::AgeByClock.is_on() {
             return step;
         }
-        // A forward step of at least half the setback is taken for the clock's correction. It
-        // counts as zero, because it is unknown how much of the real time around the two jumps
-        // passed before the restore points between them were saved.
+        // A forward step of at least half of `setback`, the time that the clock has stepped back,
+        // is taken for the clock's correction. It counts as zero, because it is unknown how much of
+        // the real time around the two jumps passed before the restore points between them were
+        // saved.
         let is_return = self.setback > 0 && step >= self.setback / 2;
         if is_return {
             self.setback = self.setback.saturating_sub(step);

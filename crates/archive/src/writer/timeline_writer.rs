@@ -13,9 +13,9 @@ use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
 
-/// The archiver attaches again after this many seconds, which lists the catalog and all live files.
-/// The first run of a session always writes a new restore point, so a longer step of the clock is
-/// never recorded as time in which the log was idle.
+/// After this many seconds the archiver starts a new [`Session`], which lists the catalog and all
+/// live files. The first run of a session always writes a new restore point, so a longer step of
+/// the clock is never recorded as time in which the log was idle.
 const MAX_SESSION: u64 = 3600;
 
 pub(super) struct Session {
@@ -126,7 +126,8 @@ impl Session {
         self.holds_claim(client, now)
     }
 
-    /// Reads the claims made since the last call. Returns `false` if one is for this timeline.
+    /// Reads the claims on timelines that other archivers have made since the last call. Returns
+    /// `false` if one is for this timeline.
     fn holds_claim(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
         loop {
             match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
@@ -197,7 +198,8 @@ impl Session {
         }
     }
 
-    /// Ends the lease, so that a restored log can take over without waiting for it.
+    /// Ends this archiver's lease (the time for which it counts as alive), so that a restored log
+    /// can take over without waiting for it.
     pub(super) fn release(&self, client: Client<'_>) -> Result<()> {
         let Some(head) = self.own_head().filter(|_| self.is_settled) else { return Ok(()) };
         if self.has_identity(client)? {

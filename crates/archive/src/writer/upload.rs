@@ -41,7 +41,7 @@ const LISTED_PER_RUN: usize = 8;
 const SCRUB: (usize, u64, u64) = (4, 64 << 10, 7 * 86_400);
 
 pub(super) struct Uploader {
-    /// The parts of the live files.
+    /// The parts (uploaded byte ranges) of the files that the log still needs.
     parts: Parts,
     /// The archive keys of snapshots, by file name. They are cached because computing one reads the
     /// file.
@@ -59,8 +59,8 @@ impl Uploader {
         Uploader { parts, side_files, part_size: PART_SIZE[1], cursors: (0, 0), scrub_credit: 0 }
     }
 
-    /// Forgets all parts. `epoch` offsets the scrub, so that short-lived processes do not all read
-    /// the same parts.
+    /// Forgets all known parts. `epoch` determines which parts are read back first to check for
+    /// corruption, so that short-lived processes do not all read the same parts.
     pub(super) fn reset(&mut self, epoch: u64) {
         self.parts = Parts::default();
         self.cursors.1 = usize::try_from(epoch % (1 << 24)).unwrap_or(0) * SCRUB.0;
@@ -102,8 +102,8 @@ impl Uploader {
         Ok((current, replaced))
     }
 
-    /// Lists the parts of the files that are new, and of some or `all` of the others. The first
-    /// `segments` entries of `live` are the segments, oldest first.
+    /// Lists the parts of the files in `live` that were not listed before, and of some or `all` of
+    /// the others. The first `segments` entries of `live` are the segments, oldest first.
     pub(super) fn list(
         &mut self,
         client: Client<'_>,
@@ -191,7 +191,8 @@ impl Uploader {
         Ok(stored)
     }
 
-    /// The small parts at the end of a segment that has grown, newest first, if there are enough.
+    /// The small parts at the end of a segment that has grown, newest first. Empty if there are
+    /// fewer than [`MERGE_AFTER`].
     fn mergeable(&self, file: &FileRef) -> Vec<Part> {
         let mut chain = self.parts.chain(&file.key);
         let covered = chain.last().map_or(0, |part| part.to);

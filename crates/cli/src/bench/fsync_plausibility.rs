@@ -91,7 +91,7 @@ impl FileSystemKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Memory,
-    /// The median sync time in nanoseconds.
+    /// Syncs are too fast for flash or a spinning disk. Holds their median in nanoseconds.
     TooFast(u64),
     Plausible(u64),
 }

@@ -77,7 +77,7 @@ fn check_named(args: &Args, ids: &[u64]) -> Result<(), Failure> {
     }
 }
 
-/// The group, and the length of its largest entry.
+/// Plans the import of group `id`. Also returns the length of its largest entry.
 fn plan_group(source: &Source, args: &Args, id: u64) -> Result<(NewGroup, usize), Stop> {
     let value = |key: &Option<Key>| key.as_ref().and_then(|key| source.value(id, &key.0));
     let hard = value(&args.hard_state_key);

@@ -34,7 +34,8 @@ pub(crate) struct ReadOnlyFiles {
 }
 
 impl ReadOnlyFiles {
-    /// The truncations so far. Grows while the log is opened.
+    /// The truncations that raft-engine has requested so far. The list grows while the log is
+    /// opened.
     pub(crate) fn cuts(&self) -> Arc<Mutex<Vec<Cut>>> {
         Arc::clone(&self.cuts)
     }
@@ -43,7 +44,8 @@ impl ReadOnlyFiles {
 /// One file, up to where it was truncated.
 pub(crate) struct ReadOnlyFile {
     path: PathBuf,
-    /// `None` for a virtual file. The mutex makes a seek and the following read atomic.
+    /// `None` for a file that raft-engine asked to create, which is not created on disk. The mutex
+    /// makes a seek and the following read atomic.
     file: Option<Mutex<File>>,
     end: Mutex<u64>,
     cuts: Arc<Mutex<Vec<Cut>>>,

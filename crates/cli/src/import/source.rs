@@ -111,7 +111,8 @@ impl Source {
         Ok(Source { dir: dir.to_owned(), engine, lost })
     }
 
-    /// The dropped data that the user accepted.
+    /// The data that raft-engine's recovery dropped, which the user accepted with
+    /// `--accept-recovery`.
     pub(crate) fn lost(&self) -> &[Lost] {
         &self.lost
     }
@@ -234,7 +235,7 @@ fn refused(dir: &Path, e: &raft_engine::Error) -> Failure {
     }
 }
 
-/// Gaps in the file numbers, for each of the two queues.
+/// Gaps in the file numbers, for each of raft-engine's two queues of files (append and rewrite).
 fn holes(dir: &Path, spill: Option<&Path>) -> Result<Vec<Lost>, Failure> {
     let mut names = BTreeSet::new();
     for dir in [Some(dir), spill].into_iter().flatten() {

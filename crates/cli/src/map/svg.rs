@@ -21,7 +21,7 @@ const TOP: usize = 62;
 const ROW: usize = 58;
 const LINE: usize = 20;
 
-/// For each kind: its class, its colour on white, and on black.
+/// For each kind of byte in the map: its CSS class, its colour on white, and on black.
 const fn look(kind: Kind) -> (&'static str, &'static str, &'static str) {
     match kind {
         Kind::Live => ("live", "#1f6fb2", "#3b8fd6"),

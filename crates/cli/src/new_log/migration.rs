@@ -46,9 +46,9 @@ impl Migration {
             if identity(staging).ok() != Some(record.log()) {
                 return Err(Failure::Undone(already_converted(&*old, &record)));
             }
-            // The recorded log never left the staging directory, so the record is void. Remove the
-            // record first: without the staging directory, a later run could not tell that it is
-            // void.
+            // The log that the migration record names never left the staging directory, so the
+            // record is void. Remove the record first: without the staging directory, a later run
+            // could not tell that it is void.
             old.remove(Record::FILE_NAME).map_err(|e| failed(&old.path_of(Record::FILE_NAME), &e))?;
             Ok(sync_names(&*old)?)
         })?;
@@ -61,7 +61,7 @@ impl Migration {
     }
 
     /// Records the migration and moves the log into place. Returns whether the old directory
-    /// accepted the record.
+    /// accepted the migration record; a read-only or full one does not.
     pub(crate) fn finish(mut self, groups: &[NewGroup]) -> Result<bool, Failure> {
         let log = identity(self.at()).map_err(|e| failed(self.at(), &e))?;
         open_directory(self.at())?.sync_path().map_err(|e| failed(self.at(), &e))?;

@@ -38,7 +38,7 @@ pub(crate) struct NewLog {
     keep: bool,
 }
 
-/// The destination of the log.
+/// The directory in which the finished log will be placed.
 enum Destination {
     /// A missing directory.
     Missing(PathBuf),

@@ -29,7 +29,8 @@ fn with_partial_progress(
     here: Option<(&PathBuf, PathBuf)>,
 ) -> Failure {
     let again = match args.undo_dir {
-        // The given undo directory is no longer empty.
+        // The directory given with `--undo-dir` is no longer empty, so a second attempt needs
+        // another one.
         Some(_) => "the same directory and another `--undo-dir`",
         None => "the same directories",
     };

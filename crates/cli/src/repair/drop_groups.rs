@@ -48,7 +48,7 @@ pub(super) fn run(
     disk: &Arc<dyn Disk>,
     as_json: bool,
 ) -> Result<(Vec<Corruption>, Option<Repaired>), Failure> {
-    // If the log cannot even be viewed, creating the plan reports why.
+    // An error from opening the log is ignored here: planning the repair below reports it.
     let look = |log: LogView| {
         let kind = space_usage::kind(&args.dir, &log);
         (kind, space_usage::are_replicas(kind, &log))

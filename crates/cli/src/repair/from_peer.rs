@@ -23,7 +23,7 @@ type Outcome = Result<(Vec<Wanted>, Vec<Wanted>, Option<Repaired>), Failure>;
 
 pub(super) fn run(args: &Args, disk: &Arc<dyn Disk>, other: &Path, as_json: bool) -> Result<Health, Failure> {
     let source = open(other)?;
-    // If the log cannot even be viewed, creating the plan reports why.
+    // An error from opening the log is ignored here: planning the repair below reports it.
     let kind =
         open_log_view::open_damaged(&args.dir).map_or(Kind::Groups, |log| space_usage::kind(&args.dir, &log));
     let (entries, snapshots, done) = match kind {

@@ -23,7 +23,8 @@ pub(super) struct RemainingGroups {
     last: Vec<(u64, u64)>,
     /// The error, if the groups could not be reconstructed from the remaining records.
     unread: Option<String>,
-    /// The entries that a purge has replaced by tombstones.
+    /// The entries that were unreadable when a purge freed their segment, and that it replaced by
+    /// tombstone records.
     tombstones: Vec<Corruption>,
 }
 
@@ -105,8 +106,9 @@ fn of_raft(dir: &Path, log: &seawall::LogView) -> Read {
     let disk = seawall::open_log(dir).map_err(|e| e.to_string())?;
     let lost = view.lost_snapshots(&disk, log.uuid()).map_err(failed)?;
     let mut incomplete: Vec<String> = incomplete.iter().map(ToString::to_string).collect();
-    // For example, the truncation may discard the record of the snapshot that replaced the missing
-    // one, so that the group needs the deleted file again.
+    // A repair can leave a group without its snapshot file. For example, truncating the log may
+    // discard the record of the snapshot that replaced the missing one, so that the group needs the
+    // deleted file again.
     incomplete.extend(lost.iter().map(|(group, e)| format!("group {group} needs its snapshot: {e}")));
     let stays = |group: &u64| !lost.iter().any(|(id, _)| id == group);
     let last = |group: u64| view.recovered(group).map(|state| (group, state.last_index));

@@ -25,7 +25,8 @@ fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
 
 pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let found = standby(args)?;
-    // An application whose log needs its own codec can do the same with `Options::give_up_standby`.
+    // An application whose log needs its own codec can detach the standby itself, with
+    // `Options::give_up_standby`.
     let opened = match args.yes && found.is_some() {
         true => Some(open_log_view::options().create_if_missing(false).give_up_standby(true).open(&args.dir)),
         false => None,

@@ -11,7 +11,7 @@ use seawall::error::{Corruption, CorruptionReason, quoted};
 use super::facts::{Contents, Facts};
 use crate::verify::Problem;
 
-/// The severity of an answer.
+/// The severity of an [`Answer`] in the report's summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grade {
     Good,

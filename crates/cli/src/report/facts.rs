@@ -20,7 +20,7 @@ pub(super) struct Facts {
     /// The impact of corruption on the groups. `None` if there is no corruption, or the impact is
     /// unknown.
     pub(super) cost: Option<Cost>,
-    /// `None` if the OS does not report it.
+    /// The size and free space of the log's file system. `None` if the OS does not report them.
     pub(super) disk: Option<Disk>,
     /// The standby directory and its disk, if the log has one.
     pub(super) standby: Option<(PathBuf, Option<Disk>)>,

@@ -28,8 +28,8 @@ pub(super) struct Groups<'a> {
 
 #[derive(Default)]
 struct Group {
-    /// `None` until a full State record is found. The group's records before that one depend on a
-    /// State record in a segment that was already freed.
+    /// `None` until a full State record is found. The group's records before that State record
+    /// depend on a State record in a segment that was already freed.
     state: Option<State>,
     /// Term and LSN, by index.
     entries: BTreeMap<u64, (u64, Lsn)>,

@@ -125,7 +125,7 @@ fn members_that_change_after_the_boundary_need_an_index() {
     // An uncommitted change may still be committed.
     let late = found(log(1, &[1; 6], &[5]), hard(1, 4));
     assert_eq!(plan_from(7, &args(&["--voters", "1"]), &late), Err(Reason::MembersUnclear { change: 5 }));
-    // `--conf-state-index` is ignored if no configuration change follows the boundary.
+    // `--conf-state-index` is ignored if no configuration change follows the last compacted entry.
     let calm = found(log(1, &[1; 6], &[]), hard(1, 4));
     let planned = plan_from(7, &args(&["--voters", "1", "--conf-state-index", "3"]), &calm).unwrap();
     assert_eq!(planned.members_index, 0);
