@@ -19,7 +19,8 @@ pub struct Corruption {
     /// The offset of the first byte that fails verification, or of the reference to the missing
     /// item.
     pub offset: u64,
-    /// The LSNs that may be affected. For a side file, this is the empty range at zero.
+    /// The LSNs that may be affected. For a side file (such as a snapshot), this is the empty range
+    /// at zero.
     pub lsns: Range<Lsn>,
     /// The check that failed.
     pub reason: CorruptionReason,
@@ -144,7 +145,8 @@ impl fmt::Display for Corruption {
 pub enum CorruptionReason {
     /// Both slots of the superblock.
     Superblock,
-    /// The first page of a segment file, which starts its generation.
+    /// The first page of a segment file, which starts a generation (one use of a file that may be
+    /// recycled).
     GenerationPage,
     /// The header of a segment.
     SegmentHeader,
@@ -239,7 +241,8 @@ impl fmt::Display for Witness {
 pub enum WitnessSource {
     /// A later block, at this LSN.
     Block(Lsn),
-    /// The footer of this segment or the previous one, or a file length that was set for a footer.
+    /// The footer of the segment that holds the data or of the previous segment, or a file length
+    /// that was set for a footer.
     Footer,
     /// The header of the following segment.
     Successor,

@@ -5,13 +5,13 @@ use std::io;
 
 use super::os_error_codes::Cause;
 
-/// The operation name for a directory that holds no log.
+/// The operation name in the I/O error for a directory that holds no log.
 pub(crate) const FIND_LOG: &str = "find a log in";
 /// The operation name for opening the log's directory.
 pub(crate) const OPEN_DIRECTORY: &str = "open directory";
 /// The operation name for creating the log's directory.
 pub(crate) const CREATE_DIRECTORY: &str = "create directory";
-/// The operation name for a file that disappeared while the log was open.
+/// The operation name in the I/O error for a file that disappeared while the log was open.
 pub(crate) const FIND_AGAIN: &str = "find";
 /// The operation name for syncing a directory.
 pub(crate) const SYNC_NAMES: &str = "fsync directory";

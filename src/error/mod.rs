@@ -174,7 +174,7 @@ pub enum Error {
         dir: PathBuf,
         /// Where the next segment would begin.
         lsn: Lsn,
-        /// The id that it would have.
+        /// The id that the next segment would have.
         id: SegmentId,
     },
 
@@ -286,7 +286,7 @@ pub enum Error {
     /// A repair or an undo is not possible. Nothing was changed.
     #[error("cannot repair or undo {path}: {problem}{command}", path = path.display(), command = problem.command(path))]
     Repair {
-        /// The log's directory, or the file that prevents it.
+        /// The log's directory, or the file that prevents the repair or undo.
         path: PathBuf,
         /// The reason.
         problem: RepairProblem,
@@ -404,7 +404,7 @@ pub enum DecodeError {
         "the payload has {len} bytes, but the limit is {max} (`Options::max_record_size`, 16 MiB at least)"
     )]
     TooLong {
-        /// Its length in bytes.
+        /// The decoded payload's length in bytes.
         len: u64,
         /// The limit in bytes.
         max: u64,

@@ -14,10 +14,10 @@ pub enum RepairProblem {
          Restore this node from a replica or a backup, or start with an empty directory"
     )]
     NothingLeft,
-    /// The log has changed since the plan was made.
+    /// The log has changed since the repair was planned.
     #[error("the log has changed since the plan was made; make a new plan")]
     Changed,
-    /// The undo directory is not empty.
+    /// The undo directory, where a repair saves the files that it changes, is not empty.
     #[error("the undo directory is not empty; choose another one")]
     UndoDirInUse,
     /// The undo directory has no manifest, which is written once all files are saved there.

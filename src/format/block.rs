@@ -58,7 +58,7 @@ pub struct BlockHeader {
     pub records: u32,
     /// The digest of the preceding block.
     pub previous: u32,
-    /// When it was written, in seconds since 1970; 0 if that is not known.
+    /// When the block was written, in seconds since 1970; 0 if that is not known.
     pub time: u32,
 }
 
@@ -87,7 +87,8 @@ impl BlockHeader {
     /// Decodes the header at `lsn`.
     ///
     /// # Errors
-    /// The bytes are not a valid block header for this generation and LSN.
+    /// The bytes are not a valid block header for this LSN and this generation (one use of a
+    /// segment file, given by `identity`).
     pub fn decode(b: &[u8; BLOCK_HEADER], identity: &Identity, lsn: Lsn) -> Result<Self, Invalid> {
         // The cheap comparisons come first: a search for blocks calls this for every possible
         // position.

@@ -31,7 +31,7 @@ pub struct Log {
     threads: Threads,
     leased: Leased,
     /// The open snapshot stores, by group. A state machine may outlive its `Raft` for a moment, and
-    /// then shares its store with its successor.
+    /// then shares its snapshot store with the state machine of the group's next `Raft`.
     snapshots: Arc<Mutex<HashMap<u64, Weak<SnapshotStore>>>>,
     stores: StoreOptions,
 }
@@ -127,8 +127,8 @@ impl Log {
         Ok(self.raw_log(group))
     }
 
-    /// Creates a group that cannot be opened until its copy is finished. Removes the remains of an
-    /// earlier attempt.
+    /// Creates a group that cannot be opened until the copy from another log store into it is
+    /// finished. Removes the remains of an earlier, unfinished copy.
     pub(crate) async fn begin_copy(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
         let lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();

@@ -95,7 +95,7 @@ impl Log {
     }
 
     /// Opens a group that exists although no migration was recorded: after a crash before the
-    /// record was written, or after [`Log::copy_group`] or [`Log::group`].
+    /// migration record was written, or after [`Log::copy_group`] or [`Log::group`].
     async fn adopt<C, K, S>(&self, id: u64, old: &mut S, source: &Source<C>) -> Result<GroupStore<C, K>>
     where
         C: RaftTypeConfig,
@@ -147,7 +147,8 @@ impl<C: RaftTypeConfig> Source<C> {
     }
 }
 
-/// The log that received the group, and the old store's position at that time.
+/// The record of a migration: the log that received the group, and the old store's position at that
+/// time.
 struct Record {
     log: String,
     path: String,
@@ -172,13 +173,15 @@ impl RecordFile {
     }
 
     fn read(&self) -> io::Result<Option<Record>> {
-        // Fail if the directory is missing: its volume may be unmounted, so the record may exist.
+        // Fail if the directory is missing: its volume may be unmounted, so the migration record
+        // may exist.
         drop(fs::read_dir(&self.dir)?);
         let record: Value = match fs::read(&self.path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => serde_json::from_slice(&bytes?)?,
         };
-        // The process that wrote the record may have been killed before it synced the directory.
+        // The process that wrote the migration record may have been killed before it synced the
+        // directory.
         RealDisk::open(&self.dir)?.sync()?;
         let missing =
             |name| io::Error::new(io::ErrorKind::InvalidData, format!("it lacks the field {name:?}"));

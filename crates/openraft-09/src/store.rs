@@ -189,7 +189,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         GroupStore { reader, writer: Arc::new(writer) }
     }
 
-    /// Opens the group's snapshot store. From now on a purge waits until a snapshot covers it.
+    /// Opens the group's snapshot store. From now on a purge waits until a stored snapshot covers
+    /// the entries to be purged.
     #[allow(dead_code)] // Unused if `machine` is not compiled.
     pub(crate) async fn open_snapshots(&self) -> Result<Snapshots> {
         let _writing = self.writer.lock.lock().await;
@@ -245,8 +246,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         saved.map(|id| self.reader.decode("log id", &id.bytes)).transpose()
     }
 
-    /// Appends entries, and calls `done` when they are durable, or with the error that is also
-    /// returned.
+    /// Appends entries, and calls `done` when they are durable, or, if the append fails, with the
+    /// error that this function also returns.
     pub(crate) async fn add<I>(
         &self,
         entries: I,
@@ -315,7 +316,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.truncate(index).await
     }
 
-    /// Removes the entries up to and including this one.
+    /// Removes the entries up to and including the one with log id `id`.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
         let (gate, index) = (self.writer.purge_gate.lock().clone(), position::<C>(id).index);
         if let Some(gate) = gate

@@ -24,7 +24,8 @@ use seawall::Ticket;
 
 use crate::error::{Error, Result};
 
-/// More concurrent reads than this only add latency on most devices.
+/// The maximum number of threads in the pool. More concurrent reads than this only add latency on
+/// most devices.
 const THREADS: usize = 4;
 
 /// How long an idle thread waits for work before it exits.
@@ -88,7 +89,7 @@ impl Threads {
         let (send, receive) = oneshot::channel();
         shared.0.push(Box::new(move || {
             if !send.is_canceled() {
-                // Sending fails if the task was dropped meanwhile.
+                // Sending fails if the task that awaits the result was dropped meanwhile.
                 drop(send.send(work()));
             }
         }))?;
@@ -123,7 +124,8 @@ impl Shared {
         loop {
             if let Some(job) = queue.jobs.pop_front() {
                 MutexGuard::unlocked(&mut queue, || {
-                    // A panic here is a bug. The panic hook reports it, and the task gets an error.
+                    // A panic here is a bug. The panic hook reports it, and the task that awaits
+                    // the job gets an error.
                     drop(catch_unwind(AssertUnwindSafe(job)));
                 });
                 continue;

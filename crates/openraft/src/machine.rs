@@ -177,7 +177,8 @@ where
         if let Some(stored) = self.snapshots.load().await? {
             return Ok(decode::<C, K, _>(&self.snapshots, stored).map(Some)?);
         }
-        // The machine may have a snapshot from before it was wrapped, and openraft purges up to it.
+        // The machine may have a snapshot from before it was wrapped, and openraft purges the
+        // entries that it covers, so store that snapshot in the log too.
         let Some(own) = self.inner.get_current_snapshot().await? else { return Ok(None) };
         let raw = encode::<C, K, _>(&self.snapshots, &own.meta, &own.snapshot)?;
         self.snapshots.save(&raw).await?;

@@ -8,7 +8,7 @@ use crate::threads::Threads;
 /// Default limit on the bytes that openraft reads at once.
 const READ: u64 = 1 << 20;
 
-/// By default the log is purged after each segment's worth of appends.
+/// The default number of appended bytes between background purges of the log: one segment's worth.
 const PURGE: u64 = 64 << 20;
 
 /// Options for opening a [`Log`](crate::Log).
@@ -84,9 +84,9 @@ impl LogOptions {
     /// openraft applies the entries up to that id only afterwards.
     ///
     /// With this option, an in-memory state machine restarts with every write that was ever read
-    /// from it. Without it, the last milliseconds of writes may be missing at first.
-    /// `ensure_linearizable` waits for them, except on a restarted leader that resumes without an
-    /// election, as in openraft 0.9. The guide gives the cost.
+    /// from it. Without the option, the last milliseconds of writes may be missing just after a
+    /// restart. `ensure_linearizable` waits for those writes, except on a restarted leader that
+    /// resumes without an election, as in openraft 0.9. The guide gives the cost.
     #[must_use]
     pub fn sync_committed(mut self, yes: bool) -> Self {
         self.stores.sync_committed = yes;

@@ -39,8 +39,8 @@ use seawall::{Flush, Ticket};
 use crate::error::Result;
 use crate::threads::Threads;
 
-/// The vote; its position has only the term. For detecting conflicts between concurrent batches,
-/// this field counts as part of the group's entries.
+/// The field that stores the vote; its position has the vote's term and index 0. For detecting
+/// conflicts between concurrent batches, this field counts as part of the group's entries.
 pub(crate) const VOTE: Field = Field::ALL[0];
 /// The last purged log id. For detecting conflicts between concurrent batches, this field counts as
 /// part of the group's purge position.
@@ -153,7 +153,8 @@ impl RawLog {
     }
 
     /// Atomically and durably sets [`COMMITTED`] and removes the entries before `first`, which must
-    /// have term 0. This replaces one snapshot with the next.
+    /// have term 0. In a group that stores snapshots as its entries, this replaces one snapshot
+    /// with the next: `manifest` says which entries hold the new one.
     pub(crate) async fn commit_snapshot(&self, first: u64, manifest: &[u8]) -> Result<()> {
         let mut batch = self.log.batch();
         if let Some(index) = first.checked_sub(1) {
@@ -267,7 +268,8 @@ impl RawLog {
     }
 
     /// A consistent view of the existing entries of `range`: as many as fit into `max_bytes`, but
-    /// at least one. The thread pool reads them unless all are recent, and so probably cached.
+    /// at least one. The entries are read on the thread pool, unless all are recent and so probably
+    /// cached.
     pub(crate) async fn read(self: &Arc<Self>, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
         self.check()?;
         let present = self.group.indexes()?;

@@ -24,7 +24,8 @@ use crate::error::{Error, Result};
 use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, NewEntries, RawLog};
 
-/// The maximum size of a chunk, which bounds the delay for other groups' commits.
+/// The maximum bytes of snapshot data in one entry, which bounds the delay for other groups'
+/// commits.
 const CHUNK: u64 = 256 << 10;
 /// The maximum bytes read at once.
 const READ: u64 = 4 << 20;
@@ -84,7 +85,7 @@ struct Manifest {
     covered: u64,
 }
 
-/// The snapshot of one group.
+/// Stores the latest snapshot of one Raft group, as the entries of a second group in the log.
 pub(crate) struct SnapshotStore {
     raw: Arc<RawLog>,
     chunk: usize,
@@ -140,8 +141,8 @@ impl SnapshotStore {
         for bytes in [snapshot.meta.as_slice()].into_iter().chain(snapshot.data.chunks(self.chunk)) {
             let entry =
                 NewEntries { bytes: bytes.to_vec(), ends: vec![(Position { index, term: 0 }, bytes.len())] };
-            // No need to wait here: the sync of the manifest below also makes these entries
-            // durable.
+            // No need to wait here: the sync below, which commits the new snapshot, also makes
+            // these entries durable.
             drop(self.raw.append(&entry).await?);
             index += 1;
         }

@@ -149,8 +149,8 @@ impl Queued {
             Operation::Remove | Operation::AppendEmpty => DONE,
             Operation::TransferLeader if id == own => DONE,
             Operation::TransferLeader if !is_voter => refuse(format!("member {id} does not vote")),
-            // A transfer blocks proposals until it times out, so none is started to a silent
-            // member.
+            // A transfer blocks proposals until it times out, so leadership is not transferred to a
+            // member that does not respond.
             Operation::TransferLeader if !group.liveness.is_active(id, group.now) => {
                 retry(format!("member {id} does not respond"))
             }
@@ -183,8 +183,8 @@ impl Queued {
                 "member {own}, which leads, has no address of member {id}: give it one first"
             ));
         };
-        // The address precedes the change in the log, so every member that knows the new learner
-        // also knows its address.
+        // The entry with the learner's address precedes the membership change in the log, so every
+        // member that knows the new learner also knows its address.
         if group.metadata.cluster_id != 0
             && let Err(e) = controller
                 .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
@@ -214,7 +214,8 @@ impl Queued {
 
     /// Returns `None` if the change to these voters may proceed.
     fn check_majority(&self, group: &Group<'_>, voters: &[u64]) -> Option<Step> {
-        // A message counted at the tick of arrival may have been sent before the request.
+        // Count only messages from after the tick in which the request arrived: a message in that
+        // same tick may have been sent before the request.
         let is_live = |id: u64| id == group.node.id() || group.liveness.was_heard_since(id, self.arrived + 1);
         let silent: Vec<_> = voters.iter().copied().filter(|id| !is_live(*id)).collect();
         let is_checked =
@@ -235,7 +236,7 @@ impl Queued {
         let Some(address) = self.request.address.clone() else { return refuse("the address is empty") };
         let (id, address) = (self.request.member, StoredAddress { address, is_update: true });
         // Use the new address at once, because the member that moved may be needed to commit the
-        // entry.
+        // entry that stores the address.
         group.network.set_address(id, address.address.clone(), Source::Replicated);
         match group.metadata.addresses.get(&id) {
             _ if group.metadata.cluster_id == 0 => {

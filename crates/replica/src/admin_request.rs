@@ -38,7 +38,7 @@ pub(crate) enum Reply {
     Refused(String),
 }
 
-/// Delivers a reply to the caller, on this host or another.
+/// Delivers the reply to an admin request to its caller, on this host or another.
 pub(crate) type Responder = Box<dyn FnOnce(Reply) + Send>;
 
 impl Request {

@@ -28,7 +28,8 @@ pub(crate) struct ByteBudget {
     gauge: Gauge,
 }
 
-/// Returns its bytes to the budget when dropped.
+/// The bytes that one pending command has taken from the host's [`ByteBudget`]. Dropping the
+/// reservation returns them.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     budget: Arc<ByteBudget>,
@@ -40,7 +41,8 @@ impl ByteBudget {
         Arc::new(ByteBudget { used: AtomicU64::new(0), gauge })
     }
 
-    /// Fails if the total would exceed `limit`. A single command always fits.
+    /// Fails if the total would exceed `limit`. If nothing is reserved yet, a command of any size
+    /// fits.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: u64, limit: u64) -> Option<Reservation> {
         let add = |used: u64| Some(used + bytes).filter(|total| used == 0 || *total <= limit);
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
@@ -62,7 +64,8 @@ impl Drop for Reservation {
     }
 }
 
-/// How far a member's state machine is behind its log. Members broadcast it while they lag.
+/// How far a member's state machine is behind its log. Members broadcast this report while they
+/// lag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     /// The time needed to apply the backlog, or the age of its oldest entry if that is longer.
@@ -87,7 +90,8 @@ pub(crate) struct Admission {
     /// Duration and entry count of the latest batches since the state machine was last idle.
     samples: VecDeque<(Duration, u64)>,
     cost: Option<Duration>,
-    /// The latest estimate, which outlives an idle period.
+    /// The latest estimate of the time to apply one entry. Unlike `cost`, it is kept when the state
+    /// machine goes idle.
     last_cost: Duration,
     /// The id and apply lag of a peer for whose sake this member refuses new commands.
     lagging_peer: Option<(u64, Duration)>,
@@ -119,10 +123,10 @@ impl Admission {
         Load { lag: times(cost, unapplied).max(oldest), cost }
     }
 
-    /// Takes the peers' current reports. Under sustained load a peer that is slightly slower would
-    /// fall behind without limit and starve its own clients, so this member slows down for it. A
-    /// peer that is more than 25 % slower, or catching up from far behind, is ignored, so that it
-    /// does not throttle the whole group.
+    /// Takes the peers' current reports of their apply lag. Under sustained load a peer that is
+    /// slightly slower would fall behind without limit and starve its own clients, so this member
+    /// slows down for it. A peer that is more than 25 % slower, or catching up from far behind, is
+    /// ignored, so that it does not throttle the whole group.
     pub(crate) fn set_peers(&mut self, peers: impl Iterator<Item = (u64, Load)>, limit: Duration) {
         let is_comparable = |load: &Load| !load.cost.is_zero() && load.cost <= times(self.last_cost, 5) / 4;
         let is_lagging = |load: &Load| load.lag > times(limit / 4, 3) && load.lag < times(limit, 2);
@@ -130,11 +134,13 @@ impl Admission {
         self.lagging_peer = lagging.next().map(|(id, load)| (id, load.lag));
     }
 
-    /// Refuses with a reason if the backlog is too long.
+    /// Refuses a new command, with a reason, if this member's backlog is too long or a peer lags
+    /// too far behind in applying (`lagging_peer`).
     ///
-    /// While applying the backlog takes at most half of `limit`, every command is admitted. Between
-    /// half and all of `limit`, a command is admitted only if this member's own backlog is within
-    /// an equal share (`limit / 2 / members`), so that a busy member cannot starve others.
+    /// Unless a peer lags, a command is admitted while applying the backlog takes at most half of
+    /// `limit`. Between half and all of `limit`, a command is admitted only if this member's own
+    /// backlog is within an equal share (`limit / 2 / members`), so that a busy member cannot
+    /// starve others.
     pub(crate) fn check(&self, backlog: Backlog, limit: Duration) -> Result<(), String> {
         let cost = self.cost.unwrap_or_default();
         let (own, total) = (times(cost, backlog.own), times(cost, backlog.total.max(backlog.own)));

@@ -24,17 +24,20 @@ use crate::replicated_state::State;
 use crate::state_machine::StateMachine;
 use crate::telemetry::event;
 
-/// The most entries that the driver applies itself.
+/// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
+/// handing them to a separate task.
 const MAX_INLINE: usize = 64;
 
-/// The length of a slice in the driver or a task, and on the blocking pool.
+/// How long entries are applied without a break (a time slice): the short slice is for the driver
+/// or a task, the long one for the blocking pool.
 const SHORT_SLICE: Duration = Duration::from_micros(500);
 const LONG_SLICE: Duration = Duration::from_millis(20);
 
-/// The length of a durable state machine's slice, which is one transaction.
+/// The length of a durable state machine's time slice, which is one transaction.
 const DURABLE_SLICE: Duration = Duration::from_millis(50);
 
-/// After a slice in the driver has run out of time, this many batches go to a task.
+/// After the driver has used up a whole time slice applying entries itself, this many of the
+/// following batches are applied in a separate task instead.
 const INLINE_BACKOFF: u32 = 1000;
 
 /// Queued batches are merged up to this many entries.
@@ -67,9 +70,10 @@ pub(crate) struct Applier<M> {
     /// An asynchronous lock, because loading a snapshot may take long. `None` once closed.
     state: RwLock<Option<State<M>>>,
     queue: Mutex<Queue>,
-    /// Batches that still go to a task; see [`INLINE_BACKOFF`].
+    /// The number of coming batches that the driver must hand to a task instead of applying them
+    /// itself, because it was slow to apply an earlier one; see [`INLINE_BACKOFF`].
     inline_backoff: AtomicU32,
-    /// The last slice took longer than [`SHORT_SLICE`].
+    /// Whether the last time slice of applying entries took at least [`SHORT_SLICE`].
     is_slow: AtomicBool,
 }
 
@@ -117,7 +121,8 @@ impl<M: StateMachine> Applier<M> {
         self.queue.lock().snapshots_received
     }
 
-    /// Changes the queue, and starts the task unless it runs.
+    /// Changes the queue, and starts the task that works through the queue unless that task is
+    /// already running.
     fn schedule(self: Arc<Self>, activity: &Arc<Activity>, change: impl FnOnce(&mut Queue)) {
         let mut queue = self.queue.lock();
         change(&mut queue);
@@ -180,7 +185,8 @@ impl<M: StateMachine> Applier<M> {
         next
     }
 
-    /// Applies one slice in the driver, if that is cheap. Returns the applied index.
+    /// Applies entries for one time slice on the driver's own task, if that is cheap. Returns the
+    /// applied index.
     fn apply_inline(&self, entries: &mut VecDeque<Entry>) -> Option<u64> {
         if self.is_durable || entries.len() > MAX_INLINE || self.queue.lock().has_task {
             return None;
@@ -222,7 +228,8 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Returns the duration of the slice and the number of entries in it.
+    /// Applies entries for one time slice. Returns the time taken and the number of entries
+    /// applied.
     fn apply_slice(
         &self,
         state: &mut Option<State<M>>,
@@ -231,7 +238,8 @@ impl<M: StateMachine> Applier<M> {
     ) -> Result<(Duration, u64), String> {
         let (state, started) = (state.as_mut().ok_or(ENDED)?, Instant::now());
         let applied = state.apply(entries, self.mailbox.session_id(), time);
-        // Fail while the lock is held, so that the next reader learns the reason.
+        // Fail the replica while the lock on the state is held, so that the next reader learns the
+        // reason.
         let effects = applied.inspect_err(|why| self.mailbox.fail(why.clone()))?;
         let (elapsed, count) = (started.elapsed(), effects.entries);
         self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
@@ -359,7 +367,8 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
 
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async {
-            // Held until the state machine is gone, so that a second caller waits for that too.
+            // Hold the lock until the state machine is dropped, so that a second caller waits for
+            // that too.
             let mut slot = self.state.write().await;
             let state = slot.take();
             // A panic in the application's `Drop` no longer matters.

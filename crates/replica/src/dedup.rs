@@ -27,14 +27,15 @@ use std::collections::BTreeMap;
 
 use crate::cursor::{Cursor, put_u64};
 
-/// The number of sessions that the table holds. A replica that proposes anything uses a new session
-/// after each restart.
+/// The number of proposer sessions that the deduplication table holds. A replica that proposes
+/// anything uses a new session after each restart.
 const MAX_SESSIONS: usize = 64;
 
 /// Bytes of cached answers per session.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Log entries after which an idle session is unlikely to need its answers.
+/// A session that has had no command for this many log entries is unlikely to need its cached
+/// answers.
 const IDLE_ENTRIES: u64 = 1_000_000;
 
 /// The maximum span of a session's pending command numbers, from the lowest to the highest.
@@ -69,13 +70,13 @@ pub(crate) enum Verdict {
 /// The applied commands that a session may still resend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Session {
-    /// The index of its last command.
+    /// The log index of the session's last command.
     used: u64,
     /// The session will not resend numbers below this one.
     below: u64,
     /// The answers of applied commands, by number.
     applied: BTreeMap<u64, Option<Vec<u8>>>,
-    /// The total size of those answers.
+    /// The total size of the answers in `applied`.
     bytes: usize,
 }
 
@@ -116,7 +117,8 @@ impl Dedup {
         }
     }
 
-    /// Whether the session may have been evicted.
+    /// Whether the session, which was opened at log index `opened`, may have been evicted from the
+    /// deduplication table.
     pub(crate) fn may_have_evicted(&self, session: u128, opened: u64) -> bool {
         !self.sessions.contains_key(&session) && opened < self.floor
     }
@@ -251,7 +253,7 @@ mod tests {
         assert!(dedup.may_have_evicted(0, 0));
         assert_eq!(apply(&mut dedup, 100, header(0, 0, 1, 1)), Verdict::Evicted);
         assert_eq!(apply(&mut dedup, 101, header(0, 0, 2, 1)), Verdict::Evicted);
-        // A session that was opened above the floor is new.
+        // A session that was opened after the last command of every evicted session is new.
         assert_eq!(apply(&mut dedup, 102, header(1000, 101, 1, 1)), Verdict::New);
     }
 

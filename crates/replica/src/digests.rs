@@ -33,9 +33,9 @@ impl Digests {
         }
     }
 
-    /// Updates the results. A member differs if its digest is not that of the majority. If digests
-    /// differ and there is no majority, it is unknown which is right, so all members that reported
-    /// count as diverged.
+    /// Updates `results`, each member's outcome in its latest comparison of digests. A member
+    /// differs if its digest is not that of the majority. If digests differ and there is no
+    /// majority, it is unknown which is right, so all members that reported count as diverged.
     pub(crate) fn evaluate(&mut self, members: &[u64], now: u64) {
         self.results.retain(|member, _| members.contains(member));
         for (index, round) in &self.rounds {

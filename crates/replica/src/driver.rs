@@ -136,8 +136,8 @@ impl Driver {
             Control::Add(mut member) => {
                 let wakeup = member.mailbox().wakeup();
                 let slot = wakeup.slot();
-                // A wakeup that came while the slot was empty has been discarded, so wake the group
-                // again.
+                // A wakeup that came while the group's entry in `slots` was still empty has been
+                // discarded, so wake the group again.
                 wakeup.clear();
                 wakeup.wake_driver();
                 member.set_clock(self.now);
@@ -173,7 +173,8 @@ impl Driver {
         let mut outputs = outputs.into_iter().peekable();
         for mut member in members {
             let group = member.mailbox().group();
-            // The outputs are in the order of the nodes.
+            // The outputs are in the order in which the nodes were driven, which is that of this
+            // loop.
             member.finish(outputs.next_if(|output| output.group == group));
             if let Some((_, e)) = failed.iter().find(|(failed, _)| *failed == group) {
                 member.mailbox().fail(e.to_string());

@@ -170,7 +170,8 @@ impl SystemState {
         Ok((state.ok_or_else(|| invalid(EnvelopeError::Malformed))?, u32::from_le_bytes(required_version)))
     }
 
-    /// The position that a durable state machine stores with its data after this index and term.
+    /// Encodes the position that a durable state machine stores with its data: the index and term
+    /// of the last applied entry, and the library's own replicated state.
     pub(crate) fn position(&self, (index, term): (u64, u64)) -> Vec<u8> {
         let version = if self.metadata.is_empty() { 1 } else { 2 };
         let mut to = vec![version];

@@ -62,10 +62,10 @@ pub enum Error {
     },
 
     /// It is no longer known whether the command was applied. While this member was disconnected,
-    /// the group evicted its session, and a snapshot replaced the entries that it missed. The
-    /// command was applied before that snapshot, or never will be. Check the state with
-    /// [`Replica::read`](crate::Replica::read), and propose the command again if it has left no
-    /// trace.
+    /// the group evicted the member's session from the table that detects duplicate commands, and a
+    /// snapshot replaced the entries that the member missed. The command was applied before that
+    /// snapshot, or never will be. Check the state with [`Replica::read`](crate::Replica::read),
+    /// and propose the command again if it has left no trace.
     #[error(
         "group {group}: a snapshot has replaced the entries that tell whether the command was applied. It was, or never will be: \
          read the state, and propose it again if it is not there"

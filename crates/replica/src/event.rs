@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::admin_request::{Request, Responder};
 use crate::admission::Load;
 
-/// The destination of a running group's events: its driver's inbox, and its slot in that driver.
+/// The destination of a running group's events: its driver's inbox, and the group's index (`slot`)
+/// in that driver's table of groups.
 #[derive(Clone)]
 pub(crate) struct Route {
     driver: mpsc::Sender<Event>,
@@ -24,7 +25,7 @@ pub(crate) struct Route {
 pub(crate) struct Event {
     pub(crate) slot: usize,
     pub(crate) kind: EventKind,
-    /// The event's share of the limit on inbound bytes.
+    /// The event's share of the host's limit on received bytes that wait for the drivers.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -64,7 +65,7 @@ pub(crate) enum EventKind {
         to: u64,
         delivered: bool,
     },
-    /// An append for this member was dropped.
+    /// An append for the member `to` was dropped.
     Unreachable {
         to: u64,
     },

@@ -132,8 +132,8 @@ impl HostOptions {
     }
 
     /// Limits the bytes of commands that were proposed on this host and have no outcome yet. One
-    /// group may use half of it. Further commands fail at once with [`Error::Unavailable`]. The
-    /// default is 128 MiB.
+    /// group may use half of the limit. Further commands fail at once with [`Error::Unavailable`].
+    /// The default is 128 MiB.
     pub fn max_pending_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_pending_bytes = bytes;
         self
@@ -155,8 +155,8 @@ impl HostOptions {
     }
 
     /// The rate of the log's [scrubber](seawall::raft::RaftOptions::scrub), and the interval
-    /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts none. A
-    /// log that was opened with a scrubber keeps that one.
+    /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts no
+    /// scrubber. A log that was opened with a scrubber keeps its own.
     pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
         self.settings.scrub = (bytes_per_second, interval);
         self
@@ -241,9 +241,9 @@ impl fmt::Debug for Host {
 
 /// The action to take if the log does not have a group.
 enum IfMissing {
-    /// Create it with these voters.
+    /// Create the group with these voters.
     Create(Vec<u64>),
-    /// Create it without members.
+    /// Create the group without members.
     Join,
     Fail,
 }
@@ -253,7 +253,8 @@ impl Host {
     /// is that of the log ([`RaftOptions::node_id`](seawall::raft::RaftOptions::node_id)).
     /// `addresses` lists the known members, including this one, which listens on its address.
     ///
-    /// The host purges the log. The application may use the log too, except for the host's groups.
+    /// The host purges the log, which frees the segments that no group needs. The application may
+    /// use the log too, except for the host's groups.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
@@ -282,7 +283,8 @@ impl Host {
     /// initial members pass the same list. `machine` is the state before the first command.
     ///
     /// Call this on the first start only, and [`Host::open`] afterwards. A member that starts again
-    /// with an empty directory is kept from voting only by peers that remember its previous one.
+    /// with an empty directory is kept from voting only by peers that remember its previous
+    /// directory.
     ///
     /// # Errors
     /// [`Error::Invalid`] if this member is not in the list or a member's address is not known;

@@ -12,8 +12,8 @@ use crate::reads::NO_TIMEOUT;
 use crate::telemetry::Metrics;
 
 /// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
-/// its own commands to less, so this limit is reached only with many members, abandoned commands or
-/// old followers.
+/// its own commands to less, so this limit is reached only with many members, commands that their
+/// proposers have abandoned, or old followers.
 const MAX_UNAPPLIED_BYTES: u64 = 64 << 20;
 
 /// A command's session and number.

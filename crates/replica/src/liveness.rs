@@ -12,7 +12,8 @@ use crate::admission::Load;
 /// A peer is active for this many ticks after a message: one election timeout.
 pub(crate) const ACTIVE_TICKS: u64 = 10;
 
-/// A lagging peer reports its load every tick. Without a report for this long, it has caught up.
+/// A lagging peer reports its load every tick. A peer that sends no report for this many ticks
+/// counts as caught up.
 const LOAD_TICKS: u64 = 3;
 
 #[derive(Default)]
@@ -60,7 +61,7 @@ impl Liveness {
     }
 
     /// The best next leader among the voters heard since `tick`: the one with the least apply lag,
-    /// because clients wait for that, and then with the longest log.
+    /// because clients wait for the leader to apply their commands, and then with the longest log.
     pub(crate) fn successor(&self, node: &Node, tick: u64, now: u64) -> Option<u64> {
         let (voters, peers) = (node.conf_state().voters, node.status().peers);
         let lag =

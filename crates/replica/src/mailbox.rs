@@ -61,7 +61,8 @@ struct Inner {
     lag: Duration,
     /// Reads for which no read index has been requested yet.
     readers: Vec<Reader>,
-    /// Reads that wait for an index to be applied, with the time at which it was requested.
+    /// Reads that wait for an index to be applied, with the time at which that read index was
+    /// requested.
     waiting: BTreeMap<u64, (Timestamp, Vec<Reader>)>,
     /// The latest time for which the state machine is known to have applied everything that was
     /// committed by then.
@@ -87,8 +88,8 @@ pub(crate) struct Progress {
     pub(crate) saved: Option<u64>,
 }
 
-/// Shared by the driver and by the applier's task while it runs. Once both have dropped it, the
-/// group can be started on this host again.
+/// Shared by the driver and by the applier's task while it runs. Once both have dropped this guard,
+/// the group can be started on this host again.
 pub(crate) struct Activity(pub(crate) Arc<Mailbox>);
 
 impl Drop for Activity {
@@ -280,7 +281,7 @@ impl Mailbox {
         (std::mem::replace(&mut inner.progress, Progress { applied, ..Progress::default() }), readers)
     }
 
-    /// The session's id, and the next commands to send.
+    /// The id of this replica's proposer session, and the next commands to send to the leader.
     pub(crate) fn take_commands(&self, now: u64, is_leader: bool) -> (u128, Vec<(u64, Vec<u8>)>) {
         let mut inner = self.inner.lock();
         (inner.session.id(), inner.session.take_queued(now, is_leader))
@@ -324,7 +325,8 @@ impl Mailbox {
         }
     }
 
-    /// Stops resending the commands among these entries of the current leader.
+    /// Stops resending this replica's commands that are among `entries`, which come from the
+    /// current leader and so are in its log.
     pub(crate) fn confirm(&self, entries: &[Entry]) {
         let session = &mut self.inner.lock().session;
         if session.is_idle() {
@@ -367,7 +369,7 @@ impl Mailbox {
         self.inner.lock().session.id()
     }
 
-    /// Publishes a batch that was applied up to `index`.
+    /// Publishes the results of applying a batch of entries up to `index`.
     pub(crate) fn applied(&self, index: u64, effects: Effects) {
         let mut inner = self.inner.lock();
         let is_news = effects.metadata.is_some() || effects.digest.is_some() || effects.is_session_evicted;

@@ -26,7 +26,8 @@ use crate::pending_proposals::Pause;
 use crate::reads::Reads;
 use crate::telemetry::{GroupMetrics, GroupSample, event};
 
-/// Ticks that a stopping member waits for a successor and for its pending commands.
+/// Ticks that a stopping member waits for another member to take over leadership and for its
+/// pending commands.
 const STOP_TICKS: u64 = 30;
 
 /// Ticks without a leader for which a member that is slow to apply leaves the election to others.
@@ -35,14 +36,16 @@ const DEFER_CAMPAIGN_TICKS: u64 = 50;
 /// Ticks between updates of the gauges.
 const SAMPLE_TICKS: u64 = 10;
 
-/// After a batch of this many bytes, the node may have held more committed entries back.
+/// If a batch of committed entries exceeds this many bytes, the Raft node may have held more of
+/// them back, so the driver is woken again once the batch is applied.
 const LARGE_BATCH: u64 = 64 << 10;
 
 /// The memory of an entry besides its data.
 const ENTRY_OVERHEAD: u64 = 128;
 
-/// A follower drops appends while its applier's queue holds more than this. The node's own limit is
-/// soft: it hands out one more entry for every append.
+/// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
+/// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
+/// entry for every append even beyond that limit.
 const MAX_QUEUED_BYTES: u64 = 32 << 20;
 
 /// Everything that a [`Member`] starts with besides its node.
@@ -75,7 +78,7 @@ pub(crate) struct Member {
     membership_change: Option<u64>,
     reads: Reads,
 
-    /// The highest term in a leader's message.
+    /// The highest term seen in any message from a leader.
     leader_term: u64,
     /// The leader and `leader_term` when they were last checked.
     leadership: (Option<u64>, u64),
@@ -88,10 +91,11 @@ pub(crate) struct Member {
     liveness: Liveness,
     has_digest: bool,
     digests: Digests,
-    /// The generations of the identity file and of the network at the last check.
+    /// The change counters of the identity file and of the peers' addresses and versions, as of the
+    /// last check.
     identity_generation: Option<u64>,
     network_generation: u64,
-    /// The identity file says that this replica has lost its data, and the node knows.
+    /// The identity file says that this replica has lost its data, and the Raft node has been told.
     is_recovering: bool,
     /// The node started below the state machine's applied index. It rereads the entries in between,
     /// and applies their membership changes without reporting them in its output.
@@ -216,8 +220,9 @@ impl Member {
         }
     }
 
-    /// Tells the node if a peer has reported that this replica lost its data. Runs before every
-    /// message, because the peer accepts this member's votes as soon as the report is recorded.
+    /// Tells the Raft node if a peer has reported that this replica lost its data. Runs before
+    /// every message, because the peer accepts this member's votes as soon as the report is
+    /// recorded.
     fn check_data_loss(&mut self) {
         let identity = &self.network.context().identity;
         let generation = Some(identity.generation());
@@ -355,7 +360,8 @@ impl Member {
                 self.is_recovering = false;
                 let context = Arc::clone(self.network.context());
                 context.identity.mark_recovered(group);
-                // If this write is lost, the next start only waits for the leader once more.
+                // If this write of the identity file is lost, the member still counts as having
+                // lost its data at the next start, and merely waits for the leader once more.
                 self.context().tasks.spawn(async move { drop(context.sync_identity().await) });
             }
             (Some(loss), Some(leader)) if !loss.is_final && self.now.is_multiple_of(ACTIVE_TICKS) => {
@@ -393,7 +399,7 @@ impl Member {
             }
             EventKind::Digest { .. } => {}
             EventKind::ReceiveSnapshot { message, reply } => {
-                // The connection may be gone.
+                // The connection that waits for this reply may be gone.
                 drop(reply.send(self.node.receive_snapshot(*message).map_err(|e| e.to_string())));
             }
             EventKind::SnapshotSent { to, delivered } => {
@@ -502,7 +508,8 @@ impl Member {
         }
     }
 
-    /// Appends or forwards queued commands until the session's window is full or one is rejected.
+    /// Appends or forwards queued commands until the limit on sent but unapplied bytes is reached
+    /// or one is rejected.
     fn send_commands(&mut self, to: u64) {
         loop {
             let (session, commands) = self.mailbox.take_commands(self.now, self.leader.is_some());

@@ -26,8 +26,8 @@ pub(crate) struct Group<'a> {
 }
 
 pub(crate) struct Controller {
-    /// The last index that may hold a change: the last one proposed here, or at first the end of
-    /// the log, which may have changes of earlier leaders.
+    /// The last index that may hold a membership or metadata change: that of the last change
+    /// proposed here, or at first the end of the log, which may have changes of earlier leaders.
     last_change: u64,
     /// The value of `Network::generation`, which counts changes of addresses and versions, when the
     /// metadata was last found up to date.
@@ -104,7 +104,8 @@ fn missing_updates(group: &Group<'_>) -> Vec<Control> {
     let versions: Vec<_> = members.iter().filter_map(|id| network.versions(*id)).collect();
     let are_all_known = versions.len() == members.len();
     if metadata.cluster_id == 0 {
-        // A member of protocol 1 would fail on any of these entries.
+        // A member that speaks only protocol 1 would fail on any metadata entry, so propose none
+        // until all members are known to speak protocol 2.
         if !are_all_known || versions.iter().any(|versions| versions.protocol < 2) {
             return updates;
         }

@@ -16,7 +16,7 @@ use crate::envelope::Payload;
 use crate::error::Error;
 use crate::random::random_id;
 
-/// Ticks until a forwarded command is resent. Doubles with each copy.
+/// Ticks until a forwarded command is resent. The delay doubles with each resend.
 const RESEND_TICKS: u64 = 10;
 
 /// Bytes of commands that may be sent and not yet applied here. The limit is per session, so one
@@ -102,7 +102,8 @@ impl Session {
         self.bytes
     }
 
-    /// Queues a command and returns its number; `None` if the deduplication window is full.
+    /// Queues a command and returns its number; `None` if the number would be too far ahead of the
+    /// lowest pending one for the deduplication table.
     pub(crate) fn submit(
         &mut self,
         applied: u64,
@@ -295,7 +296,7 @@ mod tests {
         session.complete(first, Ok(b"3".to_vec()));
         assert_eq!(outcome.try_recv().unwrap().unwrap(), b"3");
         assert!(session.is_idle() && session.bytes == 0 && session.sent_bytes == 0);
-        // The next command tells the group that the earlier ones are finished.
+        // The next command's header tells the group that the earlier ones are finished.
         session.submit(0, command(3)).unwrap();
         assert_eq!(headers(&session.take_queued(1000, false)), [(3, 3)]);
         session.confirm(3);

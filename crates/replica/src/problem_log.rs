@@ -31,7 +31,8 @@ impl Troubles {
         self.record_from(None, message);
     }
 
-    /// Records a problem with a connection from `address`. A repeated message takes one slot.
+    /// Records a problem with a connection from `address`. Repetitions of a message are counted in
+    /// one entry.
     pub(crate) fn record_from(&self, address: Option<&str>, message: &str) {
         let printable = |c: char| if c.is_control() { ' ' } else { c };
         let message: String = message.chars().take(MAX_LENGTH).map(printable).collect();

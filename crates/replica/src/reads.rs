@@ -12,15 +12,15 @@ use crate::mailbox::{Mailbox, Reader};
 /// handles enforce the real timeout, on tokio's clock.
 pub(crate) const NO_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Ticks until an unanswered request is repeated.
+/// Ticks until an unanswered read index request is repeated.
 const RETRY_TICKS: u64 = 5;
 
 #[derive(Default)]
 pub(crate) struct Reads(Vec<Batch>);
 
 struct Batch {
-    /// Every request made for these readers, and when. A late answer to any of them is valid, which
-    /// matters when the round trip to the leader exceeds the retry interval.
+    /// Every read index request made for these readers, and when. A late answer to any of them is
+    /// valid, which matters when the round trip to the leader exceeds the retry interval.
     requests: Vec<(ReadId, Timestamp)>,
     readers: Vec<Reader>,
     retry_at: u64,
@@ -46,7 +46,8 @@ impl Reads {
         }
     }
 
-    /// Drops reads that have timed out, and makes one new request for all batches that are overdue.
+    /// Drops reads that have timed out, and makes one new read index request for all batches of
+    /// reads whose answer is overdue.
     pub(crate) fn tick(&mut self, node: &mut Node, mailbox: &Mailbox, now: u64) {
         self.0.retain_mut(|batch| {
             batch.readers.retain(|reader| !reader.is_closed());

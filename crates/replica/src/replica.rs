@@ -84,7 +84,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// A handle whose [`promote`](Replica::promote) and [`remove`](Replica::remove) go ahead even
-    /// if no majority of the resulting voters is up. The group is then unavailable until one is.
+    /// if no majority of the resulting voters is up. The group is then unavailable until such a
+    /// majority is up.
     #[must_use]
     pub fn forced(&self) -> Self {
         Replica { is_forced: true, ..self.clone() }
@@ -220,7 +221,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Adds a learner, which receives the log but does not vote. Start its host first, with
-    /// [`Host::join`](crate::Host::join). Succeeds if it is already a member.
+    /// [`Host::join`](crate::Host::join). Succeeds if `id` is already a member.
     ///
     /// # Errors
     /// [`Error::Refused`] if neither this host nor the leader knows its address;

@@ -31,7 +31,8 @@ pub(crate) struct State<M> {
     /// The index and term of the last applied entry.
     applied: (u64, u64),
     is_durable: bool,
-    /// False during a change, and for good if the change fails, so that nobody reads half of it.
+    /// False while the state is being changed, and for good if the change fails, so that nobody
+    /// reads a half-changed state.
     is_consistent: bool,
     /// The first and last index of a transaction that failed in an earlier run. These entries get
     /// one transaction each, so that a repeated failure names one command.
@@ -93,7 +94,7 @@ impl<M: StateMachine> State<M> {
         self.check_version("the stored state", self.system.metadata.required_version)
     }
 
-    /// `None` after a failed change.
+    /// The state machine; `None` after a failure that may have left it half changed.
     pub(crate) fn machine(&self) -> Option<&M> {
         self.is_consistent.then_some(&self.machine)
     }
@@ -222,7 +223,8 @@ impl<M: StateMachine> State<M> {
         };
         let outcome = match self.system.dedup.classify(index, &header) {
             Verdict::New if self.context.settings.skipped.contains(&(self.group, index)) => {
-                // Recorded like an applied command, so that later copies are ignored too.
+                // Record the skipped command like an applied one, so that later copies are ignored
+                // too.
                 self.system.dedup.record(&header, None);
                 effects.skipped.push(index);
                 Err(Error::Refused {

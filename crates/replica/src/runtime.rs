@@ -33,7 +33,7 @@ const MAX_UNAPPLIED_BYTES: u64 = 16 << 20;
 /// An entry's bytes besides the command: the envelope and the node's context.
 const ENTRY_OVERHEAD: u64 = COMMAND_OVERHEAD as u64 + 82;
 
-/// Dropping it stops the host abruptly, as if the process were killed.
+/// A running host. Dropping this value stops the host abruptly, as if the process were killed.
 pub(crate) struct Runtime {
     network: Arc<Network>,
     /// `None` after a shutdown.

@@ -27,7 +27,8 @@ pub enum Guard {
     ApplicationVersion,
 }
 
-/// See the methods of [`HostOptions`](crate::HostOptions) with the same names.
+/// The options of a running host. Each is documented at one of the methods of
+/// [`HostOptions`](crate::HostOptions), usually under the same name.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) tick: Duration,
@@ -42,7 +43,8 @@ pub(crate) struct Settings {
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Duration,
     pub(crate) digest_interval: Duration,
-    /// Bytes per second, or 0, and the interval between passes.
+    /// The scrubber's rate in bytes per second (0 for no scrubber), and the interval between its
+    /// passes.
     pub(crate) scrub: (u64, Duration),
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,

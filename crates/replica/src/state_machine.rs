@@ -47,7 +47,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Applies a command. It cannot fail: a rejection is an answer like any other.
     ///
     /// It may run on a thread of the tokio runtime, and reads wait for it, so it should be fast. A
-    /// panic fails this replica, and every other one when it reaches the same command.
+    /// panic fails this replica, and every other replica when it reaches the same command.
     fn apply(&mut self, command: Self::Command) -> Self::Answer;
 
     /// Applies a command with its log index. The library calls only this method, which by default
@@ -85,8 +85,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// All members compute it at the same log index, once per
     /// [`digest_interval`](crate::HostOptions::digest_interval), and a member whose digest differs
     /// is reported in every member's status. The hash function must be the same on every platform
-    /// and in every version of the application. Commands wait for it, so a large state should
-    /// maintain it incrementally.
+    /// and in every version of the application. Commands wait for this method, so a large state
+    /// should maintain its hash incrementally.
     fn digest(&self) -> Option<u64> {
         None
     }
@@ -121,7 +121,8 @@ pub trait StateMachine: Send + Sync + 'static {
 ///
 /// These calls, and those between them, run on threads that may block. An error fails the replica,
 /// and the uncommitted commands are applied again after the next start. [`StateMachine::apply`]
-/// cannot return an error, so keep the first one and return it from [`Durable::commit`].
+/// cannot return an error, so keep the first error that it meets and return it from
+/// [`Durable::commit`].
 pub trait Durable {
     /// The position that the last transaction stored; `None` if there has been none.
     ///

@@ -41,7 +41,8 @@ pub struct Status {
     pub node: NodeStatus,
     /// The group's cluster id in hexadecimal. It is assigned once all members speak protocol 2.
     pub cluster_id: Option<String>,
-    /// See [`View::lowest_version`](crate::View::lowest_version).
+    /// The lowest application version among the members; see
+    /// [`View::lowest_version`](crate::View::lowest_version).
     pub lowest_version: u32,
 }
 
@@ -56,23 +57,24 @@ pub struct MemberStatus {
     pub address: Option<String>,
     /// True for a voter, false for a learner.
     pub votes: bool,
-    /// Entries that it has not replicated yet. Only the leader knows.
+    /// Entries that the member has not replicated yet. Only the leader knows.
     pub lacks: Option<u64>,
-    /// How the leader replicates to it. Only the leader knows.
+    /// How the leader replicates to the member. Only the leader knows.
     pub state: Option<PeerState>,
-    /// Whether it has responded within the last ten ticks. Only the leader knows.
+    /// Whether the member has responded within the last ten ticks. Only the leader knows.
     pub is_active: Option<bool>,
-    /// Why this host cannot reach it.
+    /// Why this host cannot reach the member.
     pub trouble: Option<String>,
-    /// The protocol version of the last connection with it, if there was one.
+    /// The protocol version of the last connection with the member, if there was one.
     pub protocol: Option<u8>,
-    /// Its [application version](crate::HostOptions::application_version) at that time.
+    /// The member's [application version](crate::HostOptions::application_version) at the last
+    /// connection.
     pub application_version: Option<u32>,
-    /// How far its state machine is behind, if that is more than a quarter of
+    /// How far the member's state machine is behind, if that is more than a quarter of
     /// [`HostOptions::max_backlog`](crate::HostOptions::max_backlog).
     pub apply_lag: Option<Duration>,
-    /// The index at which its [digest](crate::StateMachine::digest) differed from the majority's,
-    /// in its latest comparison.
+    /// The index at which the member's [digest](crate::StateMachine::digest) differed from the
+    /// majority's, in its latest comparison.
     pub diverged_at: Option<u64>,
 }
 

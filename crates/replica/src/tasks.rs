@@ -8,7 +8,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 #[derive(Debug)]
 pub(crate) struct Tasks {
-    /// `None` after a shutdown.
+    /// The spawned tasks; `None` after a shutdown.
     running: Mutex<Option<JoinSet<()>>>,
     /// Each blocking function holds a receiver. Such a function cannot be aborted, so a shutdown
     /// waits until all receivers are dropped.

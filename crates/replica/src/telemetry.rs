@@ -215,7 +215,7 @@ pub(crate) struct GroupSample {
 }
 
 impl GroupMetrics {
-    /// Sets the group's own gauges. `sample` is called only if it has any.
+    /// Sets the group's own gauges. `sample` is called only if the group has such gauges.
     pub(crate) fn publish(&self, sample: impl FnOnce() -> GroupSample) {
         let Some(labels) = &self.labels else { return };
         let sample = sample();

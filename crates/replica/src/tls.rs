@@ -110,7 +110,8 @@ impl Tls {
         Ok(Box::new(connecting.await.map_err(|e| format!("TLS handshake failed: {e}"))?))
     }
 
-    /// Performs the server's handshake. The caller checks the certificate against the claimed id.
+    /// Performs the server's handshake. The caller checks the certificate against the member id
+    /// that the peer claims.
     pub(crate) async fn accept(&self, stream: Connection) -> Result<(Connection, Certificate), String> {
         let stream = self.acceptor.accept(stream).await.map_err(|e| format!("TLS handshake failed: {e}"))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();

@@ -7,7 +7,7 @@ use std::task::{Wake, Waker};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The slots of a driver's groups that have been woken.
+/// The groups of a driver that have been woken, by their index (slot) in the driver's table.
 #[derive(Debug, Default)]
 pub(crate) struct Wakeups {
     woken: Mutex<Vec<usize>>,

@@ -18,7 +18,8 @@ const MAX_LENGTH: u64 = 256 << 20;
 /// The state of a group whose data this member is known to have lost or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// An earlier directory of this member had the group, and this one has not caught up yet.
+    /// An earlier directory of this member had the group, and the member has not caught up yet in
+    /// its current directory.
     Pending,
     /// The member has caught up since the loss, so further reports of the same loss are ignored.
     Recovered,

@@ -43,16 +43,16 @@ impl Party<'_> {
         other.roster.get(&self.id).is_some_and(|known| Some(known) != self.roster.get(&self.id))
     }
 
-    /// Whether the directory has no history of its own: it is empty, or a backup of the directory
-    /// that `other` remembers and has met no member since it was restored.
+    /// Whether this member's directory has no history of its own: it is empty, or a backup of the
+    /// directory that `other` remembers and has met no member since it was restored.
     fn is_new_for(self, other: Party<'_>) -> bool {
         let log = |party: Party<'_>| party.roster.get(&self.id).map(|directory| directory.log);
         self.is_blank || (self.roster.len() == 1 && log(self) == log(other))
     }
 
-    /// Two hosts are of different clusters if their rosters share member ids but have a different
-    /// directory for each of them, unless a wiped or restored directory at either end explains the
-    /// conflict. The result is symmetric.
+    /// Two hosts are of different clusters if their rosters (the data directory that each knows for
+    /// each member) share member ids but have a different directory for each of them, unless a
+    /// wiped or restored directory at either end explains the conflict. The result is symmetric.
     pub(crate) fn is_same_cluster(self, other: Party<'_>) -> bool {
         let common = || self.roster.iter().filter_map(|(id, ours)| Some(ours == other.roster.get(id)?));
         if common().any(|agrees| agrees) || common().next().is_none() {
@@ -68,7 +68,7 @@ impl Party<'_> {
 mod tests {
     use super::*;
 
-    /// A member's id, whether it is blank, and its roster as `(member, log, nonce)`.
+    /// A member's id, whether its log has no entries, and its roster as `(member, log, nonce)`.
     type Host<'a> = (u64, bool, &'a [(u64, u64, u64)]);
 
     fn is_same_cluster(a: Host<'_>, b: Host<'_>) -> bool {

@@ -31,8 +31,8 @@ use self::file::{Contents, Loss};
 pub(crate) use self::known_directories::{DirectoryId, Party, Roster, decode_roster, encode_roster};
 use crate::random::random_id;
 
-/// The maximum number of roster entries sent in one handshake. A caller of protocol 1 reads at most
-/// 4,096 bytes of the reply.
+/// The maximum number of roster entries (member ids with their directory ids) sent in one
+/// handshake. A caller of protocol 1 reads at most 4,096 bytes of the reply.
 const MAX_SHARED: usize = 128;
 
 /// The roster size beyond which a peer's entries about other members are ignored.
@@ -41,7 +41,7 @@ const MAX_ROSTER: usize = 4096;
 pub(crate) struct Identity {
     id: u64,
     contents: Mutex<Contents>,
-    /// Held while the file is written. `None` after the host has shut down.
+    /// Held while the identity file is written. `None` after the host has shut down.
     disk: Mutex<Option<Arc<dyn Disk>>>,
     /// Counts changes of `contents`.
     generation: AtomicU64,
@@ -49,8 +49,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads the file of member `id`. If it is missing or belongs to another log, the directory
-    /// gets a new id.
+    /// Reads the identity file of member `id`. If it is missing or belongs to another log, the
+    /// directory gets a new id.
     pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Identity, String> {
         let stored = file::read(&*disk).map_err(|e| format!("cannot read {}: {e}", file::path(&*disk)))?;
         let stored = stored.filter(|stored| stored.roster.get(&id).is_some_and(|own| own.log == log));
@@ -69,7 +69,7 @@ impl Identity {
         })
     }
 
-    /// Changes whenever the contents do.
+    /// A counter that changes whenever the contents of the identity file change in memory.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -78,7 +78,7 @@ impl Identity {
         self.synced_generation.load(Ordering::Acquire) == self.generation()
     }
 
-    /// Writes the file if it has changed. Blocks.
+    /// Writes the identity file if its contents have changed. Blocks.
     pub(crate) fn sync(&self) -> Result<(), String> {
         let disk = self.disk.lock();
         if self.is_synced() {
@@ -91,13 +91,14 @@ impl Identity {
         Ok(())
     }
 
-    /// Waits for a write in progress and prevents further ones, because the directory may be opened
-    /// again as soon as the log is closed.
+    /// Waits for a write of the identity file that is in progress and prevents further ones,
+    /// because the directory may be opened again as soon as the log is closed.
     pub(crate) fn close(&self) {
         self.disk.lock().take();
     }
 
-    /// Runs a function that returns whether it changed the contents.
+    /// Runs `change` on the identity file's contents in memory. `change` returns whether it
+    /// modified them.
     fn update(&self, change: impl FnOnce(&mut Contents) -> bool) {
         let mut contents = self.contents.lock();
         if change(&mut contents) {
@@ -105,15 +106,17 @@ impl Identity {
         }
     }
 
-    /// The part of the roster that is sent to `peer`. It always covers both ends of the connection.
+    /// The part of the roster (the directory id known for each member) that is sent to `peer`. It
+    /// always covers both ends of the connection.
     pub(crate) fn roster_for(&self, peer: u64) -> Roster {
         let roster = &self.contents.lock().roster;
         let ends = [self.id, peer].into_iter().filter_map(|id| roster.get_key_value(&id));
         ends.chain(roster).take(MAX_SHARED).map(|(id, directory)| (*id, *directory)).collect()
     }
 
-    /// Records the directory of `peer` from its own roster, and those of members unknown here.
-    /// Returns false, and changes nothing, if this would replace a directory without `may_replace`.
+    /// Records directory ids from `theirs`, the roster that `peer` sent: the peer's own, and those
+    /// of members unknown here. Returns false, and changes nothing, if this would replace a
+    /// directory without `may_replace`.
     pub(crate) fn record(&self, peer: u64, theirs: &Roster, may_replace: bool) -> bool {
         let mut is_recorded = false;
         self.update(|Contents { roster, .. }| {

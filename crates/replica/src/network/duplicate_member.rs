@@ -10,10 +10,11 @@ use parking_lot::Mutex;
 
 use crate::identity::DirectoryId;
 
-/// The number of runs that are remembered for each member.
+/// The number of runs (lifetimes of a host's process) that are remembered for each member.
 const MAX_RUNS: usize = 16;
 
-/// A run, and its directory. Protocol 1 does not carry the directory.
+/// The random id of one run of a host's process, and its data directory. Protocol 1 does not carry
+/// the directory.
 type Run = (u64, Option<DirectoryId>);
 
 /// The runs of each member that were admitted here, the latest last.
@@ -21,7 +22,8 @@ type Run = (u64, Option<DirectoryId>);
 pub(super) struct Runs(Mutex<HashMap<u64, Vec<Run>>>);
 
 impl Runs {
-    /// Records the run of a caller that has passed the identity checks.
+    /// Records the run (the random id drawn at the host's start) of a caller that has passed the
+    /// identity checks.
     pub(super) fn record(&self, member: u64, run: u64, directory: Option<DirectoryId>) {
         let mut runs = self.0.lock();
         let runs = runs.entry(member).or_default();
@@ -31,8 +33,9 @@ impl Runs {
         }
     }
 
-    /// Whether a later run has called from the same directory. Runs of other directories do not
-    /// count, or a host of another cluster could lock out the member whose id it shares.
+    /// Whether a later run (process lifetime) of `member` has connected from the same data
+    /// directory as `run`. Runs of other directories do not count, or a host of another cluster
+    /// could lock out the member whose id it shares.
     pub(super) fn is_superseded(&self, member: u64, run: u64) -> bool {
         let runs = self.0.lock();
         let mut from_run = runs.get(&member).into_iter().flatten().skip_while(|(known, _)| *known != run);

@@ -14,10 +14,12 @@ use crate::admin_request::{Reply, Request};
 use crate::admission::Load;
 use crate::cursor::{Cursor, put_u64};
 
-/// A command may have 16 MiB, and an append has either one entry or at most 1 MiB of them.
+/// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
+/// at most 1 MiB of entries.
 pub(crate) const MAX_FRAME: u32 = 17 << 20;
 
-/// The unit in which progress is measured, and the buffer capacity that a connection keeps.
+/// The size of a snapshot chunk, and roughly the bytes of queued frames that are written together.
+/// A connection's buffers are shrunk to twice this size after use.
 pub(crate) const CHUNK: usize = 256 << 10;
 
 #[derive(Debug, PartialEq)]
@@ -164,7 +166,7 @@ impl Frame {
             Body::Snapshot { .. } => 6,
             Body::Load(_) => 7,
             Body::Digest { .. } => 8,
-            // 9 is the handshake's introduction.
+            // The type byte 9 is taken by the handshake's introduction message.
             Body::Repair(_) => 10,
         });
         put_u64(to, self.group);

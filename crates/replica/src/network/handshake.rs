@@ -57,8 +57,8 @@ fn introduce(network: &Network, peer: u64) -> Introduction {
     }
 }
 
-/// Returns the versions of the connection, or why the two hosts must not talk. Both ends reach the
-/// same conclusion.
+/// Returns the protocol version of the connection and the peer's application version, or why the
+/// two hosts must not talk. Both ends reach the same conclusion.
 fn negotiate(
     network: &Network,
     ours: &Introduction,
@@ -142,8 +142,8 @@ async fn call(
     {
         ours.lost_groups = network.groups_with(peer);
     }
-    // The introduction is sent even to a host that is refused, so that its status shows the problem
-    // too.
+    // The introduction is sent even to a host that is refused, so that the refused host's status
+    // shows the problem too.
     send(stream, &ours.encode()).await?;
     let versions = negotiated?;
     let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
@@ -218,7 +218,7 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
         let peer = network.peer(from).ok_or_else(|| unknown(network, from))?;
         network.runs().record(from, run, None);
         // Call the peer back now. Its versions are recorded from that outgoing connection, because
-        // this caller has not shown its directory.
+        // this caller has not identified its data directory.
         peer.retry_now();
         let caller = Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None };
         return Ok(Incoming { stream, caller, purpose, first_frame: Some(frame) });
@@ -249,13 +249,14 @@ fn check_hello(network: &Network, hello: Hello) -> Result<Hello, String> {
     if from == id || network.runs().is_superseded(from, run) {
         return Err(format!("two processes are member {from}: give each an id of its own"));
     }
-    // An unknown caller may have been added while this host was down. It can prove that only with a
-    // cluster id.
+    // An unknown caller may have been added while this host was down. It can prove its membership
+    // only by sending frames with the cluster id of a group here.
     let is_known = network.peer(from).is_some();
     if is_known || network.has_cluster_id() { Ok(hello) } else { Err(unknown(network, from)) }
 }
 
-/// Judges the caller's introduction and records what it says.
+/// Decides from the caller's introduction whether to accept the connection. For an accepted caller
+/// whose address is known, records its data directory and versions.
 async fn admit(
     network: &Network,
     ours: &Introduction,

@@ -58,7 +58,7 @@ pub(crate) struct Introduction {
     pub(crate) application_version: u32,
     /// Whether none of the host's groups has a log entry.
     pub(crate) is_blank: bool,
-    /// Empty if the host has none.
+    /// Empty if the host has no cluster name.
     pub(crate) cluster_name: String,
     pub(crate) address: String,
     pub(crate) roster: Roster,
@@ -110,7 +110,8 @@ pub(crate) enum Verdict {
     /// The callee has recorded the caller's directory.
     Accepted,
     Refused(String),
-    /// The callee has no address of the caller. It accepts only frames with a matching cluster id.
+    /// The callee knows no address for the caller, so it accepts only frames whose cluster id
+    /// matches that of its own replica of the frame's group.
     Provisional,
     /// The callee has recorded any `lost_groups` of the introduction, but refuses the connection
     /// because it remembers the caller with another directory.

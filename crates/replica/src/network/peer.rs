@@ -12,7 +12,8 @@ use super::frame::{Body, Frame};
 use crate::dedup::CommandHeader;
 use crate::telemetry::{Gauge, event};
 
-/// The limits of one send queue. Further frames are dropped, and Raft or the session resends them.
+/// The limits of one send queue. Further frames are dropped, and Raft or the proposing replica
+/// resends them.
 const MAX_FRAMES: usize = 8192;
 const MAX_BYTES: usize = 32 << 20;
 
@@ -39,10 +40,10 @@ pub(crate) enum Source {
     Fallback,
     /// Given to `Host::start`.
     Configured,
-    /// Given to `Host::set_address`. Replaces all others.
+    /// Given to `Host::set_address`. Replaces the addresses from all other sources.
     Set,
-    /// Set on some running host and replicated. The configuration may be older or newer than this,
-    /// so both are tried in turn.
+    /// Set on some running host and replicated. The configuration may be older or newer than this
+    /// address, so both addresses are tried in turn.
     Replicated,
 }
 
@@ -68,7 +69,8 @@ pub(super) struct Peer {
     generation: Arc<AtomicU64>,
     error: Mutex<Option<String>>,
     unreachable: Gauge,
-    /// The number of [`Interest`]s.
+    /// The number of [`Interest`] guards, which keep a connection to this peer open even without
+    /// traffic.
     interest: AtomicUsize,
     control: Queue,
     bulk: Queue,
@@ -95,7 +97,7 @@ enum Key {
 
 pub(super) struct Queued {
     pub(super) frame: Frame,
-    /// Kept until the frame has been written.
+    /// The frame's share of its queue's limits, held until the frame has been written.
     pub(super) charge: Charge,
 }
 
@@ -128,7 +130,7 @@ impl Drop for Interest {
 }
 
 impl Peer {
-    /// Also returns the receiving ends of the queues.
+    /// Creates a peer, and also returns the receiving ends of its two send queues.
     pub(super) fn new(
         id: u64,
         address: (String, Source),
@@ -184,7 +186,8 @@ impl Peer {
         });
     }
 
-    /// Switches to the other address, if there is one and no other task has switched already.
+    /// After a failure to connect to `address`, switches to the peer's alternative address, if
+    /// there is one and no other task has switched already.
     pub(super) fn address_failed(&self, address: &str) {
         self.addresses.send_if_modified(|Addresses { current, alternative }| {
             if let Some(alternative) = alternative.as_mut().filter(|_| current.0 == address) {

@@ -13,14 +13,15 @@ use seawall::raft::raft::eraftpb::{ConfState, Entry, EntryType, Message, Message
 
 use crate::cursor::Cursor;
 
-/// An append has at most 1 MiB of entries, and an entry takes at least four bytes. Without this
-/// limit, two bytes on the wire would allocate a whole `Entry`.
+/// The maximum number of entries in a message. An append has at most 1 MiB of entries, and an entry
+/// takes at least four bytes. Without this limit, two bytes on the wire would allocate a whole
+/// `Entry`.
 const MAX_ENTRIES: usize = 1 << 18;
 
 /// The maximum number of member ids in one list of a configuration.
 const MAX_MEMBERS: usize = 1 << 16;
 
-/// Indexed by their numbers in the schema.
+/// The Raft message types, indexed by their numbers in `eraftpb.proto`.
 const MESSAGE_TYPES: [MessageType; 19] = [
     MessageType::MsgHup,
     MessageType::MsgBeat,
@@ -149,7 +150,8 @@ fn fields<'a>(bytes: &'a [u8], mut visit: impl FnMut(u64, Value<'a>) -> Option<(
     while !from.is_empty() {
         let key = varint(from)?;
         match key & 7 {
-            // The generated parser would truncate such a key, and read it as another field.
+            // The generated parser would truncate a key of more than 32 bits, and read it as
+            // another field.
             _ if key > u32::MAX.into() => return None,
             0 => visit(key >> 3, Number(varint(from)?))?,
             2 => {

@@ -26,7 +26,7 @@ const MAX_CONNECTIONS: usize = 1024;
 /// The pause after an error of the listener, such as too many open files.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A caller that sends no byte for this long is gone, because it would send keepalives.
+/// A caller that sends no byte for this long is gone, because a live one would send keepalives.
 const DEAD_AFTER: Duration = Duration::from_secs(20);
 
 /// The interval of keepalives to a caller of protocol 2.
@@ -86,7 +86,8 @@ async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&
     };
     match ended {
         Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(format!("member {id}: {e}")),
-        // The sending side reports a peer that has stopped or is unreachable.
+        // A peer that has stopped or is unreachable is reported by this host's outgoing connection
+        // to it, not here.
         _ => Ok(()),
     }
 }
@@ -149,7 +150,7 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
         let bytes = u32::try_from(weight).unwrap_or(MAX_FRAME).min(MAX_FRAME);
         permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
     }
-    // A driver that has stopped is like a lost message.
+    // If the driver has stopped, the event is dropped, like a message lost on the network.
     route.send_charged(kind, permit).await;
     Ok(())
 }

@@ -50,7 +50,7 @@ pub(crate) struct Network {
     own_address: Mutex<(String, Source)>,
     peers: RwLock<HashMap<u64, Arc<Peer>>>,
     generation: Arc<AtomicU64>,
-    /// By group.
+    /// The route to the driver of each local group, by group id.
     routes: RwLock<HashMap<u64, Route>>,
     /// Admin requests that wait for a reply, by their random number.
     requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
@@ -136,7 +136,7 @@ impl Network {
         self.peers.read().get(&id).cloned()
     }
 
-    /// Changes whenever a member's address or versions do.
+    /// A counter that changes whenever a member's address or versions do.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }

@@ -24,7 +24,8 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 /// is a write that makes no progress for this long.
 const DEAD_AFTER: Duration = Duration::from_secs(10);
 
-/// In protocol 2 a peer that applies backpressure is alive, so writes wait much longer.
+/// How long a write may make no progress in protocol 2. There, keepalives show that a peer which
+/// applies backpressure is alive, so this is much longer than `DEAD_AFTER`.
 const MAX_BACKPRESSURE: Duration = Duration::from_secs(120);
 
 struct Sender {
@@ -32,7 +33,7 @@ struct Sender {
     peer: Arc<Peer>,
     lane: Lane,
     queue: Receiver<Queued>,
-    /// Taken from the queue and not yet written.
+    /// A frame that was taken from the queue and is not yet written.
     next: Option<Queued>,
     backoff: Duration,
 }

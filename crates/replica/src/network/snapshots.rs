@@ -17,7 +17,8 @@ use crate::envelope::check_snapshot;
 use crate::event::{EventKind, Route};
 use crate::transport::Connection;
 
-/// The longest time without progress. The receiver syncs the snapshot before it answers.
+/// The longest time that a snapshot transfer may make no progress. It is long because the receiver
+/// syncs the snapshot before it answers.
 const STALL: Duration = Duration::from_secs(60);
 
 /// Raft retries as soon as a failure is reported, so the report is delayed by this much.
