@@ -17,7 +17,8 @@ use crate::lsn::Lsn;
 const MAGIC: [u8; 4] = *b"SWB1";
 const SUFFIX: &str = ".last";
 
-/// The name of the copy for the segment file `segment`.
+/// The name of the file that holds a failover's copy of the last durable block of the segment file
+/// `segment`.
 pub(crate) fn file_name(segment: &str) -> String {
     format!("{segment}{SUFFIX}")
 }

@@ -44,7 +44,7 @@ pub struct Footer {
     pub id: SegmentId,
     /// The LSN after the segment's last block.
     pub end: Lsn,
-    /// The digest of its last block.
+    /// The digest of the segment's last block.
     pub digest: u32,
     /// The checksum of the summary's head.
     pub head_crc: u32,
@@ -63,7 +63,7 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// The fixed part's bytes.
+    /// Encodes the fixed part of the footer, without the summary.
     #[must_use]
     pub fn encode(&self, identity: &Identity) -> [u8; FOOTER_HEADER] {
         let mut b = [0; FOOTER_HEADER];

@@ -135,8 +135,8 @@ pub fn crc32(bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The checksum of a header's fields. `codec` names the header, for mutants that omit a field from
-/// it.
+/// The checksum of a header's fields. `codec` names the header, for mutants (bugs injected by
+/// mutation tests) that omit a field from the checksum.
 #[inline]
 #[cfg_attr(not(mutation), allow(unused_variables))]
 fn checksum(codec: &str, covered: &[u8]) -> u32 {

@@ -28,9 +28,9 @@ const MAGIC: u32 = u32::from_le_bytes(*b"SWTA");
 /// The trailer of a partial block, which gives the extent of its complete records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trailer {
-    /// Size in bytes of its records.
+    /// Size in bytes of the block's complete records.
     pub body_len: u32,
-    /// Their number.
+    /// The number of the block's complete records.
     pub records: u32,
 }
 

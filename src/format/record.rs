@@ -34,9 +34,9 @@ use byteorder::{ByteOrder as _, LittleEndian as LE};
 use super::{Identity, Invalid, align_up, checksum, crc32, is_zero};
 use crate::lsn::{Label, Lsn};
 
-/// The header of a record without a label.
+/// The header size in bytes of a record without a label.
 pub const PLAIN_HEADER: usize = 16;
-/// The header of a record with a label.
+/// The header size in bytes of a record with a label.
 pub const LABELLED_HEADER: usize = 40;
 /// Alignment of records, relative to their block.
 pub const RECORD_ALIGN: usize = 8;
@@ -126,7 +126,7 @@ const fn header_len(labelled: bool) -> usize {
     if labelled { LABELLED_HEADER } else { PLAIN_HEADER }
 }
 
-/// Whether a record of this form has a label.
+/// Whether a record with this form byte (byte 12 of its header) has a label.
 pub(super) const fn is_labelled(form: u8) -> bool {
     form != PLAIN
 }

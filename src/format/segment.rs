@@ -53,8 +53,8 @@ pub struct Generation {
     pub block_align: u32,
     /// Whether unwritten space may still hold bytes of an earlier generation.
     pub recycled: bool,
-    /// The segment preallocated before this one. Its file existed when the superblock recorded this
-    /// segment.
+    /// The segment preallocated before this one. That earlier segment's file existed when the
+    /// superblock recorded this segment.
     pub before: Option<SegmentId>,
 }
 
@@ -72,7 +72,7 @@ impl Generation {
         DATA_START.saturating_add(self.capacity)
     }
 
-    /// Encodes the page.
+    /// Encodes the generation page, the first page of a segment file.
     #[must_use]
     pub fn encode(&self) -> [u8; PAGE] {
         let mut page = [0; PAGE];
@@ -143,9 +143,10 @@ pub fn has_room(id: SegmentId, end: Lsn, reserve: u64) -> bool {
 pub struct Predecessor {
     /// The segment.
     pub id: SegmentId,
-    /// The LSN after its last block.
+    /// The LSN after that segment's last block.
     pub end: Lsn,
-    /// The digest of its last block ([`super::block::BlockHeader::digest`]); 0 if it has none.
+    /// The digest of that segment's last block ([`super::block::BlockHeader::digest`]); 0 if it has
+    /// none.
     pub digest: u32,
 }
 
@@ -154,11 +155,11 @@ pub struct Predecessor {
 pub struct SegmentHeader {
     /// The segment's id.
     pub id: SegmentId,
-    /// The LSN of its first byte of data.
+    /// The LSN of the segment's first byte of data.
     pub first_lsn: Lsn,
     /// The salt of the generation that the page was written in.
     pub salt: u64,
-    /// The segment before it, if the log has one.
+    /// The segment before this one, if the log has one.
     pub predecessor: Option<Predecessor>,
     /// The durable LSN at the time this page was written.
     pub durable: Lsn,
@@ -171,7 +172,7 @@ impl SegmentHeader {
         self.predecessor.map_or(0, |p| p.digest)
     }
 
-    /// Encodes the page.
+    /// Encodes the header page, the second page of a segment file.
     #[must_use]
     pub fn encode(&self, uuid: LogUuid) -> [u8; PAGE] {
         let mut page = [0; PAGE];
@@ -240,7 +241,8 @@ pub fn file_name(id: SegmentId, first_lsn: Lsn) -> String {
 pub fn parse_file_name(name: &str) -> Option<(SegmentId, Lsn)> {
     let (id, lsn) = name.strip_suffix(".seg")?.split_once('-')?;
     let parsed = (SegmentId::new(id.parse().ok()?), Lsn::new(u64::from_str_radix(lsn, 16).ok()?));
-    // Only the canonical spelling: names with "+1", other leading zeros, or upper case are foreign.
+    // Only the canonical spelling: names with "+1", other leading zeros, or upper case are not the
+    // log's files.
     (file_name(parsed.0, parsed.1) == name && parsed.0.get() != 0).then_some(parsed)
 }
 

@@ -188,7 +188,7 @@ impl Superblock {
         }
     }
 
-    /// Encodes one slot.
+    /// Encodes the superblock as one of the two slots (copies) in its file.
     #[must_use]
     pub fn encode(&self) -> [u8; PAGE] {
         let mut page = [0; PAGE];
@@ -217,10 +217,10 @@ impl Superblock {
         page
     }
 
-    /// Decodes a slot.
+    /// Decodes one of the two slots (copies) in the superblock file.
     ///
     /// # Errors
-    /// Why it is not valid.
+    /// The page is not a valid superblock slot.
     pub fn decode(page: &[u8; PAGE]) -> Result<Self, Invalid> {
         let (uuid, version) = check_page(page, "superblock", MAGIC, LEN)?;
         let (codec, rest) = match version {

@@ -58,7 +58,8 @@ impl Group {
         Ok(is_replaced)
     }
 
-    /// Like [`Group::replace`], but the copy is optional, and the write is only submitted.
+    /// Like [`Group::replace`], but the intact `copy` of the entry is optional, and the write is
+    /// only submitted.
     pub(crate) fn rewrite(&self, at: Position, copy: Option<(EntryKind, &[u8])>) -> Result<Rewrite> {
         let store = self.shared().store();
         store.check_opener()?;
@@ -123,7 +124,8 @@ impl Group {
         self.corruption().add_file(self.id(), file);
     }
 
-    /// The position in the field that refers to a corrupt file, while that field is unchanged.
+    /// The position stored in the state field that refers to a corrupt protocol file, such as a
+    /// snapshot, while that field is unchanged.
     pub(crate) fn corrupt_file(&self) -> Option<Position> {
         self.corruption().file(self.contents())
     }

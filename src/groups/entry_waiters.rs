@@ -23,7 +23,7 @@ impl EntryWaiters {
         self.any.store(true, Ordering::Relaxed);
     }
 
-    /// Reliable only while the caller holds the group's write lock.
+    /// Whether any task is waiting. Reliable only while the caller holds the group's write lock.
     pub(super) fn are_any(&self) -> bool {
         self.any.load(Ordering::Relaxed)
     }

@@ -134,7 +134,7 @@ pub enum Error {
         group: u64,
         /// The entry's index.
         index: u64,
-        /// The difference.
+        /// How the replacement differs from the original.
         why: &'static str,
     },
 
@@ -167,7 +167,7 @@ pub enum Error {
     Stream {
         /// The stream's group.
         group: u64,
-        /// The rule.
+        /// The rule that the operation would break.
         problem: StreamProblem,
     },
 }

@@ -35,7 +35,7 @@ impl Group {
             return Ok(None);
         }
         let found = cutoff.first_kept(self, end, 0)?;
-        // A concurrent purge may have removed it.
+        // A concurrent purge may have removed the entry at `found`.
         Ok(Some(found.max(self.indexes()?.start)).filter(|index| *index < end))
     }
 
@@ -108,11 +108,11 @@ pub(crate) struct Cutoff {
 enum Age {
     Old,
     Young,
-    /// Its block's timestamp is in the future, and no later block is known to be old.
+    /// The entry's block's timestamp is in the future, and no later block is known to be old.
     FutureBlock,
-    /// It was relocated with a timestamp in the future.
+    /// The entry was relocated with a timestamp in the future.
     FutureDate,
-    /// It is unreadable, or a tombstone.
+    /// The entry is unreadable, or a tombstone (the placeholder for an unreadable entry).
     Unknown,
 }
 
@@ -197,7 +197,7 @@ impl Cutoff {
                 date if lsn < self.since && date.is_none_or(|date| self.is_after(date)) => Age::Old,
                 _ => Age::Unknown,
             },
-            // The error may go away, or the LSN comes from a corrupt summary.
+            // The read error may be transient, or the LSN comes from a corrupt summary.
             Err(_) => Age::Unknown,
             _ if lsn < self.since => Age::Old,
             Ok(Some(_)) => Age::FutureDate,

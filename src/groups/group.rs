@@ -149,8 +149,8 @@ impl Group {
         }
     }
 
-    /// Adds this incarnation of the group to a batch, and returns its slot. Fails if the group was
-    /// removed, even if its id has been reused.
+    /// Adds this incarnation of the group to a batch, and returns its slot in that batch. Fails if
+    /// the group was removed, even if its id has been reused.
     pub(crate) fn add_to(&self, batch: &mut WriteBatch) -> Result<usize> {
         batch.bind(self.shared.store(), &self.group)
     }
@@ -160,9 +160,10 @@ impl Group {
         self.group.is_stream()
     }
 
-    /// Records that the application uses this group as a stream, if it has the name of one.
+    /// Records that the application uses this group as a stream, if the group's state holds a
+    /// stream name.
     pub(crate) fn confirm_stream(&self) {
-        // The lock orders this with a batch that removes the name.
+        // The lock orders this update with any batch that removes the stream name.
         if !self.is_stream()
             && let Ok(contents) = self.read()
             && contents.state().tag().is_some_and(|tag| tag.name().is_some())

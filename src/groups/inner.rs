@@ -27,7 +27,8 @@ pub(super) struct Store {
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
-    /// See [`GroupLog::turnstile`](super::GroupLog::turnstile).
+    /// An advisory lock with which a batch that keeps losing conflicts pauses other writers. See
+    /// [`GroupLog::turnstile`](super::GroupLog::turnstile).
     pub(super) turnstile: RwLock<()>,
     /// Held during a purge, because two concurrent purges would relocate the same records.
     purging: Mutex<()>,
@@ -50,7 +51,8 @@ pub(super) struct BytesWritten {
 pub(super) struct BatchMemory(Mutex<Vec<Staged>>);
 
 impl BatchMemory {
-    /// Pool limits, sized for the usual number and size of concurrently built batches.
+    /// The limits on the number and size of pooled batch buffers, sized for the usual number and
+    /// size of concurrently built batches.
     const MAX: usize = 4;
     const MAX_BYTES: usize = 4 << 20;
 

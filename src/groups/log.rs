@@ -285,12 +285,13 @@ impl GroupLog {
         self.shared.submit_noting(batch, flush, wait, lost)
     }
 
-    /// The tagged groups with this key, by ascending id.
+    /// The groups whose tag (the state field that names a stream) has this key, by ascending id.
     pub(crate) fn named(&self, key: &[u8]) -> Vec<Group> {
         self.handles(|groups| groups.names.get(key))
     }
 
-    /// The tagged groups whose keys start with `prefix`, by key.
+    /// The groups whose tag (the state field that names a stream) has a key that starts with
+    /// `prefix`, by key.
     pub(crate) fn named_with_prefix(&self, prefix: &[u8]) -> Vec<Group> {
         self.handles(|groups| groups.names.with_prefix(prefix))
     }

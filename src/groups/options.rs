@@ -13,7 +13,7 @@ const RELOCATE: u64 = 8 << 20;
 pub(super) struct PurgeLimits {
     /// Bytes relocated per call. It is exceeded only to keep pace with appends.
     pub(super) relocate: u64,
-    /// A group with more live bytes than this is reported.
+    /// A group with more live bytes than this is listed in `PurgeReport::over_limit`.
     pub(super) group: u64,
     /// The background thread purges each time this many bytes have been appended.
     pub(super) every: Option<u64>,

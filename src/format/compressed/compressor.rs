@@ -91,8 +91,8 @@ impl CompressedBlockBuilder {
     }
 
     /// Builds the compressed form of the data block at `lsn` from the output of `records`, in
-    /// order, padded to a multiple of `align`. Returns `None` if that would save less than a
-    /// sixteenth.
+    /// order, padded to a multiple of `align`. Returns `None` if compression would save less than a
+    /// sixteenth of the block's size.
     pub fn build(
         &mut self,
         block: &[u8],

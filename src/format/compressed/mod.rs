@@ -54,19 +54,19 @@ const METHODS: u32 = 7;
 /// An independently compressed run of records within a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The LSN of its first record.
+    /// The LSN of the piece's first record.
     pub lsn: Lsn,
-    /// Size in bytes of its records.
+    /// Size in bytes of the piece's records, uncompressed.
     pub len: u32,
-    /// Its offset within the stored block.
+    /// The piece's offset within the stored block.
     pub at: usize,
-    /// How many bytes are stored.
+    /// The piece's size in bytes as stored in the block.
     pub stored: usize,
     method: u32,
     crc: u32,
 }
 
-/// The verified head of a table.
+/// The verified head of a compressed block's table of pieces.
 #[derive(Clone, Copy, Debug)]
 pub struct TableHead {
     /// The size in bytes of the entries that follow the head.
@@ -174,7 +174,7 @@ impl Piece {
         stored.len() == self.stored && crc32(stored) == self.crc
     }
 
-    /// The LSN after its last record.
+    /// The LSN after the piece's last record.
     #[must_use]
     pub fn end(&self) -> Lsn {
         self.lsn.plus(self.len.into())
@@ -207,8 +207,9 @@ fn end_of_table(pieces: usize) -> usize {
     in_memory(align_up(pieces as u64, RECORD_ALIGN as u64)) + TABLE
 }
 
-/// Completes the header checksum of the record at the start of `record`. This is done lazily,
-/// because most records of a piece are decompressed only to reach another one.
+/// Completes the header checksum of the record at the start of `record`. Decompression leaves only
+/// the checksum mask in that field, because most records of a piece are decompressed only to reach
+/// another one.
 pub fn add_checksum(record: &mut [u8]) {
     let Some(plain) = record.first_chunk::<PLAIN_HEADER>() else { return };
     let len = if is_labelled(plain[12]) { LABELLED_HEADER } else { PLAIN_HEADER };
@@ -456,7 +457,8 @@ mod tests {
         );
     }
 
-    /// Whatever a table's checksums are, it does not read as a record.
+    /// Whatever a table's checksums are, a compressed block's table never decodes as a record
+    /// header.
     #[test]
     fn no_table_is_taken_for_a_record() {
         for n in 0..=u16::MAX {

@@ -19,7 +19,7 @@ use crate::util::mutant::mutant;
 pub(in crate::groups) struct Draft {
     pub(in crate::groups) group: Arc<SharedGroup>,
     start: Start,
-    /// The index after the last one.
+    /// The index after the group's last entry.
     end: u64,
     last: Option<Position>,
     /// Entries from this index on were appended by the batch. The terms of lower ones come from the
@@ -135,8 +135,8 @@ impl Draft {
 
     fn cut(&mut self, from: u64) -> Result<()> {
         self.last = match from.checked_sub(1) {
-            // The group may no longer have that entry if it changed after the batch first touched
-            // it.
+            // The group may no longer have the entry at `index`, if the group changed after the
+            // batch first read it.
             Some(index) => match self.term(index) {
                 Some(term) => Some(Position { index, term }),
                 None => return Err(Error::BatchConflict { group: self.id() }),
@@ -176,7 +176,7 @@ impl Draft {
         Ok(true)
     }
 
-    /// Restarts the log after this entry.
+    /// Restarts the group's log after the entry `after`, or at index 0.
     pub(in crate::groups) fn reset(&mut self, after: Option<Position>) -> Result<()> {
         check_start(self.id(), after)?;
         self.begin_at(Start::after(after));
@@ -201,7 +201,7 @@ impl Draft {
     }
 }
 
-/// Checks that a log can begin after this entry.
+/// Checks that a group's log can begin after the entry `after`.
 pub(in crate::groups) fn check_start(group: u64, after: Option<Position>) -> Result<()> {
     match after {
         Some(Position { index: u64::MAX, .. }) => Err(Error::IndexExhausted { group, index: u64::MAX }),

@@ -31,7 +31,8 @@ const SMALL: usize = 1 << 10;
 /// A batch of at least this size wastes at most half of its block on padding.
 const DENSE: u64 = 2 << 10;
 
-/// How much of the reserve a batch may use on a full disk.
+/// How much of the reserve (disk space set aside for writes that free space) a batch may use on a
+/// full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReserveUse {
     Never,
@@ -75,8 +76,8 @@ impl WriteBatch {
         WriteBatch { store, staged, reserve: ReserveUse::IfFreeing, begun_after }
     }
 
-    /// Binds the group's id to this incarnation of the group, and returns its slot. Fails if the
-    /// group was removed, even if its id has been reused.
+    /// Binds the group's id to this incarnation of the group, and returns its slot in this batch.
+    /// Fails if the group was removed, even if its id has been reused.
     pub(super) fn bind(&mut self, store: &Arc<Store>, group: &Arc<SharedGroup>) -> Result<usize> {
         store.check_opener()?;
         if !Arc::ptr_eq(store, &self.store) {
@@ -149,7 +150,8 @@ impl WriteBatch {
         self.append_to(nth, first)
     }
 
-    /// Like [`WriteBatch::append`], for a slot from [`WriteBatch::existing`].
+    /// Like [`WriteBatch::append`], for the group at position `nth` in this batch, as returned by
+    /// [`WriteBatch::existing`].
     #[inline]
     pub(crate) fn append_to(&mut self, nth: usize, first: u64) -> Result<Appender<'_>> {
         let draft = self.draft(nth)?;
@@ -208,8 +210,8 @@ impl WriteBatch {
         self.set_stored(nth, field, at, bytes)
     }
 
-    /// Stages a tag for the group in slot `nth`, if it is a stream written by a release that had no
-    /// stream tags.
+    /// Stages a stream tag (the state field that marks a group as a stream) for the group in slot
+    /// `nth`, if it is a stream written by a release that had no stream tags.
     pub(crate) fn tag_stream(&mut self, nth: usize) -> Result<()> {
         let untagged = |contents: &Contents| {
             contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream).map(|tag| tag.key.to_vec())
@@ -242,8 +244,9 @@ impl WriteBatch {
         self.staged.note(nth, &change, Touched::LOG_AND_PURGE)
     }
 
-    /// Checks that `new` may replace the tag of the group in slot `nth`: a group is tagged from its
-    /// creation to its removal, or never. An untagged stream can be turned into an ordinary group.
+    /// Checks that `new` may replace the stream tag (the state field that marks a stream) of the
+    /// group in slot `nth`: a group is tagged from its creation to its removal, or never. An
+    /// untagged stream can be turned into an ordinary group.
     fn check_tag(&self, nth: usize, new: Option<Tag<'_>>) -> Result<()> {
         let group = &self.draft(nth)?.group;
         let is_tagged = |tag: &Tag<'_>| tag.role != Role::UntaggedStream;
@@ -267,7 +270,7 @@ impl WriteBatch {
 
     /// Calls `look` on the committed contents of the group in slot `nth`, without this batch's
     /// changes. If the group's entries have changed since the batch first read it and nothing is
-    /// staged for it, the batch refreshes its draft.
+    /// staged for it, the batch refreshes its draft (its own view of the group).
     ///
     /// # Errors
     /// [`Error::BatchConflict`] if its log has changed and something is staged;
@@ -347,7 +350,7 @@ impl WriteBatch {
         self.staged.groups().len()
     }
 
-    /// The draft of the group in slot `nth`.
+    /// The batch's view, including its own changes, of the group in slot `nth`.
     fn draft(&self, nth: usize) -> Result<&Draft> {
         Ok(&self.staged.at(nth)?.draft)
     }
@@ -356,8 +359,8 @@ impl WriteBatch {
         &self.store
     }
 
-    /// Lets the batch use the reserve on a full disk. The protocol must ensure that it can free
-    /// space once the batch is durable.
+    /// Lets the batch use the reserve (disk space set aside for writes that free space) on a full
+    /// disk. The protocol must ensure that it can free space once the batch is durable.
     pub(crate) fn allow_reserve(&mut self) {
         self.reserve = ReserveUse::Precondition;
     }
@@ -372,8 +375,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Whether the batch may use the reserve on a full disk: it is small, and it frees space or is
-    /// a precondition for that.
+    /// Whether the batch may use the reserve (disk space set aside for writes that free space) on a
+    /// full disk: the batch is small, and it frees space or is a precondition for that.
     ///
     /// Each commit takes at least a block, so purging many groups one by one could exhaust the
     /// reserve before any segment can be freed. The last part of the reserve is therefore kept for
@@ -422,7 +425,8 @@ impl WriteBatch {
         Ok(ticket)
     }
 
-    /// Checks that the names of the tagged groups that the batch creates are free.
+    /// Checks that the names of the tagged groups (streams and their auxiliary groups) that the
+    /// batch creates are not in use.
     fn admit_names(&self) -> Result<()> {
         let is_removed = |group: &Arc<SharedGroup>| {
             self.staged.groups().iter().any(|g| Arc::ptr_eq(&g.draft.group, group) && g.draft.is_removed())

@@ -39,9 +39,10 @@ pub(in crate::groups) struct Staged {
     /// For each change, the index of the next change to the same group. Changes to different groups
     /// are independent.
     next: Vec<Option<usize>>,
-    /// The slot and the key of each tagged group that the batch creates.
+    /// The slot and the key of each tagged group (a stream or its auxiliary group) that the batch
+    /// creates.
     pub(in crate::groups) names: Vec<(usize, Box<[u8]>)>,
-    /// Has one item per slot of `groups`.
+    /// The memory addresses to prefetch, one item per slot of `groups`.
     pub(in crate::groups) ahead: Prefetcher,
 }
 
@@ -49,7 +50,7 @@ pub(in crate::groups) struct Staged {
 #[derive(Debug)]
 pub(in crate::groups) struct InBatch {
     pub(in crate::groups) draft: Draft,
-    /// The group's versions when the draft was made.
+    /// The group's versions when the batch took its view of the group, `draft`.
     pub(in crate::groups) versions: Versions,
     /// The conflict sets that must be unchanged at submit.
     pub(in crate::groups) depends: Touched,
@@ -117,7 +118,7 @@ impl Staged {
         &self.groups
     }
 
-    /// The group's slot, if it is already in the batch.
+    /// The group's index in `groups`, if the group is already in the batch.
     #[inline]
     pub(in crate::groups) fn nth_of(&mut self, group: u64) -> Option<usize> {
         // Most operations concern the same group as the one before.

@@ -85,8 +85,8 @@ impl Prefetcher {
         self.present.get(nth + AHEAD).into_iter().for_each(GroupAddresses::fetch);
     }
 
-    /// Starts a new batch. A batch of only a few groups is not kept, since it does not predict the
-    /// next large one.
+    /// Starts a new batch. A batch of only a few groups is not remembered, since its addresses do
+    /// not predict those of the next large batch.
     pub(in crate::groups) fn clear(&mut self) {
         if self.present.len() > AHEAD {
             std::mem::swap(&mut self.present, &mut self.earlier);

@@ -53,11 +53,11 @@ pub(crate) enum Kind {
     Relocated(EntryKind),
     /// One field of the group's state.
     Field(Field),
-    /// Entries up to this one are removed.
+    /// Entries up to and including the index in the record's label are removed.
     Purged,
-    /// Entries from this one on are removed.
+    /// Entries from the index in the record's label on are removed.
     Truncated,
-    /// A complete State.
+    /// A State record: everything about a group except its entries.
     State(StateKind),
     /// The group was removed.
     Removed,

@@ -103,7 +103,7 @@ impl<'a> Cursor<'a> {
         self.rest.len()
     }
 
-    /// Whether none remain.
+    /// Whether no bytes remain.
     #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
@@ -143,7 +143,7 @@ pub(crate) trait Put {
         self.put(&v.to_le_bytes());
     }
 
-    /// See [`Cursor::varint`].
+    /// Appends a variable-length integer, seven bits per byte, as [`Cursor::varint`] reads it.
     fn put_varint(&mut self, mut v: u64) {
         while v >= 0x80 {
             self.put(&[v.to_le_bytes()[0] | 0x80]);

@@ -25,7 +25,8 @@ const HAS_HEADER: u8 = 1;
 const DATED: u8 = 2;
 const QUARANTINED: u8 = 4;
 
-/// See the module's documentation.
+/// The placeholder for an entry whose record (the original) was unreadable when its segment was
+/// freed. It keeps what is known about that record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) struct Tombstone {
     flags: u8,
@@ -57,7 +58,8 @@ impl Tombstone {
         Tombstone { flags: 0, codec: 0, len, checksum: 0, date: 0, segment, lsn }
     }
 
-    /// Records that the original's file is kept.
+    /// Records that the segment file with the unreadable original record is quarantined: kept after
+    /// its segment is freed.
     pub(in crate::groups) fn quarantined(self) -> Self {
         Tombstone { flags: self.flags | QUARANTINED, ..self }
     }
@@ -67,13 +69,14 @@ impl Tombstone {
         (self.flags & DATED != 0).then_some(self.date)
     }
 
-    /// The segment and LSN of the original, if its file is kept.
+    /// The segment and LSN of the unreadable original record, if its segment file is kept in
+    /// quarantine.
     pub(in crate::groups) fn original(&self) -> Option<(SegmentId, Lsn)> {
         (self.flags & QUARANTINED != 0).then_some((self.segment, self.lsn))
     }
 
-    /// The original's header with this label, and its date. If the header was lost, the error is
-    /// an upper bound of the stored length.
+    /// The unreadable original record's header with this label, and its append time. If the header
+    /// was lost, the error is an upper bound of the stored length.
     pub(in crate::groups) fn header(&self, label: Option<crate::Label>) -> Result<(RecordHeader, u32), u64> {
         let (codec, dated) = (NonZeroU16::new(self.codec), self.flags & DATED != 0);
         let header = RecordHeader { label, codec, dated, payload_len: self.len, payload_crc: self.checksum };

@@ -30,8 +30,8 @@ pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<Contents>,
     pub(in crate::groups) waiters: EntryWaiters,
-    /// Whether the group is known to be a stream: it has the tag of one, or it has no tag and the
-    /// application has used it as one. Appends must then follow the rules of streams.
+    /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
+    /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
 }
 
@@ -145,7 +145,7 @@ pub(crate) struct Contents {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct Seen {
     pub(in crate::groups) start: Start,
-    /// The index after the last one.
+    /// The index after the group's last entry.
     pub(in crate::groups) end: u64,
     pub(in crate::groups) last: Option<Position>,
     pub(in crate::groups) gone: bool,
@@ -268,7 +268,8 @@ impl Contents {
         let end = first.saturating_add(u64::from(count));
         let mut terms = Terms::default();
         terms.put(first, end, &range.terms);
-        // Terms are stored as runs, so it is enough to compare the beginnings of runs.
+        // Terms are stored as runs of entries with the same term, so it is enough to compare the
+        // beginnings of runs.
         let begins: Vec<u64> = self.terms.runs().chain(terms.runs()).map(|(index, _)| index).collect();
         for held in self.positions.overlaps(first, end) {
             let looked_at = begins.iter().copied().filter(|index| held.contains(index)).chain([held.start]);
@@ -310,8 +311,8 @@ impl Contents {
         }
     }
 
-    /// Changes with every modification. Data cached about the group is valid while this is
-    /// unchanged.
+    /// The group's version counters, which change with every modification. Data cached about the
+    /// group is valid while they are unchanged.
     #[must_use]
     pub(crate) fn versions(&self) -> Versions {
         self.versions
@@ -360,7 +361,7 @@ impl Contents {
         self.root.start.first
     }
 
-    /// The index after the last one.
+    /// The index after the group's last entry.
     pub(crate) fn end_index(&self) -> u64 {
         self.positions.end().unwrap_or(self.root.start.first)
     }
@@ -404,7 +405,8 @@ impl Contents {
         }
     }
 
-    /// The tombstone that stands for this entry, if any.
+    /// The tombstone (placeholder for an unreadable record) that stands for the entry at `index`,
+    /// if any.
     pub(in crate::groups) fn tombstone(&self, index: u64) -> Option<Tombstone> {
         self.tombstones.get(index, &self.positions)
     }

@@ -15,7 +15,8 @@ use crate::groups::state::{Field, Position};
 use crate::util::counter::Counter;
 use crate::{Lsn, StreamRange};
 
-/// Bounds the memory during an outage of the disk, when every read fails.
+/// The maximum number of corrupt entries that are remembered. It bounds memory use during an outage
+/// of the disk, when every read fails.
 const MAX_ENTRIES: usize = 1 << 16;
 
 /// The maximum number of ranges in `Health::unreadable`.
@@ -24,14 +25,15 @@ const MAX_RANGES: usize = 100;
 /// The state field that refers to one of the protocol's files, and that field's value.
 pub(crate) type FileReference = (Field, Position, Vec<u8>);
 
-/// See the module's documentation. A group's lock may be taken while a lock here is held.
+/// The corrupt entries and protocol files that were found since the log was opened and have not
+/// been repaired. A group's lock may be taken while a lock here is held.
 #[derive(Debug)]
 pub(in crate::groups) struct KnownCorruption {
-    /// False until the first finding, so that an intact log takes no lock.
+    /// False until corruption is first found, so that an intact log takes no lock.
     has_found: AtomicBool,
-    /// By group and index.
+    /// The LSN of each corrupt entry, by group and index.
     entries: Mutex<BTreeMap<(u64, u64), Lsn>>,
-    /// By group.
+    /// The state field that refers to a corrupt protocol file, by group.
     files: Mutex<BTreeMap<u64, FileReference>>,
     /// The end of the newest segment with corrupt bytes, which a purge should free.
     free_below: AtomicU64,
@@ -113,7 +115,8 @@ impl KnownCorruption {
         ids.dedup();
         for id in ids {
             let Some(group) = groups.get(id) else {
-                // Findings in a removed group would count against `MAX_ENTRIES` for ever.
+                // The corrupt entries of a removed group would count against `MAX_ENTRIES` for
+                // ever.
                 self.entries.lock().retain(|(other, _), _| *other != id);
                 self.files.lock().remove(&id);
                 continue;

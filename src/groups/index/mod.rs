@@ -52,7 +52,8 @@ pub(super) enum Accuracy {
 /// The positions of a group's entries, from its first index to its last.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Positions {
-    /// The run that appends extend. It is stored inline, since most groups have no other.
+    /// The run (range of consecutive entries) that appends extend. It is stored inline, since most
+    /// groups have no other.
     last: Option<Run>,
     earlier: ThinVec<Run>,
 }
@@ -79,7 +80,7 @@ impl Positions {
         let changed = change(&mut self.earlier);
         self.last = self.earlier.pop();
         if self.earlier.is_empty() {
-            // Free the allocation, which would be as large as the rest of the group.
+            // Free the empty list's allocation, which would be as large as the rest of the group.
             self.earlier = ThinVec::new();
         }
         changed
@@ -213,7 +214,7 @@ impl Positions {
         });
     }
 
-    /// Adds a run after the others.
+    /// Adds a run (the positions of consecutive entries) after the existing runs.
     fn add(&mut self, run: Run) {
         if let Some(before) = self.last.replace(run) {
             if self.earlier.is_empty() {
@@ -252,7 +253,8 @@ impl Positions {
         self.last.as_ref()?.address_of_next()
     }
 
-    /// Adds the entries after the last one whose positions are in a segment's array.
+    /// Adds the entries after the last one whose positions are in a segment summary's position
+    /// array.
     pub(super) fn push_mapped(&mut self, slice: Slice, from: &Arc<SegmentPositions>) {
         if slice.count > 0 {
             self.add(Run::mapped(slice, from));
@@ -275,7 +277,7 @@ impl Positions {
         }
     }
 
-    /// Sets the positions of entries, known or not, to those in a segment's array.
+    /// Sets the positions of entries, known or not, to those in a segment summary's position array.
     pub(super) fn place_mapped(&mut self, slice: Slice, from: &Arc<SegmentPositions>) {
         if slice.count > 0 {
             self.place(Run::mapped(slice, from));
@@ -345,7 +347,8 @@ fn run_of(runs: &[Run], index: u64) -> Option<usize> {
     runs.partition_point(|run| run.first <= index).checked_sub(1)
 }
 
-/// See [`Positions::adopt`].
+/// Replaces the in-memory positions in `runs` by a slice of the segment's position array, where the
+/// two agree. Implements [`Positions::adopt`].
 fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
     let array = Run::mapped(slice, from);
     let start = run_of(runs, slice.first).unwrap_or(0);
@@ -364,7 +367,8 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
                 if (lo, hi) == (run.first, run.end()) {
                     mapped.copy_size_from(&run);
                 }
-                // Joined with the run before, if they are adjacent in the same array.
+                // Merge `mapped` into the previous run, if the two are adjacent in the same
+                // position array.
                 if !runs.last_mut().is_some_and(|before| before.join(&mapped)) {
                     runs.push(mapped);
                 }

@@ -17,7 +17,7 @@ use crate::groups::stream_tag::{Role, Tag};
 /// from a release without stream tags may share a name.
 type Holders = Vec<Arc<SharedGroup>>;
 
-/// See the module's documentation.
+/// The tagged groups (streams and their auxiliary groups), by the key in their tag.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Names(RwLock<BTreeMap<Box<[u8]>, Holders>>);
 

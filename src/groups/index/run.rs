@@ -91,7 +91,7 @@ pub(in crate::groups) struct Slice {
 pub(in crate::groups) struct Written {
     pub(in crate::groups) index: u64,
     pub(in crate::groups) lsn: Lsn,
-    /// Size of its record in bytes.
+    /// Size of the entry's record in bytes.
     pub(in crate::groups) size: u32,
 }
 
@@ -114,7 +114,7 @@ impl Written {
 #[derive(Clone, Debug)]
 pub(in crate::groups) struct Run {
     pub(in crate::groups) first: u64,
-    /// `None` if the size is unknown.
+    /// The total size of the run's records; `None` if unknown.
     sum: Option<Sum>,
     addresses: Addresses,
 }
@@ -133,8 +133,9 @@ struct Sum {
     estimates: u8,
 }
 
-/// Measure a run after this many estimates. A busy group's runs are gone by then, but a run that is
-/// trimmed slowly could keep a wrong estimate for a long time.
+/// Read a run's exact size from its record headers after this many purges have estimated it. A busy
+/// group's runs are gone by then, but a run that is trimmed slowly could keep a wrong estimate for
+/// a long time.
 const MAX_ESTIMATES: u8 = 3;
 
 impl Sum {
@@ -152,8 +153,8 @@ impl Sum {
         u64::try_from(all.checked_div(self.count.into())?).ok()
     }
 
-    /// An estimate for a subrange. Exact sizes can be added to it, so the error shrinks with each
-    /// trim.
+    /// An estimate for a subrange. Exact sizes can be added to it, so the estimation error shrinks
+    /// with each trim.
     fn part(&self, first: u64, count: u32) -> Option<Sum> {
         let bytes = self.share(count.into())?;
         Some(Sum { is_exact: false, ..Sum::new(first, count, bytes) })
@@ -229,7 +230,7 @@ impl Run {
         Run { first, sum, addresses: Addresses::Mapped { count, at, from: Arc::clone(from) } }
     }
 
-    /// Whether the positions are those of this array.
+    /// Whether this run's positions are mapped from the segment's position array `array`.
     pub(in crate::groups) fn is_mapped_from(&self, array: &Arc<SegmentPositions>) -> bool {
         matches!(&self.addresses, Addresses::Mapped { from, .. } if Arc::ptr_eq(from, array))
     }
@@ -296,7 +297,7 @@ impl Run {
         (lo..hi).all(|index| array.lsn(index).is_some() && array.lsn(index) == self.lsn(index))
     }
 
-    /// Bytes of its records, if that is known.
+    /// The size of the run's records in bytes, if it is known exactly.
     pub(in crate::groups) fn bytes(&self) -> Option<u64> {
         let is_its_own = |sum: &Sum| sum.is_exact && (sum.first, sum.end()) == (self.first, self.end());
         self.sum.filter(is_its_own).map(|sum| sum.bytes)
@@ -426,7 +427,7 @@ impl Run {
     /// A lower bound on the LSNs of the run's records, in the same segment as the lowest.
     pub(in crate::groups) fn lowest(&self) -> Option<Lsn> {
         match &self.addresses {
-            // The array itself is not verified, but the segment it belongs to is.
+            // The mapped position array is not verified, but the segment it belongs to is.
             Addresses::Mapped { from, .. } => Some(from.first_lsn),
             Addresses::Memory { .. } => self.lsn(self.first),
         }
@@ -442,7 +443,8 @@ impl Run {
         if lo == self.first && hi == self.end() {
             return Some(self.clone());
         }
-        // Both fit: they lie inside a run, which has at most u32::MAX positions.
+        // `skip` and `count` fit in a `u32`: they lie inside a run, which has at most u32::MAX
+        // positions.
         let skip = u32::try_from(lo - self.first).ok()?;
         let count = u32::try_from(hi - lo).ok()?;
         Some(match &self.addresses {
@@ -459,7 +461,7 @@ impl Run {
         })
     }
 
-    /// Whether some of its records may lie in `lsns`.
+    /// Whether some of the run's records may lie in `lsns`.
     pub(in crate::groups) fn touches(&self, lsns: &Range<Lsn>) -> bool {
         match &self.addresses {
             Addresses::Mapped { from, .. } => from.first_lsn < lsns.end && lsns.start < from.end_lsn,

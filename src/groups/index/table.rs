@@ -35,7 +35,8 @@ pub(crate) struct Groups {
     highest_id: AtomicU64,
     /// The total size of the groups' State records, as of the last purge plus later creations.
     state_bytes: AtomicU64,
-    /// See [`Health::unreadable`](crate::Health::unreadable).
+    /// The ranges of unreadable entries, as reported in
+    /// [`Health::unreadable`](crate::Health::unreadable).
     unreadable: RwLock<Vec<StreamRange>>,
     pub(in crate::groups) corrupt: KnownCorruption,
 }
@@ -141,9 +142,9 @@ impl Groups {
         self.state_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// The part of the reserve that is kept for purging every group once and relocating every
-    /// State. It is 0 in a log with few groups, which cannot use up the reserve with one commit
-    /// each.
+    /// The part of the reserve (disk space set aside for writes that free space) that is kept for
+    /// purging every group once and relocating every State. It is 0 in a log with few groups, which
+    /// cannot use up the reserve with one commit each.
     pub(in crate::groups) fn reserve_needed(&self) -> u64 {
         const FEW_GROUPS: u64 = 16;
         let groups = self.by_id.read().len() as u64;
@@ -168,7 +169,7 @@ impl Groups {
         self.all().iter().filter_map(|group| look(group.id, &group.contents.read())).collect()
     }
 
-    /// The ids, ascending.
+    /// The ids of all groups, ascending.
     pub(in crate::groups) fn ids(&self) -> Vec<u64> {
         let mut ids: Vec<u64> = self.by_id.read().keys().copied().collect();
         ids.sort_unstable();
@@ -190,7 +191,8 @@ impl Groups {
     }
 }
 
-/// Builds the summaries of sealed segments and adopts their positions.
+/// Builds the summaries of sealed segments and replaces the groups' in-memory entry positions with
+/// those in each summary.
 #[derive(Debug)]
 pub(in crate::groups) struct GroupSummarizer {
     groups: Arc<Groups>,
@@ -222,8 +224,8 @@ impl Summarizer for GroupSummarizer {
     }
 
     fn reserve_headroom(&self) -> u64 {
-        // Ask for 1.5 times the need, so that enough is left after a first segment has been created
-        // from the reserve. Rounding makes resizing rare.
+        // Ask for 1.5 times the disk space that the groups need in reserve, so that enough is left
+        // after a first segment has been created from that reserve. Rounding makes resizing rare.
         (self.groups.reserve_needed() / 2 * 3).next_multiple_of(64 << 10)
     }
 

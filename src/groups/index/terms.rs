@@ -7,8 +7,8 @@ use thin_vec::ThinVec;
 /// tracks the range of valid indexes and queries only within it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// The newest run, which is usually the only one. It is stored inline because every append
-    /// reads it.
+    /// The newest run of entries with the same term, which is usually the only one. It is stored
+    /// inline because every append reads it.
     last: Option<(u64, u64)>,
     earlier: ThinVec<(u64, u64)>,
 }
@@ -84,7 +84,7 @@ impl Terms {
         *self = Terms::default();
     }
 
-    /// The runs, each with its first index and its term.
+    /// The runs of entries with the same term, each with its first index and its term.
     pub(in crate::groups) fn runs(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.earlier.iter().copied().chain(self.last)
     }

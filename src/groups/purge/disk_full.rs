@@ -18,7 +18,8 @@ pub(super) fn is_full(store: &Store) -> bool {
     store.wal.health().full.is_some()
 }
 
-/// Whether the rest of the reserve can take this many bytes of records, with their block padding.
+/// Whether the rest of the reserve (disk space set aside for writes that free space) can take this
+/// many bytes of records, with their block padding.
 pub(super) fn fits_in_reserve(store: &Store, bytes: u64) -> bool {
     bytes + bytes / 16 + PAGE as u64 <= store.wal.reserve_space().left
 }
@@ -36,7 +37,7 @@ pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, 
 /// The effect that some planned purges would have on the oldest segment.
 #[derive(Debug)]
 pub(crate) struct Forecast {
-    /// The groups whose planned purge removes entries from that segment, by ascending id.
+    /// The groups whose planned purge removes entries from the oldest segment, by ascending id.
     pub(crate) needed: Vec<u64>,
     /// The number of purge records that fit into the reserve while leaving enough to relocate the
     /// segment's remaining live records.

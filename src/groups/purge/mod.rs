@@ -61,8 +61,8 @@ use space::{Account, GroupSpace, account, disk_bytes, span};
 /// A segment is always worth relocating if at most 1/`CHEAP` of it is live.
 const CHEAP: u64 = 8;
 
-/// Limits `pinned_by`. Listing ten thousand idle groups would add a megabyte to the application's
-/// log after each purge.
+/// The maximum number of groups in `PurgeReport::pinned_by`. Listing ten thousand idle groups would
+/// add a megabyte to the application's log after each purge.
 const MAX_PINS: usize = 100;
 
 /// The number of bytes that a purge may relocate per byte appended since the previous purge.
@@ -77,13 +77,13 @@ pub struct PurgeReport {
     pub released_to: Lsn,
     /// Number of segments freed.
     pub segments_freed: usize,
-    /// Total size of their files in bytes.
+    /// Total size of the freed segments' files in bytes.
     pub bytes_freed: u64,
     /// Number of State records rewritten to free segments.
     pub states_rewritten: usize,
     /// Number of entries rewritten to free segments.
     pub entries_relocated: usize,
-    /// Bytes of those States and entries.
+    /// Bytes of the State records and entries that were rewritten.
     pub bytes_relocated: u64,
     /// Bytes appended to the log since it was opened, headers and padding included, without
     /// relocation.
@@ -221,7 +221,7 @@ fn release(store: &Store) -> Result<Lsn> {
 
 /// The number of bytes that one purge may relocate.
 struct Budget {
-    /// The overall limit.
+    /// The limit on all bytes that the purge relocates.
     all: u64,
     /// The limit for segments that are not cheap to relocate.
     expensive: u64,
@@ -282,7 +282,8 @@ fn relocate_and_release(
             break;
         }
         if is_full && waiting > 0 && !fits_in_reserve(store, relocation.staged() + live) {
-            // Free the earlier segments first, which also refills the reserve.
+            // Free the earlier segments first, which also refills the disk space reserved for
+            // relocation.
             relocation.flush()?;
             report.released_to = release(store)?;
             (waiting, released_at) = (0, relocation.bytes());

@@ -115,10 +115,10 @@ struct Piece {
     index: u64,
     term: u64,
     kind: EntryKind,
-    /// Its LSN when it was read.
+    /// The entry's LSN when it was read.
     from: Lsn,
-    /// Its append time; `None` if the log's format has no times, or the record fits only without
-    /// one.
+    /// The entry's append time; `None` if the log's format has no times, or the record fits only
+    /// without one.
     date: Option<u32>,
     content: Content,
 }
@@ -129,7 +129,8 @@ enum Content {
     Decoded(Record),
     /// As stored, because it does not fit otherwise or cannot be decoded.
     Stored(StoredRecord),
-    /// The record is unreadable: see [`salvage`](super::salvage).
+    /// The record is unreadable, so a placeholder is written instead: see
+    /// [`salvage`](super::salvage).
     Tombstone { body: Tombstone, is_new: bool },
 }
 
@@ -151,7 +152,7 @@ pub(in crate::groups) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> B
 /// block padding. A batch is written when it is full, and by [`Relocation::flush`].
 pub(in crate::groups) struct Relocation<'a> {
     store: &'a Store,
-    /// See [`earlier_times`].
+    /// For each segment, a lower bound on the append times of its entries: see [`earlier_times`].
     earlier: &'a BTreeMap<SegmentId, u32>,
     /// The batch size. Several batches fit into a segment, so little space is wasted at its end.
     batch_bytes: u64,
@@ -264,8 +265,8 @@ impl<'a> Relocation<'a> {
                     }
                 };
                 let date = present.map(|present| match date {
-                    // The time is unknown. Assume the present, because retention drops entries by
-                    // age.
+                    // The entry's append time is unknown. Assume the present, because retention
+                    // drops entries by age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
@@ -406,7 +407,8 @@ impl<'a> Relocation<'a> {
                 note(pieces, &records, at);
                 restated.iter().for_each(|state| state.note(at));
             };
-            // Spend the reserve only if it is enough to free the segment.
+            // Spend the disk space reserved for a full disk only if it is enough to free the
+            // segment.
             let needed = self.goal.saturating_sub(self.moved.bytes).max(batch.size_in_log());
             let may_be_full = is_full(self.store) || self.store.wal.reserve_space().is_estimate;
             let is_hopeless = may_be_full && !fits_in_reserve(self.store, needed);
@@ -483,7 +485,7 @@ impl Content {
 /// A State that has been framed for relocation.
 struct Restated<'s> {
     group: &'s SharedGroup,
-    /// The LSN of the group's newest State record at that time.
+    /// The LSN of the group's newest State record when the State was framed.
     from: Lsn,
     root: Arc<Root>,
     record: Stored,

@@ -198,7 +198,8 @@ pub(in crate::groups) fn rewrite(
                 (kind, StoredRecord { lsn: Lsn::MAX, label: None, codec: None, bytes, date: None })
             }
         };
-        // The time must not be too early, because retention drops entries by age.
+        // The replacement's append time must not be too early, because retention drops entries by
+        // age.
         let earlier = earlier_times(wal, &segments);
         let of_tombstone = tombstone.and_then(|_| wal.date_in(lsn).ok()?).map(seconds);
         let of_segment = Some(segment.last_time()).filter(|time| *time > 0);

@@ -47,7 +47,8 @@ pub(super) struct EntryReader<'a> {
     scanned: OnceCell<HashMap<(u64, u64), Lsn>>,
     /// The LSNs of all entries according to the footer.
     summarized: OnceCell<BTreeSet<Lsn>>,
-    /// `None` until the first tombstone.
+    /// Whether the segment's file is kept after the segment is freed; `None` until the first
+    /// tombstone is prepared.
     is_quarantined: Option<bool>,
 }
 

@@ -73,7 +73,7 @@ pub struct GroupSpace {
     pub group: u64,
     /// Bytes of its entries and its State.
     pub live_bytes: u64,
-    /// Their distribution over segments, oldest first.
+    /// The group's live bytes in each segment, oldest first.
     pub pins: Vec<(SegmentId, u64)>,
 }
 
@@ -88,8 +88,8 @@ pub(in crate::groups) struct Account {
 #[derive(Debug)]
 pub(in crate::groups) struct GroupLive {
     pub(in crate::groups) group: Arc<SharedGroup>,
-    /// Keyed by index into `Account::segments`. Higher keys stand for segments without a durable
-    /// block.
+    /// The live bytes in each segment, keyed by index into `Account::segments`. Higher keys stand
+    /// for segments without a durable block.
     pub(in crate::groups) by_segment: BTreeMap<usize, u64>,
 }
 
@@ -160,7 +160,8 @@ impl<'a> Sizes<'a> {
             };
             drop(contents);
             for some in uncounted {
-                // Try the exact count first: it has a better fallback for a trimmed prefix.
+                // Try the exact count first: if a run's trimmed prefix is unreadable, the rest of
+                // the run is measured instead.
                 if counted.add(some.clone(), |lsn| self.of_record(lsn)).is_err() {
                     counted.add(some, |lsn| match self.of_record(lsn) {
                         Err(e) if is_unreadable(&e) => Ok(Batch::record_size(0, true)),
@@ -182,7 +183,7 @@ impl<'a> Sizes<'a> {
         }
         let payload = match &self.reader {
             Some(reader) => u64::from(reader.head(lsn)?.payload_len),
-            // Not durable yet.
+            // The record is not durable yet.
             None => u64::from(self.wal.read(lsn)?.stored_len()),
         };
         Ok(Batch::record_size(payload, true))
