@@ -5,7 +5,8 @@
 //! tests. The packages `seawall-replica` and `seawall-openraft` have their own guides.
 
 /// Link targets for rustdoc, where chapters are modules. Each chapter ends with definitions that
-/// point to files instead; these come first, and Markdown uses the first definition of a label.
+/// point to files instead; this macro's definitions come first, and Markdown uses the first
+/// definition of a label.
 #[cfg(doc)]
 #[rustfmt::skip]
 macro_rules! links { () => { "
@@ -87,7 +88,7 @@ pub mod second_disk {}
 pub mod observing {}
 
 /// Point-in-time recovery of a log, a member or a cluster.
-// Its code needs `seawall-archive`, whose doctests compile it.
+// This chapter's code needs `seawall-archive`, whose doctests compile it.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
 pub mod archive {}
 

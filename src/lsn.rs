@@ -122,9 +122,9 @@ pub struct Label {
 pub struct StreamRange {
     /// The stream ([`Label::stream`]).
     pub stream: u64,
-    /// The lowest sequence number seen there.
+    /// The lowest sequence number seen in the corrupt part.
     pub first: u64,
-    /// The highest sequence number seen there.
+    /// The highest sequence number seen in the corrupt part.
     pub last: u64,
 }
 

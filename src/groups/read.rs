@@ -24,11 +24,11 @@ const AHEAD: usize = 4;
 /// An entry whose record was verified.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadEntry {
-    /// Its index.
+    /// The entry's index.
     pub(crate) index: u64,
-    /// Its term.
+    /// The entry's term.
     pub(crate) term: u64,
-    /// Its kind.
+    /// The entry's kind.
     pub(crate) kind: EntryKind,
     /// The record with its payload.
     pub(crate) record: Record,
@@ -71,7 +71,8 @@ impl<'a> Entries<'a> {
         Ok(())
     }
 
-    /// Positions and terms of the next entries of `range`: up to one stride, at least one entry.
+    /// Looks up the LSNs and terms of the next entries of `range`: at least one entry, and at most
+    /// `STRIDE`.
     fn look_up(&self, range: Range<u64>, lsns: &mut Vec<Lsn>, terms: &mut Vec<u64>) -> Result<()> {
         lsns.clear();
         terms.clear();
@@ -121,7 +122,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// The entry in this record, if its label confirms it.
+    /// The entry in `record`, if the record's label has the expected group, `index` and `term`.
     #[inline]
     fn confirmed(&self, index: u64, term: u64, record: Record) -> Result<ReadEntry> {
         match entry_kind(record.label(), self.group.id, index, term) {

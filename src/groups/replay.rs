@@ -36,7 +36,7 @@ use crate::{Lsn, SegmentReader, Summary};
 /// A segment without a footer is scanned in parallel pieces of at least this size.
 const MIN_PIECE: u64 = 2 << 20;
 
-/// The minimum number of groups per core.
+/// The minimum number of groups per core when replay runs in parallel.
 const MIN_GROUPS: usize = 500;
 
 /// All groups.
@@ -111,8 +111,8 @@ pub(super) fn of_segments(segments: &[SegmentReader]) -> Result<Merged> {
 pub(super) struct Part {
     segment: SegmentReader,
     summary: Summary,
-    /// A footer may come from another version of this crate. If it cannot be decoded, it is treated
-    /// as missing.
+    /// Whether the summary was read from a footer. A footer may come from another version of this
+    /// crate, so one that cannot be decoded is treated as missing.
     from_footer: bool,
 }
 
@@ -204,7 +204,7 @@ struct Reading<'a> {
     effects: Effects<'a>,
     /// The highest group id to read.
     last: u64,
-    /// The effect that has been read but not yet applied.
+    /// The segment's effect on the next group, decoded but not yet applied.
     next: Effect,
 }
 
@@ -244,7 +244,7 @@ fn merge_strictly(parts: &[Part], ids: &RangeInclusive<u64>) -> std::result::Res
     merge_with(parts, ids, &mut |error| Err(MergeError::Contradiction(error)))
 }
 
-/// Like [`merge`], with one core per range. The ranges must cover all ids.
+/// Like [`merge`], with one core per range of group ids. The ranges must cover all ids.
 fn merge_by(
     parts: &[Part],
     ranges: &[RangeInclusive<u64>],
@@ -259,7 +259,7 @@ fn merge_by(
 }
 
 /// Splits the id space into at most one range per core, each with about the same number of groups
-/// and at least `least`. The longest summary serves as the sample.
+/// and at least `least`. The distribution of ids is estimated from the longest summary.
 fn ranges_for(parts: &[Part], cores: Cores, least: usize) -> Vec<RangeInclusive<u64>> {
     let longest = parts.iter().max_by_key(|part| part.summary.head.len());
     let mut ranges = Vec::new();
@@ -324,7 +324,7 @@ fn merge_with(
     Ok(merged)
 }
 
-/// Adds the group that was built, if any.
+/// Adds the group in `made` to `merged`, unless it has no contents.
 fn keep(merged: &mut Merged, made: Option<(u64, Option<Contents>)>) {
     if let Some((id, Some(contents))) = made {
         merged.push((id, contents));
@@ -333,7 +333,7 @@ fn keep(merged: &mut Merged, made: Option<(u64, Option<Contents>)>) {
 
 impl Reading<'_> {
     /// Reads the segment's effect on its next group. Returns that group's id, or `None` at the end
-    /// of the range.
+    /// of this cursor's range of ids.
     fn advance(&mut self) -> std::result::Result<Option<u64>, MergeError> {
         match self.effects.next() {
             Some(Ok((group, _))) if group > self.last => Ok(None),
@@ -367,7 +367,8 @@ fn apply(
             Before::Unchanged | Before::Gone => group.restate(root.clone(), *record),
         }
     }
-    // Appended entries replace nothing that was relocated into the same segment: see `summary`.
+    // Relocated entries can be applied before the appended ones: within a segment's summary they
+    // lie below the appended range, so the append replaces none of them.
     for range in &effect.relocated {
         group.replay_relocated(range, array).map_err(|index| Error::Content {
             group: id,
@@ -391,7 +392,7 @@ fn apply(
         group.purge(to);
     }
     group.change(&effect.state);
-    // A State in the middle of the segment may have purged some of its entries.
+    // A State record in the middle of the segment may have purged some of the segment's entries.
     group.trim();
     // Everything found at open is durable.
     group.reset_lsn = None;

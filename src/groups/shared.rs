@@ -16,7 +16,7 @@ use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 #[derive(Clone)]
 pub(super) struct Shared {
     /// Declared first, so that the scrubber stops before the other fields are dropped. `None` in a
-    /// log without threads, and in the handles of the threads.
+    /// log without threads, and in the handles that the background threads hold.
     scrubber: Option<Arc<Scrubber>>,
     /// Dropping this joins the purge thread, so it is dropped before `store`. That thread's own
     /// handle has `None` here.

@@ -39,7 +39,7 @@ impl EntryKind {
         if number < 32 { Some(EntryKind(number)) } else { None }
     }
 
-    /// The kind whose number is the low five bits of this one.
+    /// The kind whose number is the low five bits of `number`.
     #[must_use]
     pub const fn from_low_bits(number: u8) -> EntryKind {
         EntryKind(number & 31)
@@ -129,7 +129,8 @@ impl Default for State {
 
 impl State {
     /// A state without fields.
-    // Not inlined, for the reason given at `Batch::new`.
+    // Not inlined: Rust before 1.97 can merge two inlined empty values, which causes a double free.
+    // See `Batch::new`.
     #[inline(never)]
     #[must_use]
     pub fn new() -> State {
@@ -167,12 +168,13 @@ impl State {
         self.set_stored(field, stream_tag::escape(field, at, bytes), bytes);
     }
 
-    /// Sets a field to a position in its stored form: see [`stream_tag`](super::stream_tag).
+    /// Sets a field to a position as given, without the escaping that keeps an application's value
+    /// from looking like a stream's tag ([`stream_tag`](super::stream_tag)).
     pub(super) fn set_stored(&mut self, field: Field, at: Position, bytes: &[u8]) {
         self.put(field, Head::of(field, at, bytes.len()).as_bytes(), bytes);
     }
 
-    /// The tag, if the group belongs to a stream.
+    /// The stream tag in field 11, if the group belongs to a stream.
     pub(crate) fn tag(&self) -> Option<Tag<'_>> {
         self.walk()
             .find(|found| found.field == stream_tag::FIELD)
@@ -302,7 +304,7 @@ fn take<'a>(cursor: &mut Cursor<'a>) -> Result<(Field, Position, &'a [u8]), Cont
 pub(super) struct Start {
     /// The first index that has or would have an entry.
     pub(super) first: u64,
-    /// The term of the entry before it; 0 if the log begins at index 0.
+    /// The term of the entry before `first`; 0 if the log begins at index 0.
     pub(super) term_before: u64,
 }
 

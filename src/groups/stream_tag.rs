@@ -18,10 +18,11 @@
 use super::state::{Field, Position};
 use crate::util::mutant::mutant;
 
-/// The field that holds the tag.
+/// The field that holds the tag, which marks a group as part of a stream.
 pub(crate) const FIELD: Field = Field::ALL[11];
 
-/// The maximum length of a name in bytes. Names are kept in memory and rewritten by relocation.
+/// The maximum length of a stream's name in bytes. Names are kept in memory and rewritten by
+/// relocation.
 pub(crate) const MAX_NAME: usize = 1024;
 
 const NAMED: u64 = u64::from_be_bytes(*b"SW-tag-\x01");
@@ -34,7 +35,7 @@ pub(crate) struct Tag<'a> {
     pub(crate) role: Role,
     /// Tells apart streams that had the same name. 0 unless the role is [`Role::Stream`].
     pub(crate) id: u64,
-    /// The group's key in the name table.
+    /// The key by which the group is looked up; for a stream, its name.
     pub(crate) key: &'a [u8],
 }
 
@@ -42,9 +43,9 @@ pub(crate) struct Tag<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Stream,
-    /// A stream written by a release without tags, or an application's group of that time with text
-    /// in the field. It is listed as a stream, but neither trimmed nor bound by the rules of
-    /// streams until the application uses it as one.
+    /// A stream written by a release without tags, or an application's group from such a release
+    /// with text in field 11. It is listed as a stream, but neither trimmed nor bound by the rules
+    /// of streams until the application uses it as one.
     UntaggedStream,
     Auxiliary,
 }
@@ -72,7 +73,7 @@ impl<'a> Tag<'a> {
     }
 }
 
-/// The version of the tag at this position, if it is newer than this build.
+/// The version of the tag at this position, if that version is newer than this build supports.
 pub(super) fn newer_version(at: Position) -> Option<u8> {
     let [.., version] = at.term.to_be_bytes();
     (at.term >> 8 == NAMED >> 8 && at.term > NAMED).then_some(version)
@@ -82,14 +83,15 @@ fn is_name(bytes: &[u8]) -> bool {
     (1..=MAX_NAME).contains(&bytes.len()) && std::str::from_utf8(bytes).is_ok()
 }
 
-/// The position to store for a value that the application sets.
+/// The position to store for a value that the application sets: `at`, or an escaped position if the
+/// value would otherwise look like an untagged stream's name.
 #[inline]
 pub(super) fn escape(field: Field, at: Position, bytes: &[u8]) -> Position {
     let is_ambiguous = field == FIELD && at == ORIGIN && is_name(bytes);
     if mutant!(is_ambiguous, StreamTag => false) { Position { index: 0, term: ESCAPED } } else { at }
 }
 
-/// The position that the application had set.
+/// Reverses [`escape`]: the position that the application had set.
 #[inline]
 pub(super) fn unescape(field: Field, stored: Position) -> Position {
     if field == FIELD && stored == (Position { index: 0, term: ESCAPED }) { ORIGIN } else { stored }

@@ -137,8 +137,8 @@ impl Problem for Error {
 }
 
 /// Repeats `look` until its problems cannot be caused by a concurrent writer. Corruption in the
-/// WAL's segments also triggers another pass, because it hides the groups after it. It is omitted
-/// from the result, since the WAL's own verification reports it.
+/// WAL's segments also triggers another pass, because it hides the groups after it. Such corruption
+/// is omitted from the result, since the WAL's own verification reports it.
 fn read_until_confirmed<T, E: Problem>(
     disk: &Arc<dyn Disk>,
     look: impl Fn() -> Result<Pass<T, E>, E>,
@@ -161,7 +161,8 @@ fn read_until_confirmed<T, E: Problem>(
 
 fn wal_corruption<E: Problem>(e: &E) -> Option<&Corruption> {
     match e.below() {
-        // A tombstone is an intact record to the WAL.
+        // A tombstone (the stand-in for an unreadable entry) reads as corruption, but to the WAL it
+        // is an intact record.
         Some(LogError::Corruption(c)) if !c.is_beside_the_log() && !e.is_tombstone() => Some(c),
         _ => None,
     }

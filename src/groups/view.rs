@@ -52,8 +52,9 @@ impl GroupView {
 
     /// Like [`GroupView::of`], for a corrupt log ([`LogView::open_damaged`]). Skips unreadable
     /// records, and returns the groups as far as they are known with all problems, corruption
-    /// first. A tombstone counts as corruption. A valid footer still describes its segment. After
-    /// corruption in a segment without one, a group may appear in an older state.
+    /// first. A tombstone (the stand-in for an unreadable entry) counts as corruption. A valid
+    /// footer still describes its segment. After corruption in a segment without a footer, a group
+    /// may appear in an older state.
     ///
     /// # Errors
     /// As [`GroupView::of`], except for problems of the log and its groups.

@@ -69,7 +69,7 @@ pub(crate) trait Fault: PartialEq {
 pub(crate) enum Outcome<T, F> {
     /// Nothing was wrong.
     Intact(T),
-    /// The last pass and its certain faults, of which there is at least one.
+    /// The result of the last pass, and its confirmed faults, of which there is at least one.
     Faulty(T, Vec<F>),
     /// Retrying ended without a fault being confirmed by two consecutive passes.
     Unsettled,
@@ -90,8 +90,9 @@ pub(crate) struct RetryPolicy {
 pub(crate) const DEFAULT_RETRY: RetryPolicy =
     RetryPolicy { passes: 50, time: Duration::from_secs(5), pause: Duration::from_millis(20) };
 
-/// Repeats `pass` until it finds no fault or its faults are certain. See the module's
-/// documentation.
+/// Repeats `pass` until it finds no fault or its faults are certain: two consecutive passes found
+/// them at the same location, in segments that have not been released. The module's documentation
+/// has the proof.
 pub(crate) fn until_certain<T, F: Fault>(
     disk: &Arc<dyn Disk>,
     pass: impl FnMut() -> T,
@@ -126,7 +127,8 @@ fn repeat<T, F: Fault>(
         if passes >= policy.passes && start.elapsed() >= policy.time {
             return Outcome::Unsettled;
         }
-        // Not needed for soundness: this lets the writer make progress before a third pass.
+        // The pause is not needed for soundness: it lets the writer make progress before a third
+        // pass.
         if passes > 1 && !found.is_empty() {
             std::thread::sleep(policy.pause);
         }
@@ -155,7 +157,7 @@ pub(crate) struct Location {
     file: std::path::PathBuf,
     offset: u64,
     reason: Option<CorruptionReason>,
-    /// The segment that is missing there.
+    /// The missing segment, if the fault is that a segment is missing.
     missing: Option<SegmentId>,
 }
 

@@ -239,8 +239,9 @@ impl LogView {
     /// # Errors
     /// [`Error::Io`], [`Error::Corruption`] when the superblock cannot be read any more.
     pub fn has_released(&self, segment: SegmentId) -> Result<bool> {
-        // Check for a move first. Only the header of a later segment shows the move, and if that
-        // segment has been released, so has this one, which the second check then sees.
+        // Check first whether the segment's last records were moved. Only the header of a later
+        // segment shows the move, and if that later segment has been released, so has `segment`,
+        // which the superblock then shows.
         Ok(self.shortened()?.contains(&segment) || SuperblockFile::read(&self.disk)?.oldest > segment)
     }
 
@@ -295,7 +296,7 @@ fn last_good(catalog: &Catalog) -> Result<Lsn> {
     }
 }
 
-/// A reader without a codec, up to `end`.
+/// A reader of `segment` up to `end`, without a codec.
 fn reader(segment: Arc<Segment>, end: Lsn) -> SegmentReader {
     // A record is no longer than a segment of its log.
     let most = in_memory(segment.generation.capacity).max(MAX_DECODED);

@@ -115,9 +115,9 @@ impl Mapping {
         let counted = Counted::one()?;
         // SAFETY: the range lies within the file, as just checked. The file is private to the log's
         // directory, which is locked; its bytes change under the mapping only where the module's
-        // three rules guarantee that no one reads them. Another process that writes to or truncates
-        // the files of a locked log breaks those rules; that is documented as out of scope, as with
-        // every mapped file.
+        // three rules (on rewriting, truncation and recycling) guarantee that no one reads them.
+        // Another process that writes to or truncates the files of a locked log breaks those rules;
+        // that is documented as out of scope, as with every mapped file.
         let map = unsafe { MmapOptions::new().offset(offset).len(len).map(file)? };
         Ok(Mapping {
             bytes: Bytes::from_owner(Owner {

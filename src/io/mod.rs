@@ -64,8 +64,8 @@ pub enum Access {
 /// * All calls apply to the directory that was opened, even if its path leads elsewhere by now.
 /// * A call interrupted by a signal is retried. The log treats [`io::ErrorKind::Interrupted`] as a
 ///   failure, except from [`File::read_at`] and [`File::write_at`], which it retries itself.
-/// * [`Disk::open`] refuses anything that is not a regular file; it neither follows it nor waits
-///   for it.
+/// * [`Disk::open`] refuses anything that is not a regular file; it neither follows a symbolic link
+///   nor blocks on a FIFO or a device.
 pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The directory's absolute path at the time it was opened, for messages.
     fn path(&self) -> &Path;

@@ -74,7 +74,8 @@ impl File for Uncached {
         }
         let mut window = self.window.lock();
         if !(window.0..window.0 + window.1.len() as u64).contains(&offset) {
-            // A bad sector must fail only the reads of its own page.
+            // If reading a whole `WINDOW` fails, retry with one page: a bad sector must fail only
+            // the reads of its own page.
             let start = offset - offset % ALIGN as u64;
             *window = self.fetch(start, WINDOW).or_else(|_| self.fetch(start, ALIGN))?;
         }

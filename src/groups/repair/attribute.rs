@@ -17,8 +17,8 @@ use crate::groups::summary::SegmentSummary;
 use crate::io::Disk;
 use crate::{LogView, SegmentReader};
 
-/// Returns a view of the log, and its corrupt segments. Fails unless each of them has a valid
-/// footer.
+/// Returns a view of the log, and its corrupt segments. Fails unless each corrupt segment has a
+/// valid footer.
 pub(super) fn damaged_segments(
     disk: &Arc<dyn Disk>,
     view: LogResult<LogView>,
@@ -35,7 +35,7 @@ pub(super) fn damaged_segments(
     let path = |segment: &SegmentReader| disk.path().join(segment.file_name());
     let newest: Option<PathBuf> = view.segments().last().map(path);
     // Corruption that makes open fail is never in a segment with a valid footer, because open does
-    // not scan those.
+    // not scan such segments.
     if let Some(c) = view.damage() {
         return refuse(&c.file, problem_of(c, newest.as_deref()));
     }

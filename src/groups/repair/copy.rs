@@ -21,10 +21,12 @@ use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 use crate::{LogView, Lsn, Options, Record, SegmentReader};
 
-/// The number of entries on each side of a copy that must be equal in both logs, if readable.
+/// The number of entries before and after an entry to be copied that must be equal in the corrupt
+/// log and the source log, if readable.
 const NEIGHBORS: u64 = 8;
 
-/// An unreadable entry or snapshot, and whether the other log has a copy.
+/// An unreadable entry or snapshot, and whether the repair's source log (another member's, or a
+/// backup) has a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wanted {
@@ -59,7 +61,7 @@ impl CopyPlan {
         let view = LogView::open_damaged_on(source)?.with_codecs_of(options);
         let groups = salvage(view.segments())?.0.into_iter().collect();
         // A purge would also free records that belong to no group: the application protects those
-        // with `Wal::hold` only while it runs. So purge only if there are none.
+        // with `Wal::hold` only while it runs. So purge only if the log has no such records.
         let heads = || damage.view.segments().iter().flat_map(SegmentReader::salvage).flatten();
         let frees_segments = heads().all(|head| head.label.is_some_and(|l| LABEL_KINDS.contains(&l.kind)));
         let (entries, copies) = (Vec::new(), Vec::new());
@@ -76,7 +78,7 @@ impl CopyPlan {
         Ok(plan)
     }
 
-    /// The other log's copy of an entry, checked against the original.
+    /// The source log's copy of an entry, checked against the log under repair.
     fn find(&self, group: u64, at: Position) -> Result<(EntryKind, Record), &'static str> {
         let (view, groups) = &self.source;
         let theirs = groups.get(&group).ok_or("the other log does not have the group")?;
@@ -94,8 +96,8 @@ impl CopyPlan {
         original.check(place, kind, record.payload()).map(|()| (kind, record))
     }
 
-    /// Checks that both logs have the same history around `index`. Equal ids, indexes and terms
-    /// also occur in unrelated clusters.
+    /// Checks that the log under repair and the source log have the same history around `index`.
+    /// Equal ids, indexes and terms also occur in unrelated clusters.
     pub(crate) fn check_neighbors(&self, group: u64, index: u64) -> Result<(), &'static str> {
         let differs = |index| {
             let at = Position { index, term: self.damage.groups.get(&group)?.term(index)? };

@@ -18,9 +18,9 @@ use crate::{LogView, Lsn, SegmentReader, StoredRecord};
 pub struct LostEntries {
     /// The first index.
     pub first: u64,
-    /// The last one.
+    /// The last index.
     pub last: u64,
-    /// Their term.
+    /// The term of these entries.
     pub term: u64,
 }
 
@@ -33,7 +33,7 @@ pub(super) fn groups_of(view: &LogView) -> Result<BTreeMap<u64, Contents>> {
     Ok(groups)
 }
 
-/// The unreadable entries of a group in these segments, ascending.
+/// The unreadable entries of a group in the `damaged` segments, ascending.
 pub(super) fn lost_entries(id: u64, group: &Contents, damaged: &[SegmentReader]) -> Result<Vec<LostEntries>> {
     let mut lost: BTreeMap<u64, u64> = BTreeMap::new();
     for segment in damaged {

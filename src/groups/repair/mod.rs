@@ -186,7 +186,7 @@ impl Damage {
         })
     }
 
-    /// Whether both describe the same corruption in the same log.
+    /// Whether `self` and `other` describe the same corruption in the same log.
     pub(crate) fn is_same(&self, other: &Damage) -> bool {
         let places = |damage: &Damage| -> Vec<(PathBuf, u64)> {
             damage.problems.iter().map(|p| (p.file.clone(), p.offset)).collect()
@@ -203,7 +203,7 @@ impl Damage {
             && groups(self) == groups(other)
     }
 
-    /// The error for a log that has changed since the plan was made.
+    /// The error for a log that has changed since the repair was planned.
     pub(crate) fn changed(&self) -> LogError {
         LogError::Repair { path: self.disk.path().to_owned(), problem: RepairProblem::Changed }
     }

@@ -32,8 +32,8 @@ pub struct ScrubReport {
 }
 
 /// A protocol's check of a group's own files, which it reads at the given pace. The check both
-/// records and returns any corruption, unless the flag is set: the scrubber has then been stopped,
-/// which makes every read fail.
+/// records and returns any corruption, unless the `AtomicBool` is set: the scrubber has then been
+/// stopped, which makes every read fail.
 pub(crate) type ScrubFiles = Arc<dyn Fn(&Group, &Pace, &AtomicBool) -> Option<LogError> + Send + Sync>;
 
 /// Scrubs the log once. `wait` is called before each read, and ends the pass by returning `false`.
@@ -100,7 +100,7 @@ fn segment(
             if entry_kind(label, group.id(), at.index, at.term).is_none() {
                 counts().then_some(())?;
                 groups.corrupt.add_entry(group.id(), at.index, lsn);
-                // If this fails, the entry stays listed.
+                // If the rewrite fails, the entry stays listed in `groups.corrupt`.
                 drop(group.rewrite(at, None));
             }
         }

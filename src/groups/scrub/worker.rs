@@ -16,7 +16,7 @@ use crate::io::Opener;
 /// application's startup I/O.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(60);
 
-/// The longest interval. It keeps `Instant` arithmetic from overflowing.
+/// The longest interval between scrub passes. The cap keeps `Instant` arithmetic from overflowing.
 const MAX_INTERVAL: Duration = Duration::from_secs(1 << 30);
 
 /// The rate and frequency of background scrubbing.
@@ -36,7 +36,8 @@ impl Schedule {
     }
 }
 
-/// The handle to the thread, which may not have been started. Dropping it stops the thread.
+/// The handle to the scrubber's thread, which may not have been started. Dropping it stops the
+/// thread.
 #[derive(Debug)]
 pub(in crate::groups) struct Scrubber {
     opener: Opener,
@@ -79,7 +80,8 @@ impl Scrubber {
             while stop.sleep(pause) {
                 let (begun, stop) = (Instant::now(), Arc::clone(&stop));
                 let wait = move |bytes: u64| stop.sleep(Duration::from_nanos(bytes * 1_000_000_000 / rate));
-                // The pass has reported its findings.
+                // The result is not needed: `pass` has already logged each problem and told the
+                // observer.
                 drop(pass(&shared, files.as_ref(), wait));
                 pause = interval.saturating_sub(begun.elapsed());
             }
@@ -89,8 +91,8 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Stops the thread after its current read. Joins it, unless it could be waiting for the
-    /// calling thread.
+    /// Stops the scrubber's thread after its current read. Joins that thread, unless it could be
+    /// waiting for the calling thread.
     pub(in crate::groups) fn stop(&self) {
         *self.stop.0.lock() = true;
         self.stop.1.notify_one();
@@ -110,7 +112,7 @@ impl Drop for Scrubber {
         if self.opener.is_here() {
             self.stop();
         } else {
-            // The thread exists only in the parent process.
+            // This is a forked child, and the scrubber's thread exists only in the parent.
             std::mem::forget(self.thread.get_mut().take());
         }
     }

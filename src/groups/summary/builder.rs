@@ -152,7 +152,8 @@ fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<Segm
         of.effect.suffix = of.suffix(at);
         for place in of.relocated.values().map(|(place, _)| place).chain(&of.appended) {
             let distance = within(place.lsn)?.to_le_bytes();
-            // The lower bytes come first, so the first four are the number if it fits into them.
+            // `distance` is little-endian, so its first four bytes hold the whole value if it fits
+            // in a `u32`.
             match width {
                 Width::Four => body.extend_from_slice(distance.split_at(4).0),
                 Width::Eight => body.extend_from_slice(&distance),
@@ -170,8 +171,8 @@ fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<Segm
 #[derive(Debug, Default)]
 struct EffectBuilder {
     effect: Effect,
-    /// Older segments' entries from here on are gone; the first entry appended in this segment has
-    /// this index.
+    /// Older segments' entries from this index on are gone; the first entry appended in this
+    /// segment has this index.
     cut: Option<u64>,
     /// Terms of the appended entries.
     terms: Terms,
@@ -246,7 +247,7 @@ impl EffectBuilder {
         Ok(())
     }
 
-    /// Removes entries from `index` on, wherever they are.
+    /// Removes entries from `index` on, whether they are in this segment or an older one.
     fn truncate(&mut self, index: u64) {
         // Entries relocated earlier are replaced like all others.
         drop(self.relocated.split_off(&index));

@@ -12,8 +12,8 @@ use crate::{Placement, SegmentId};
 /// reallocated under the commit lock as it grows.
 const PIECE: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 
-/// Maximum number of pieces for a segment. That is enough for a million entries, or for 250,000
-/// records of different groups.
+/// Maximum number of cached chunks, of `PIECE` bytes each, for a segment. That is enough for a
+/// million entries, or for 250,000 records of different groups.
 const MAX_PIECES: usize = 64;
 
 /// The cached changes, by segment.
@@ -26,7 +26,7 @@ pub(in crate::groups) struct Recent(Mutex<BTreeMap<SegmentId, Cached>>);
 #[derive(Debug)]
 enum Cached {
     All(Vec<Changes>),
-    /// There were too many changes, or the records were moved to other LSNs.
+    /// The segment is not cached: it had too many changes, or its records were moved to other LSNs.
     Nothing,
 }
 
@@ -111,7 +111,7 @@ mod tests {
         let disk = SimDisk::new();
         let store = open(&disk);
         let segment = |store: &Store| store.wal.segments()[0].id;
-        // Each batch fills a piece.
+        // Each batch fills one `PIECE`-sized chunk of the cache.
         let fill = |pieces: Range<u64>| pieces.for_each(|n| write(&store, 10 * n..10 * n + 10));
         fill(0..64);
         assert!(store.groups.recent.take(segment(&store), 64 * 60).is_some());

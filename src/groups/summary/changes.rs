@@ -74,7 +74,7 @@ impl<S, B> ChangeWith<S, B> {
 pub(in crate::groups) struct Changes {
     records: u64,
     steps: Vec<Step>,
-    /// The sizes of appended records, and the contents of fields, in the order of the steps.
+    /// The sizes of appended records, and the contents of fields, in the order of `steps`.
     sizes: Vec<u32>,
     bytes: Vec<u8>,
     /// Where the batch added last ends.
@@ -159,7 +159,7 @@ impl Changes {
     }
 
     /// Extends the last change by `count` entries, if it is an append that `next` follows. The
-    /// caller must add their sizes to the array.
+    /// caller must add their record sizes to `self.sizes`.
     #[inline]
     fn lengthen(&mut self, group: u64, next: Position, count: usize) -> bool {
         let Some(Step { group: last, change: ChangeWith::Append { first, term, sizes, .. } }) =
@@ -207,7 +207,8 @@ fn put<T: Copy>(array: &mut Vec<T>, more: &[T]) -> Range<usize> {
     start..array.len()
 }
 
-/// Slices an array. A step's ranges are always in bounds, because they were added with it.
+/// Slices one of the arrays of a [`Changes`]. A stored change's ranges are always in bounds,
+/// because the elements were added together with the change.
 fn part<'a, T>(array: &'a [T], range: &Range<usize>) -> &'a [T] {
     array.split_at(range.end).0.split_at(range.start).1
 }

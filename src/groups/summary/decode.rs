@@ -24,7 +24,7 @@ use crate::{Lsn, SegmentId, Summary};
 #[derive(Debug)]
 pub(in crate::groups) struct Effects<'a> {
     cursor: Cursor<'a>,
-    /// Number of positions in the segment's array.
+    /// Number of record positions in the summary's body.
     positions: usize,
     /// Number of remaining groups.
     left: u32,
@@ -32,7 +32,8 @@ pub(in crate::groups) struct Effects<'a> {
 }
 
 impl<'a> Effects<'a> {
-    /// Starts reading the summary of this segment: its array and the effects.
+    /// Starts reading the summary of this segment. Returns its array of record positions, and a
+    /// reader of its effects on the groups.
     pub(in crate::groups) fn of(
         segment: SegmentId,
         summary: &'a Summary,
@@ -211,8 +212,8 @@ fn take_tombstones(cursor: &mut Cursor<'_>) -> Result<Vec<(u64, Lsn, Tombstone)>
         .collect()
 }
 
-/// The ranges ascend, are disjoint, and only the last one may have been appended; readers rely on
-/// this.
+/// Reads a group's entry ranges. They must ascend and be disjoint, and only the last one may hold
+/// appended rather than relocated entries; readers rely on this.
 fn take_ranges(
     cursor: &mut Cursor<'_>,
     ranges: u32,

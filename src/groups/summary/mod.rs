@@ -69,10 +69,10 @@ const ALL_FLAGS: u16 = 255;
 
 /// Existing entries from this range's first index on are gone.
 const RANGE_CUTS: u8 = 1;
-/// The size of the records is known.
+/// The range includes the total size of its records.
 const RANGE_SIZED: u8 = 2;
 
-/// The effect on a group's data in older segments.
+/// The effect of a segment on a group's data in older segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Before {
     /// The older data is kept.
@@ -92,7 +92,7 @@ pub(super) enum Suffix {
     Unchanged,
     /// Older entries from this index on are gone.
     Cut(u64),
-    /// These were appended; older entries from the first of them on are gone.
+    /// These entries were appended; older entries from the first of them on are gone.
     Replaced(EntryRange),
 }
 
@@ -127,7 +127,8 @@ impl Effect {
 /// Consecutive entries of one group in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EntryRange {
-    /// Their positions in the segment's array, and the size of their records.
+    /// The entries' slice of the segment's array of record positions, and the size of their
+    /// records.
     pub(super) slice: Slice,
     /// The term runs: first index, term.
     pub(super) terms: Vec<(u64, u64)>,

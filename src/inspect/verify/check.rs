@@ -142,7 +142,7 @@ fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRep
         if footer.footer.digest == end.digest {
             segment.set_footer(footer);
         } else {
-            // Report this first: recovery refuses the log because of it.
+            // Report the digest mismatch first, because it makes recovery refuse the log.
             report.add(segment.damage(end.end, end.end, CorruptionReason::Footer));
         }
     }

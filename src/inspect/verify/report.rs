@@ -17,7 +17,7 @@ pub struct VerifyReport {
     pub owner: Option<u64>,
     /// Where the log begins.
     pub first_lsn: Lsn,
-    /// Where it ends.
+    /// Where the log ends.
     pub end_lsn: Lsn,
     /// The log's segments, oldest first, including corrupt ones.
     pub segments: Vec<SegmentCheck>,
@@ -49,7 +49,7 @@ pub struct SegmentCheck {
     pub blocks: u64,
     /// The number of intact records.
     pub records: u64,
-    /// Whether it has a footer. A sealed segment without one only makes opening slower.
+    /// Whether the segment has a footer. A sealed segment without one only makes opening slower.
     pub footer: bool,
 }
 

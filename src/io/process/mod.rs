@@ -43,8 +43,9 @@ impl Opener {
         self.process.is_current()
     }
 
-    /// Refuses the use of a handle in another process. Must be called before a lock is taken: the
-    /// thread that held it at the time of the fork will not release it here.
+    /// Refuses the use of a handle in another process. Must be called before a lock is taken: a
+    /// thread that held the lock at the time of the fork does not exist in the child, and will
+    /// never release it.
     ///
     /// # Errors
     /// [`Error::OtherProcess`].

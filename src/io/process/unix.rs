@@ -42,7 +42,8 @@ use crate::util::mutant::mutant;
 #[doc(hidden)]
 pub struct Process {
     token: u64,
-    /// The location of the current process's token; `None` if the token is the process id.
+    /// The location of the token (a number) that identifies the current process; `None` if the
+    /// process id serves as the token.
     place: Option<&'static AtomicU64>,
 }
 
@@ -68,11 +69,12 @@ impl Process {
     }
 }
 
-/// `None` on a system that cannot clear a page on `fork`.
+/// The page that holds the number identifying this process. `None` on a system that cannot clear a
+/// page on `fork`.
 static PAGE: OnceLock<Option<Page>> = OnceLock::new();
 
-/// The last token taken by this process or an ancestor. It is in ordinary memory, so a child
-/// inherits it.
+/// The last token (a number that identifies a process) taken by this process or an ancestor. It is
+/// in ordinary memory, so a child inherits it.
 static LAST: AtomicU64 = AtomicU64::new(0);
 
 /// A page that reads as zeros in a child of the process that wrote it.
@@ -199,7 +201,7 @@ impl NotInherited {
         // SAFETY: the structure has only integer fields, for which zero is valid.
         let mut lock: libc::flock = unsafe { std::mem::zeroed() };
         (lock.l_type, lock.l_start, lock.l_len) = (kind_of(kind), at.into(), 1);
-        // SAFETY: these commands read and write one such structure, which is ours.
+        // SAFETY: these commands read and write one `libc::flock`, and `lock` is ours.
         match unsafe { libc::fcntl(self.file.as_raw_fd(), command, &raw mut lock) } {
             -1 => Err(io::Error::last_os_error()),
             _ => Ok(lock.l_type),
@@ -296,7 +298,7 @@ mod tests {
         let page = Page::new().unwrap();
         let first = page.token();
         assert_eq!(page.token(), first);
-        // This is what the kernel does in a child.
+        // Zero the page, as the kernel does in a forked child.
         page.word().store(0, Ordering::Relaxed);
         assert!(page.token() > first);
     }

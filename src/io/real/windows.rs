@@ -314,8 +314,9 @@ impl File for RealFile {
         self.file.sync_all()
     }
 
-    /// Uses a seek, because every read calls this and `metadata` takes several system calls to also
-    /// identify the volume. Moving the file position is harmless: all I/O is positional.
+    /// Finds the length with a seek, because every read asks for it and `metadata` takes several
+    /// system calls to also identify the volume. Moving the file position is harmless: all I/O is
+    /// positional.
     fn len(&self) -> io::Result<u64> {
         self.reader().seek(SeekFrom::End(0))
     }
@@ -325,7 +326,8 @@ impl File for RealFile {
     }
 
     /// NTFS allocates space when the size is set, which detects a full disk. In a compressed
-    /// directory it silently does not, so a caller that relies on the space must write to it.
+    /// directory NTFS silently allocates nothing, so a caller that relies on the space must write
+    /// to it.
     fn allocate(&self, len: u64) -> io::Result<Allocated> {
         if self.len()? < len {
             self.set_len(len)?;

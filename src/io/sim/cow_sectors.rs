@@ -16,7 +16,7 @@ pub(super) type Sector = Option<Arc<Bytes>>;
 #[derive(Clone, Debug)]
 pub(super) struct Bytes {
     bytes: [u8; SECTOR],
-    /// Computed on first use and shared by all copies.
+    /// A hash of the sector's bytes, computed on first use and shared by all copies.
     digest: OnceLock<u64>,
 }
 
@@ -146,7 +146,7 @@ pub(super) fn mix(sum: u64, n: u64) -> u64 {
     (z ^ (z >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(23)
 }
 
-/// Zeros have the same digest however they are represented.
+/// A hash of a sector. An all-zero sector has the same hash whether it is stored or is `None`.
 fn digest(sector: &Sector) -> u64 {
     let Some(sector) = sector else { return 1 };
     *sector.digest.get_or_init(|| {

@@ -34,8 +34,8 @@ pub enum Fate {
     /// The change survives.
     Kept,
     /// An intermediate version survives, 0 being the oldest: an earlier write of a sector was
-    /// written back and the later one was not, or the file has an intermediate size. Kept if there
-    /// is no such version.
+    /// written back and the later one was not, or the file has an intermediate size. If there is no
+    /// such version, the change survives as with `Kept`.
     Older(u8),
     /// A torn write: each set bit marks an eighth of the sector that has the new data. A change of
     /// size or of a directory entry is kept.
@@ -63,7 +63,7 @@ enum What {
 }
 
 impl Unsynced {
-    /// Whether it is the content of a sector.
+    /// Whether this change is to the content of a sector.
     #[must_use]
     pub fn is_sector(&self) -> bool {
         matches!(self.what, What::Sector { .. })

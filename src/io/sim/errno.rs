@@ -9,7 +9,7 @@ const EINTR: i32 = 4;
 
 /// The error that has this number on Linux.
 pub(super) fn error(number: i32) -> io::Error {
-    // Windows calls are never interrupted, so it has no code for this.
+    // Windows calls are never interrupted, so Windows has no error code for `EINTR`.
     if cfg!(windows) && number == EINTR {
         return io::ErrorKind::Interrupted.into();
     }

@@ -107,7 +107,7 @@ pub enum Fault {
     PowerOff,
 }
 
-/// The faults of a run.
+/// The faults to inject into a simulated disk, each with its trigger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FaultPlan {
     faults: Vec<(Trigger, Fault)>,

@@ -30,7 +30,7 @@ pub(super) struct Inode {
 pub(super) struct Pending {
     /// Versions between the device's and the cache's, oldest first.
     pub(super) older: Vec<Sector>,
-    /// A failed sync marked it clean: no later sync writes it.
+    /// A failed sync marked the sector clean: no later sync writes it.
     pub(super) dropped: bool,
 }
 
@@ -57,8 +57,8 @@ impl Inode {
         self.cache.len() != self.device.len() || !self.sizes.is_empty()
     }
 
-    /// Marks a sector as unsynced before it changes. If it already is, its current content is kept
-    /// as an intermediate version that a crash may leave.
+    /// Marks a sector as unsynced before it changes. If it is already unsynced, its current content
+    /// is kept as an intermediate version that a crash may leave.
     fn touch(&mut self, sector: usize) {
         let now = self.cache.sector(sector);
         let device = &self.device;

@@ -125,8 +125,8 @@ struct State {
     /// The synced directory entries.
     durable_names: Arc<Names>,
     pending: Vec<NameChange>,
-    /// The subdirectories, and the key prefix of the files in each: the directory's names, each
-    /// followed by a slash.
+    /// The subdirectories, and the key prefix of the files in each: the components of the
+    /// directory's path, each followed by a slash.
     directories: BTreeMap<DirectoryId, String>,
     /// Number of subdirectories ever created.
     directories_made: u64,

@@ -11,8 +11,8 @@ use std::ops::Range;
 
 use super::SECTOR;
 
-/// The allocation state of each sector of a file. Sectors beyond the vectors are unwritten and
-/// unshared.
+/// The allocation state of each sector of a file. Sectors beyond the end of these vectors are
+/// unwritten and unshared.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Extents {
     written: Vec<bool>,

@@ -39,12 +39,14 @@ impl Dirs {
         self.attachable().filter(|pair| pair.has_standby())
     }
 
-    /// The pair, whether or not a standby is attached. `None` if the log can never have one.
+    /// The primary/standby pair, whether or not a standby is attached. `None` if the log can never
+    /// have one.
     pub(crate) fn attachable(&self) -> Option<&Pair> {
         self.pair.as_deref()
     }
 
-    /// The directory on this side. Without a standby, both sides are the log's only directory.
+    /// The directory on `side` (primary or standby). Without a standby, both sides are the log's
+    /// only directory.
     pub(crate) fn at(&self, side: Side) -> Arc<dyn Disk> {
         self.pair().map_or_else(|| Arc::clone(&self.disk), |pair| pair.at(side))
     }

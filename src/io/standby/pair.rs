@@ -20,7 +20,7 @@ use crate::error::{Error, StandbyProblem};
 use crate::io::{Access, Disk, File, Lock};
 use crate::util::sync::{Mutex, RwLock, thread};
 
-/// One of the two directories.
+/// One of the two directories of a log with a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// The directory that the application opens.
@@ -74,7 +74,7 @@ pub struct Pair {
     locations: Arc<Mutex<HashMap<String, Side>>>,
 }
 
-/// The disk of one of the directories.
+/// The disk of the primary or the standby directory.
 #[derive(Debug)]
 struct Member {
     disk: Arc<dyn Disk>,
@@ -234,7 +234,7 @@ impl Pair {
         !self.failover.after.is_zero() && self.failover.after < MAX_TIMEOUT
     }
 
-    /// See [`Failover::back_after`].
+    /// How long the primary must be healthy before the log fails back ([`Failover::back_after`]).
     pub(crate) fn failback_delay(&self) -> Duration {
         self.failover.back_after
     }
@@ -287,8 +287,8 @@ impl Pair {
         true
     }
 
-    /// Resets the state for a new open. The previous one may have left the standby active and
-    /// timeouts enabled.
+    /// Resets the failover state when the log is opened. The previous open may have left the
+    /// standby active and timeouts enabled.
     fn reset(&self) {
         *self.active.lock() = Active { side: Side::Primary, unhealthy_at: None };
         for side in Side::BOTH {
@@ -313,7 +313,7 @@ impl Pair {
         if is_standby { Side::Standby } else { Side::Primary }
     }
 
-    /// Whether a file with this path is in one of the directories.
+    /// Whether a file with this path is in the primary or the standby directory.
     pub(crate) fn contains(&self, path: &Path) -> bool {
         Side::BOTH.iter().any(|side| path.parent() == Some(self.at(*side).path()))
     }
@@ -461,7 +461,7 @@ impl Drop for PairLock {
     }
 }
 
-/// A standby directory that is not attached yet or any more, with its directory lock.
+/// A standby directory that is about to be attached or has been detached, with its directory lock.
 #[derive(Debug)]
 pub(crate) struct StandbyDir {
     member: Arc<Member>,

@@ -49,7 +49,7 @@ const BACKGROUND_FACTOR: u32 = 10;
 
 /// The largest factor by which timeouts are extended when both disks are slow.
 const MAX_EXTENSION: u32 = 64;
-/// How long an extension stays in force after a call was seen to need it.
+/// How long a disk keeps its extended timeouts after one of its calls exceeded the normal timeout.
 const EXTENSION_LIFETIME: Duration = Duration::from_secs(60);
 
 thread_local! {
@@ -59,8 +59,8 @@ thread_local! {
     static EXTENSION: Cell<u32> = const { Cell::new(1) };
 }
 
-/// While this guard exists, a commit is waiting for this thread's calls, so they get the short
-/// timeout.
+/// While this guard exists, a commit is waiting for this thread's calls, so their timeout is not
+/// multiplied by `BACKGROUND_FACTOR`.
 #[must_use]
 pub(crate) struct Urgent(());
 
@@ -152,7 +152,8 @@ impl fmt::Debug for TimedCalls {
 
 #[derive(Default)]
 struct State {
-    /// Set while timeouts are enabled, which is only after the log has opened.
+    /// Tells whether a commit is waiting for background work. Set while timeouts are enabled, which
+    /// is only after the log has opened.
     is_awaited: Option<UrgencyCheck>,
     /// Idle I/O threads.
     idle: Vec<Sender<Task>>,
@@ -176,7 +177,8 @@ fn time_to_write(bytes: u64) -> Duration {
     Duration::from_nanos(bytes.saturating_mul(NANOS_PER_BYTE))
 }
 
-/// Runs a call on an I/O thread. It receives that thread's sender, to return it to the idle list.
+/// Runs a call on an I/O thread. The closure receives that thread's sender, which it puts back on
+/// the list of idle threads.
 type Run = Box<dyn FnOnce(Sender<Task>) + Send>;
 
 struct Task {
@@ -265,8 +267,8 @@ impl TimedCalls {
                 }
                 Outcome::Pending | Outcome::Abandoned => {}
             }
-            // Check on every pass: a commit may start to wait for this call, or for a lock that
-            // this thread holds.
+            // Recompute the urgency on every iteration: a commit may start to wait for this call,
+            // or for a lock that this thread holds.
             let is_urgent = IS_URGENT.with(Cell::get) || is_awaited() || self.state.lock().abandoned > 0;
             let factor =
                 EXTENSION.with(Cell::get).max(slowdown) * if is_urgent { 1 } else { BACKGROUND_FACTOR };
@@ -307,8 +309,9 @@ impl TimedCalls {
         Err(stalled())
     }
 
-    /// Records the duration of a completed call. If timeouts were extended, it determines the
-    /// extension for the following calls.
+    /// Records the duration of a completed call. If the call ran with an extended timeout and took
+    /// longer than the normal `timeout`, the ratio of `took` to `timeout` becomes the factor by
+    /// which this disk's next timeouts are extended.
     fn record_duration(&self, took: Duration, timeout: Duration, slowdown: u32) {
         if EXTENSION.with(Cell::get).max(slowdown) > 1 && took > timeout {
             let factor = took.as_nanos() / timeout.as_nanos().max(1) + 1;

@@ -43,7 +43,7 @@ struct State {
     is_running: bool,
     /// When the sleeping watchdog thread will wake up on its own.
     next_wakeup: Option<Instant>,
-    /// The timeout of the last call, if the watchdog thread has not checked since it began.
+    /// The timeout of the last call, if the watchdog thread has not checked since that call began.
     last_timeout: Option<Duration>,
     is_stopped: bool,
 }
@@ -77,7 +77,7 @@ impl Drop for Watched {
 }
 
 impl Watchdog {
-    /// Puts this thread's calls under the watchdog, if its thread is running.
+    /// Puts this thread's calls under the watchdog, if the watchdog thread is running.
     pub(crate) fn watch_this_thread(self: &Arc<Self>) -> Option<Watched> {
         let is_set =
             self.is_running() && CURRENT.try_with(|current| current.replace(Some(Arc::clone(self)))).is_ok();
@@ -131,7 +131,7 @@ impl Watchdog {
                 Some(call) if has_passed(call.deadline) => return true,
                 Some(call) => Some(call.deadline.saturating_duration_since(Instant::now())),
                 None if state.is_stopped => return false,
-                // Calls are arriving. Sleep for one timeout, so that the next one need not wake
+                // Calls are arriving. Sleep for one timeout, so that the next call need not wake
                 // this thread.
                 None => state.last_timeout.take(),
             };

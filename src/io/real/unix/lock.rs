@@ -55,7 +55,7 @@ impl DirectoryLock {
 
     fn lock_file(&self) -> io::Result<bool> {
         let file = self.file.file().ok_or(io::ErrorKind::Other)?;
-        // The trait is named, because the standard library has a method of the same name.
+        // Call through the trait, because the standard library has a method of the same name.
         match uninterrupted(|| fs2::FileExt::try_lock_exclusive(file)) {
             Ok(()) => Ok(true),
             Err(e) if e.raw_os_error() == fs2::lock_contended_error().raw_os_error() => Ok(false),
@@ -64,8 +64,8 @@ impl DirectoryLock {
     }
 
     fn lock_directory(&self) -> io::Result<bool> {
-        // These errors mean that the OS or file system has no such locks. On macOS, `OPNOTSUPP` and
-        // `NOTSUP` differ.
+        // These errors mean that the OS or file system has no open file description locks. On
+        // macOS, `OPNOTSUPP` and `NOTSUP` differ.
         let none = [Errno::INVAL, Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS];
         match self.directory.lock_byte(self.byte) {
             Err(e) if Errno::from_io_error(&e).is_some_and(|e| none.contains(&e)) => Ok(true),
@@ -85,7 +85,8 @@ impl Lock for DirectoryLock {
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        // Closing the last descriptors, which comes next, has the same effect.
+        // Closing the last descriptors, which comes next, releases the locks even if this call
+        // fails.
         drop(self.release());
     }
 }

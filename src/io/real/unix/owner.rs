@@ -18,7 +18,7 @@ use super::descriptor::entries_of;
 #[derive(Debug)]
 pub(super) struct FilesOwner {
     directory: Arc<OwnedFd>,
-    /// Determined when root creates its first file.
+    /// The owner to give new files, determined when root creates its first file.
     owner: OnceLock<Owner>,
 }
 
@@ -26,7 +26,8 @@ pub(super) struct FilesOwner {
 struct Owner {
     user: u32,
     group: u32,
-    /// `None` if there is no file to copy them from; new files then keep their default mode.
+    /// The permissions of the existing files. `None` if there are no such files; new files then
+    /// keep their default mode.
     permissions: Option<RawMode>,
 }
 
@@ -45,8 +46,8 @@ impl FilesOwner {
         Arc::new(FilesOwner { directory, owner: OnceLock::new() })
     }
 
-    /// Transfers a new file or directory to the owner, if root created it. Does nothing if the
-    /// process lacks the permission.
+    /// Transfers a new file or directory to the owner of the existing files, if root created it.
+    /// Does nothing if the process lacks the permission.
     pub(super) fn give(&self, made: impl AsFd) {
         let _given = self.try_give(made);
     }

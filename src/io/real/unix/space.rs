@@ -48,7 +48,8 @@ impl Kind {
     }
 }
 
-/// See [`File::write_in_place`](crate::io::File::write_in_place).
+/// Disables copy-on-write for an empty file where possible, and returns whether the file is
+/// overwritten in place. Implements [`File::write_in_place`](crate::io::File::write_in_place).
 pub(super) fn write_in_place(file: &File) -> io::Result<bool> {
     match Kind::of(file)? {
         Kind::InPlace => Ok(true),
@@ -77,7 +78,8 @@ fn is_marked(_: &File) -> bool {
     false
 }
 
-/// See [`File::allocate`](crate::io::File::allocate).
+/// Reserves space for the first `len` bytes if the file system can, and extends the file to at
+/// least that size. Implements [`File::allocate`](crate::io::File::allocate).
 pub(super) fn allocate(file: &File, len: u64) -> io::Result<Allocated> {
     let before = file.metadata()?.len();
     let made = try_allocate(file, len);
