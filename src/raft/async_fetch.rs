@@ -43,7 +43,8 @@ use crate::util::trace::event;
 /// Maximum number of queued requests, and of cached results.
 const REQUESTS: usize = 32;
 
-/// Maximum number of members waiting for one request. Others retry after their next heartbeat.
+/// Maximum number of members waiting for one request. For any further member, raft asks again after
+/// that member's next heartbeat response.
 const CONTEXTS: usize = 8;
 
 /// A range of one group's entries to read, with raft's size limit.
@@ -118,8 +119,8 @@ impl Fetcher {
         Fetcher { opener, queue: Arc::default(), thread: Mutex::new(None) }
     }
 
-    /// Returns cached entries for this request, or queues it. `term` looks up an entry's current
-    /// term.
+    /// Returns the cached entries for `wanted`, or else queues `read` for the fetch thread. `term`
+    /// looks up an entry's current term.
     pub(crate) fn fetch(
         &self,
         wanted: FetchRange,
@@ -145,7 +146,7 @@ impl Fetcher {
         Fetch::Pending
     }
 
-    /// Whether the thread is running. Starts it on the first call.
+    /// Whether the fetch thread is running. Starts it on the first call.
     fn is_running(&self) -> bool {
         let mut thread = self.thread.lock();
         if thread.is_none() {
@@ -196,7 +197,7 @@ impl Fetcher {
         drop(waker);
     }
 
-    /// Stops the thread after its current read.
+    /// Stops the fetch thread after its current read.
     pub(crate) fn stop(&self) {
         let mut state = self.queue.state.lock();
         state.stop = true;
@@ -206,10 +207,11 @@ impl Fetcher {
         self.queue.wake.notify_one();
         let thread = self.thread.lock().take();
         if let Some(thread) = thread
-            // A waker may drop the last handle of the log on that thread.
+            // A waker may drop the last handle of the log on the fetch thread, which cannot join
+            // itself.
             && thread.thread().id() != std::thread::current().id()
         {
-            // A panic on that thread is a bug, and the panic hook has already reported it.
+            // A panic on the fetch thread is a bug, and the panic hook has already reported it.
             drop(thread.join());
         }
     }
@@ -220,7 +222,8 @@ impl Drop for Fetcher {
         if self.opener.is_here() {
             self.stop();
         } else {
-            // In a forked child the thread does not exist, so there is nothing to join or release.
+            // In a forked child the fetch thread does not exist, so there is nothing to join or
+            // release.
             std::mem::forget(self.thread.get_mut().take());
         }
     }

@@ -338,8 +338,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Stages the position that a replica that has lost acknowledged data must reach before it
-    /// votes again. `None` clears it.
+    /// For a replica that has lost acknowledged data, stages the log position that it must reach
+    /// before it votes again. `None` clears that position.
     pub(crate) fn set_forgotten(&mut self, group: u64, forgotten: Option<Forgotten>) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         view.set_forgotten(forgotten);
@@ -468,7 +468,7 @@ impl WriteBatch {
         let (log, mut lost) = (self.shared.log(), Vec::new());
         let submitted = log.submit_noting(&self.groups, flush, wait, &mut note_snapshots(&mut lost))?;
         let Some(ticket) = submitted else { return Ok(None) };
-        // From here on the files belong to the groups.
+        // The groups now refer to the batch's snapshot files, so `drop` must not discard them.
         self.files.clear();
         self.received.iter().for_each(ReceivedSnapshot::set_installing);
         for (group, file) in self.superseded.drain(..).chain(lost) {

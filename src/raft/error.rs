@@ -431,7 +431,7 @@ pub enum Error {
         group: u64,
         /// The index from which the ConfState is in effect.
         index: u64,
-        /// The problem.
+        /// Why raft cannot start with the ConfState.
         why: &'static str,
     },
 
@@ -486,7 +486,7 @@ pub enum Error {
         group: u64,
         /// The entry's index.
         index: u64,
-        /// The difference.
+        /// How the replacement differs from the original.
         why: &'static str,
     },
 
@@ -570,7 +570,8 @@ impl From<Below> for Error {
             }
             Below::WrongReplacement { group, index, why } => Error::WrongReplacement { group, index, why },
             Below::Content { group, index, lsn, problem } => Error::Content { group, index, lsn, problem },
-            // A Raft group never has the tag of a stream.
+            // This error is about groups that are streams (`seawall::streams`), which a Raft group
+            // never is.
             e @ Below::Stream { .. } => Error::Log(crate::Error::internal(e.to_string())),
             Below::Incomplete { group, index, what } => {
                 let what = match what {

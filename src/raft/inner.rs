@@ -117,7 +117,8 @@ impl RaftShared {
         self.fetcher.as_deref()
     }
 
-    /// Whether the current process opened the log. In another process no lock may be taken.
+    /// Whether the current process opened the log. A forked child must take no lock, because the
+    /// thread that held it may not exist there.
     pub(crate) fn is_here(&self) -> bool {
         self.log.is_here()
     }
@@ -161,9 +162,9 @@ impl RaftShared {
         self.files.snapshots.sweep(self.wal().durable_lsn())
     }
 
-    /// Durably makes a complete file the group's newest snapshot, or removes the file on failure.
-    /// Conflicts on the snapshot field are detected separately from the other fields, so saving a
-    /// snapshot does not invalidate a concurrent batch that leaves that field alone.
+    /// Durably makes a fully written snapshot file the group's newest snapshot, or removes the file
+    /// on failure. Conflicts on the snapshot field are detected separately from the other fields,
+    /// so saving a snapshot does not invalidate a concurrent batch that leaves that field alone.
     pub(crate) fn commit_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
         let saved = self.submit_snapshot_reference(group, conf, file);
         if saved.is_err() {
@@ -174,7 +175,8 @@ impl RaftShared {
         durable.map(|_| ())
     }
 
-    /// Submits the record that references the file. This is the commit point of a saved snapshot.
+    /// Submits the log record that references the snapshot file. This is the commit point of a
+    /// saved snapshot.
     fn submit_snapshot_reference(
         &self,
         group: &Group,

@@ -25,7 +25,7 @@ use crate::{
     Wal,
 };
 
-/// Number of groups that `declare_restored` marks per batch.
+/// Number of groups that `declare_restored` marks as restored from a backup in one batch.
 const DECLARED_TOGETHER: usize = 1000;
 
 /// All Raft groups of one node, in one log.

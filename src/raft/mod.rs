@@ -63,7 +63,7 @@
 //! | `batch`, `validate_batch`, `submit_async` | [`WriteBatch`], its validation, and async submission |
 //! | `storage`, `safe_storage` | [`GroupStorage`], and a wrapper that keeps raft from panicking |
 //! | `reconcile`, `async_fetch` | reconciling log and state machine at start; async entry reads |
-//! | `corrupt` | listing and replacing corrupt entries and snapshots |
+//! | `scrub_and_replace` | listing and replacing corrupt entries and snapshots |
 //! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
 //! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
 //! | `migration` | copying a node from another store, exactly once |

@@ -1,8 +1,8 @@
 //! Encoding of Raft entries.
 //!
-//! The `groups` layer stores an entry's index and term. Its kind encodes the entry type and whether
-//! there is a context. The payload of an entry without a context is therefore exactly its data, and
-//! can be read without copying:
+//! The `groups` layer stores an entry's index and term. The entry's `EntryKind` encodes the entry
+//! type and whether there is a context. The payload of an entry without a context is therefore
+//! exactly its data, and can be read without copying:
 //!
 //! ```text
 //! kind 0..2   | data ...                                   |

@@ -123,7 +123,7 @@ pub(crate) fn commit_of(state: &State) -> u64 {
     state.get(HARD).map_or(0, |(at, _)| at.index)
 }
 
-/// Like [`fixed_of`], for the ConfState.
+/// Decodes the ConfState from fields that were validated at open. Panics if they are invalid.
 pub(crate) fn checked_conf_of(state: &State) -> ConfState {
     match conf_of(state) {
         Ok(conf) => conf,
@@ -136,12 +136,13 @@ pub(crate) fn conf_of(state: &State) -> Result<ConfState, ContentProblem> {
     state.get(CONF).map_or_else(|| Ok(ConfState::default()), |(_, bytes)| decode_conf(bytes))
 }
 
-/// The record of a forced recovery, if there is one.
+/// The record of a forced recovery from a lost quorum, if there is one.
 fn forced_of(state: &State) -> Result<Option<ForcedConf>, ContentProblem> {
     state.get(FORCED).map(|(at, bytes)| decode_forced(at, bytes)).transpose()
 }
 
-/// Like [`fixed_of`], for the record of a forced recovery.
+/// Decodes the record of a forced recovery, if any, from fields that were validated at open. Panics
+/// if they are invalid.
 pub(crate) fn checked_forced_of(state: &State) -> Option<ForcedConf> {
     match forced_of(state) {
         Ok(forced) => forced,

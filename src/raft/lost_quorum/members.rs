@@ -85,7 +85,7 @@ pub(super) fn is_quorum(state: &ConfState, voters: &[u64]) -> bool {
 pub(super) fn steps(from: &ConfState, to: &NewMembers) -> Vec<ConfChangeV2> {
     let mut steps = Vec::new();
     if !from.get_voters_outgoing().is_empty() {
-        // An empty change leaves a joint configuration.
+        // An empty change makes the group exit its joint configuration.
         steps.push(ConfChangeV2::default());
     }
     let voters = from.get_voters();

@@ -170,7 +170,8 @@ fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     batch.set_hard_state(group, &hard)?;
     batch.set_conf_state(group, forced.index, &forced.after)?;
     batch.set_forced(group, forced)?;
-    // Clear the data-loss state: the peers that it waits for are gone.
+    // If this replica had lost acknowledged data, let it vote again: the peers that it would catch
+    // up from are gone.
     batch.set_forgotten(group, None)?;
     log.commit(batch)?;
     Ok(())

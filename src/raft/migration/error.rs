@@ -29,7 +29,7 @@ pub enum MigrationError {
         log: LogUuid,
         /// That log's directory at the time.
         log_dir: PathBuf,
-        /// The migration record.
+        /// The path of the file, in the old store's directory, that records the migration.
         record: PathBuf,
     },
 

@@ -21,7 +21,7 @@ use crate::util::size::in_memory;
 const VERSION: u32 = 1;
 const TEMPORARY: &str = "seawall-migrated.tmp";
 
-/// Enough for ten million groups.
+/// The largest migration record that is read, in bytes. Enough for ten million groups.
 const MAX_SIZE: u64 = 1 << 30;
 
 /// How far a group's replica has advanced.

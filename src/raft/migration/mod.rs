@@ -90,7 +90,8 @@ impl RaftOptions {
                 let existing = self.below()?.create_if_missing(false);
                 let log = check_identity(open(self.wal(existing)), &record, dir, old)?;
                 check_not_ahead(&progress, |id| Some(record.progress_of(id)))?;
-                // The process that wrote the record may have been killed before this sync.
+                // The process that wrote the migration record may have been killed before it synced
+                // the old store's directory.
                 sync_names(old)?;
                 log
             }
@@ -106,7 +107,7 @@ impl RaftOptions {
     }
 }
 
-/// Returns the opened log if it is the one that the record names.
+/// Returns the opened log if it is the one that the migration record names.
 fn check_identity(
     opened: super::Result<RaftLog>,
     record: &Record,

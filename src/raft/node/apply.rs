@@ -35,7 +35,7 @@ pub enum Apply {
 }
 
 impl Apply {
-    /// The index and term to report when all of this is applied.
+    /// The index and term to report once the state machine has applied all of this `Apply`.
     #[must_use]
     pub fn last(&self) -> (u64, u64) {
         match self {
@@ -106,7 +106,7 @@ impl Applying {
         self.unapplied_bytes
     }
 
-    /// The next configuration change at or below `index`.
+    /// Removes and returns the oldest unapplied configuration change, if it is at or below `index`.
     pub(super) fn next_change(&mut self, index: u64) -> Option<Entry> {
         if self.changes.front()?.index <= index { self.changes.pop_front() } else { None }
     }

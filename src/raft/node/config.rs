@@ -12,7 +12,7 @@ use crate::Wal;
 /// for a HardState, an applied index and a ConfState with a hundred members.
 const BATCH_OVERHEAD: u64 = 1024;
 
-/// Bytes before an entry's context and data in its record.
+/// Size of the length field that precedes an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;
 
 /// Upper bound for `max_inflight_messages`. Raft preallocates 8 bytes per slot for each peer.
@@ -67,7 +67,8 @@ impl NodeConfig {
     ///
     /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
     /// on.
-    // See `Batch::new`.
+    // Not inlined, to avoid a miscompilation in Rust before 1.97 that causes a double free
+    // (rust-lang/rust#158830). `Batch::new` has the details.
     #[inline(never)]
     pub fn new(id: u64) -> Self {
         NodeConfig {
@@ -99,7 +100,7 @@ impl NodeConfig {
     /// handed out.
     ///
     /// An in-memory state machine starts from the newest snapshot and passes the snapshot's index
-    /// and term. Without this, the node continues from the last index that was reported by
+    /// and term. Without this option, the node continues from the last index that was reported by
     /// [`Node::report_applied`](super::Node::report_applied) and stored; as the report is stored
     /// with a later batch, the state machine may receive entries again after a crash.
     pub fn applied(mut self, index: u64, term: u64) -> Self {
@@ -165,7 +166,7 @@ impl NodeConfig {
     }
 
     /// Ticks without hearing from a leader before an election; the actual number is random, from
-    /// this to twice this. At least ten heartbeats.
+    /// `ticks` to twice `ticks`. Must be at least ten heartbeats.
     pub fn election_tick(mut self, ticks: usize) -> Self {
         self.election_tick = ticks;
         self
@@ -173,7 +174,7 @@ impl NodeConfig {
 
     /// The range from which the number of ticks before each election is drawn; by default from one
     /// to two times [`NodeConfig::election_tick`], and never less. A range of one tick is
-    /// deterministic, for simulations; the members must then have different ones.
+    /// deterministic, for simulations; the members must then have different ranges.
     pub fn election_timeout(mut self, ticks: Range<usize>) -> Self {
         self.election_timeout = ticks;
         self
@@ -323,7 +324,7 @@ impl NodeConfig {
                 self.election_tick
             ));
         }
-        // Raft doubles it for the upper bound of the random timeout.
+        // Raft doubles `election_tick` for the upper bound of the random timeout.
         if self.election_tick > usize::MAX / 4 {
             return refuse(format!("election_tick {} is out of range", self.election_tick));
         }

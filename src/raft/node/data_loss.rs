@@ -95,7 +95,7 @@ impl DataLoss {
         mutant!(self.known.is_none(), ForgottenVote => true)
     }
 
-    /// Whether the state has changed since it was last written to the log.
+    /// Whether the data-loss state has changed since it was last written to the log.
     pub(super) fn is_unstored(&self) -> bool {
         self.known != self.stored
     }
@@ -118,7 +118,8 @@ impl DataLoss {
         known.term = known.term.max(term);
     }
 
-    /// Uses a leader's append to finalize the index to recover.
+    /// Uses a leader's append to finalize the index that this node, after a data loss, must reach
+    /// before it votes again.
     fn learn_from(&mut self, append: &Message) {
         self.began = self.began.max((append.term, append.index));
         let Some(known) = &mut self.known else { return };
@@ -272,9 +273,10 @@ impl Node {
         if log.term(last).is_ok_and(|of_last| of_last == term) { last } else { log.committed }
     }
 
-    /// After a message from the leader: sends the rejections that make it probe for the end of the
-    /// local log, and records a vote for it. `began` is the message's previous index if it had
-    /// entries; `counted` is an index beyond the local log that the leader believes this node has.
+    /// On a node that has lost data, after a message from the leader: sends the append rejections
+    /// that make the leader probe for the end of the local log, and records a vote for that leader.
+    /// `began` is the message's previous index if it had entries; `counted` is an index beyond the
+    /// local log that the leader believes this node has.
     pub(super) fn help_leader_probe(
         &mut self,
         from: u64,
@@ -289,7 +291,7 @@ impl Node {
         self.with_raft(|raft| raft.adopt_leader(began, counted))
     }
 
-    /// The error for any action that amounts to voting or campaigning.
+    /// The error for an attempt to vote or campaign while this node is recovering from a data loss.
     pub(super) fn must_not_vote(&self) -> NodeError {
         let Forgotten { index, term, .. } =
             self.lost.known().unwrap_or(Forgotten { index: 0, term: 0, is_final: false });

@@ -18,7 +18,8 @@ use super::output::Output;
 use super::ready_loop::{Driven, drive_all};
 use super::{Node, RECORD_OVERHEAD};
 
-/// Buffer space reserved for the HardState, ConfState and applied index.
+/// Bytes of the log's buffer that a Ready is assumed to need, beyond its entries, for the
+/// HardState, ConfState and applied index.
 const METADATA_SPACE: u64 = 4 << 10;
 
 impl Node {

@@ -80,7 +80,7 @@ pub enum NodeError {
         why: String,
     },
 
-    /// An entry exceeds the limit.
+    /// An entry exceeds the size limit.
     #[error(
         "group {group}: an entry of {size} bytes exceeds the limit of {max} (`NodeConfig::max_entry_size`, and what fits \
          into a record of the log): split it, or raise the limit on every member"

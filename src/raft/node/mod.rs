@@ -153,7 +153,8 @@ pub struct Node {
     /// The output for the next `drive`, and the cause of failure. A failed node produces no output.
     out: Output,
     failed: Option<Arc<NodeError>>,
-    /// See [`NodeStatus::diverged`].
+    /// A committed index at which a leader's log has contradicted this node's log. Reported as
+    /// [`NodeStatus::diverged`].
     diverged: Option<u64>,
 
     /// The exclusive right to drive the group. Declared last so that it is released last.

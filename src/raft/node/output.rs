@@ -37,15 +37,16 @@ pub struct Output {
     /// A member needs a snapshot at or above this index, and the group has no readable one: save
     /// one with [`Node::snapshot_writer`](super::Node::snapshot_writer). This happens after a
     /// member is added, because a new member learns the configuration from a snapshot. It also
-    /// happens when the snapshot is corrupt, or an applied entry that no peer supplies. Repeated
-    /// after each tick until the snapshot is saved. Never set if snapshots are created on demand.
+    /// happens when the snapshot is corrupt, or when an applied entry is corrupt and no peer
+    /// supplies a copy. Repeated after each tick until the snapshot is saved. Never set if
+    /// snapshots are created on demand.
     pub wanted_snapshot: Option<u64>,
     /// Answers to [`Node::read_index`](super::Node::read_index): a state machine that has applied
     /// the index may serve the read.
     pub reads: Vec<(ReadId, u64)>,
     /// Messages for [`Node::step_repair`](super::Node::step_repair) at other members. A node
-    /// without [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers) only
-    /// replies.
+    /// without [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers) answers its
+    /// peers' requests, but sends none of its own.
     pub repairs: Vec<RepairMessage>,
 }
 

@@ -72,7 +72,8 @@ impl SharedTicket {
                 wakers.push(waker.clone());
             }
         }
-        // If it was resolved before the push, this waker was missed.
+        // If the ticket resolved before the push above, nothing has woken this waker, so wake it
+        // now.
         if self.outcome().is_some() {
             self.notify();
         }
@@ -135,8 +136,8 @@ pub(super) struct InFlight {
     pub(super) bytes: u64,
     /// When the write was submitted.
     pub(super) since: Instant,
-    /// `None` if nothing had to be written. The item then completes with its predecessor in the
-    /// queue.
+    /// `None` if nothing had to be written. This queue item then completes with its predecessor in
+    /// the queue.
     pub(super) ticket: Option<Arc<SharedTicket>>,
 }
 
@@ -158,7 +159,7 @@ impl InFlight {
 }
 
 impl InFlight {
-    /// Whether the item wrote nothing and only holds responses.
+    /// Whether this queue item wrote nothing and only holds responses.
     fn holds_only_responses(&self) -> bool {
         self.ticket.is_none() && self.snapshot.is_none() && !self.is_announcement
     }
@@ -211,7 +212,8 @@ pub(super) struct Persists {
 
 impl Persists {
     pub(super) fn push(&mut self, item: InFlight) {
-        // Merge, or heartbeat responses would pile up behind a stalled write.
+        // Merge consecutive items that wrote nothing; otherwise heartbeat responses would pile up
+        // behind a stalled write.
         if let Some(last) =
             self.queue.back_mut().filter(|last| last.holds_only_responses() && item.holds_only_responses())
         {
@@ -253,7 +255,7 @@ impl Persists {
         self.queue.len()
     }
 
-    /// Pops the oldest item if it is durable. Returns an error if its write failed.
+    /// Pops the oldest pending write if it is durable. Returns an error if it failed.
     pub(super) fn pop_durable(&mut self) -> Result<Option<InFlight>> {
         match self.queue.front() {
             None => Ok(None),
@@ -266,7 +268,7 @@ impl Persists {
         }
     }
 
-    /// Blocks until the oldest item is durable or has failed.
+    /// Blocks until the oldest pending write is durable or has failed.
     pub(super) fn wait_oldest(&self) -> Result<()> {
         match self.queue.front().and_then(|item| item.ticket.as_ref()) {
             Some(ticket) => ticket.wait(),

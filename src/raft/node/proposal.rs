@@ -157,8 +157,9 @@ struct SharedOutcome {
 
 /// A pending proposal. Block on it with [`Proposal::wait`], or await it.
 ///
-/// Both end at the deadline: `wait` enforces it itself, and the future is woken by the node's
-/// [`tick`](super::Node::tick). Dropping the handle does not affect the entry.
+/// Either way, waiting ends at the proposal's deadline: `wait` enforces the deadline itself, and
+/// the future is woken by the node's [`tick`](super::Node::tick). Dropping the handle does not
+/// affect the entry.
 #[derive(Debug)]
 #[must_use]
 pub struct Proposal {

@@ -234,12 +234,14 @@ impl Raw {
         self.enter(|node| node.raft.become_follower(term, INVALID_ID))
     }
 
-    /// See [`GuardedReads::lacks_state`].
+    /// Whether the state machine could not be restored, so that nothing can be applied until a
+    /// leader's snapshot is installed.
     pub(super) fn lacks_state(&self) -> bool {
         self.node.store().guarded.is_some_and(|reads| reads.lacks_state)
     }
 
-    /// Like `on_entries_fetched` after a failed read, which raft then repeats on this thread.
+    /// Like `on_entries_fetched`, but for a background read that failed. Raft repeats the read
+    /// synchronously on this thread, which locates the corrupt entry.
     pub(super) fn on_fetch_failed(&mut self, context: GetEntriesContext) -> NodeResult<()> {
         self.enter(|node| {
             let before = node.store().guarded;
@@ -324,7 +326,8 @@ pub(super) struct NodeLog {
     group: SafeStorage,
     /// The initial state; cleared once raft has started.
     start: RaftState,
-    /// The group's versions at the last refresh.
+    /// The group's change counters at the last refresh. While they are unchanged, this view is
+    /// current.
     versions: Versions,
     /// The compaction point, the last entry, and the terms between them.
     before: Position,

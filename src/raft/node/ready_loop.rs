@@ -21,8 +21,9 @@ use crate::util::mutant::mutant;
 /// Target size of a batch in bytes of entries. Readys of further groups go into another batch.
 const BATCH_TARGET: u64 = 16 << 20;
 
-/// Number of attempts to build a batch if another thread writes to one of its groups in between
-/// (for example, saves a snapshot). An attempt fails only because of such a write.
+/// Maximum number of attempts to build and submit a batch. An attempt is repeated only if another
+/// thread wrote to one of the batch's groups between those two steps (for example, saved a
+/// snapshot).
 const CONFLICT_ATTEMPTS: usize = 64;
 
 /// The result of driving many nodes.
@@ -94,7 +95,8 @@ fn count_fitting_one_batch(writes: &[PendingWrite<'_>]) -> usize {
 /// to submitting it, so nothing can intervene.
 struct PendingWrite<'a> {
     node: &'a mut Node,
-    /// If this is `Nothing`, only the node's own bookkeeping is written.
+    /// If this is `Nothing`, there is no Ready, and only the node's own bookkeeping (such as the
+    /// ConfState or the applied index) is written.
     taken: Taken,
     bytes: u64,
 }
@@ -151,7 +153,8 @@ fn write(mut writes: Vec<PendingWrite<'_>>) {
         match log.submit(batch) {
             Ok(ticket) => return advance_submitted(writes, Some(&SharedTicket::new(ticket))),
             Err(Error::BatchConflict { .. }) => {}
-            // A single group's Ready may be the cause; it must not affect the others.
+            // A single group's Ready may have caused the error. Retry each group in its own batch,
+            // so that the others do not fail with it.
             Err(_) if writes.len() > 1 => {
                 return writes.into_iter().for_each(|pending| write(vec![pending]));
             }
@@ -240,7 +243,7 @@ impl Node {
 
     /// Puts a Ready, and other pending writes, into a batch.
     fn stage(&self, batch: &mut WriteBatch, ready: Option<&Ready>) -> Result<(), Error> {
-        // The data-loss state survives a snapshot in the same batch.
+        // The data-loss state can be staged first: a snapshot later in the same batch preserves it.
         self.lost.stage(self.group, batch)?;
         let mut writes = self.configurations.unstored().is_some() || self.must_store_durable_index();
         if let Some(ready) = ready {
@@ -281,7 +284,8 @@ impl Node {
     }
 
     /// Writes the applied index and the ConfState immediately, and compacts up to `compact` if
-    /// given. With `None`, the write prepares for a snapshot.
+    /// given. With `None`, the write precedes the saving of a snapshot, and may use the space that
+    /// is reserved for a full disk.
     pub(super) fn write_bookkeeping(&mut self, compact: Option<u64>) -> NodeResult<()> {
         let log = self.storage.log();
         for _ in 0..CONFLICT_ATTEMPTS {
@@ -461,8 +465,8 @@ impl Node {
         );
         if message.get_msg_type() == MessageType::MsgSnapshot {
             let metadata = message.get_snapshot().get_metadata();
-            // No data means that raft has since requested another snapshot, or that the read
-            // failed. Treat the message as lost.
+            // If `take_snapshot` returns no data, raft has since requested another snapshot, or the
+            // read failed. Treat the message as lost.
             match self.storage.take_snapshot(message.to, metadata) {
                 Some(data) => self.out.snapshots.push(self.outgoing.send(message, data)),
                 None => self.with_raft(|raft| raft.report_snapshot(message.to, SnapshotStatus::Failure))?,

@@ -28,7 +28,7 @@ pub struct RepairMessage {
     pub(super) items: Vec<(Position, Item)>,
 }
 
-/// A statement about one entry.
+/// A repair message's request for one entry, or its reply about that entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Item {
     /// The sender asks for a copy of the entry.
@@ -41,19 +41,19 @@ pub(super) enum Item {
 }
 
 impl RepairMessage {
-    /// The member that sends it.
+    /// The member that sends this message.
     #[must_use]
     pub fn sender(&self) -> u64 {
         self.from
     }
 
-    /// The member that it is for.
+    /// The member that this message is for.
     #[must_use]
     pub fn to(&self) -> u64 {
         self.to
     }
 
-    /// The bytes of entries in it.
+    /// The total size of the entry copies in this message, in bytes.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         self.items

@@ -1,5 +1,6 @@
-//! Repairs corrupt entries and snapshots from the other members (W24), after "Protocol-Aware
-//! Recovery for Consensus-Based Storage" (Alagappan et al., FAST 2018).
+//! Repairs corrupt entries and snapshots from the other members (guarantee W24 in
+//! `docs/guide/durability.md`), following "Protocol-Aware Recovery for Consensus-Based Storage"
+//! (Alagappan et al., FAST 2018).
 //!
 //! ```text
 //!  corrupt entry ──> the log's own record reads again ─────────────────────────> rewritten
@@ -53,7 +54,7 @@ use crate::raft::SnapshotPolicy;
 use crate::raft::scrub_and_replace::mark_snapshot;
 use crate::util::mutant::mutant;
 
-/// Ticks between requests while none succeeds.
+/// Ticks between requests for copies of corrupt entries, while no repair succeeds.
 const RETRY_TICKS: u64 = 4;
 
 /// Ticks between attempts to read a corrupt record again. A bad sector can block for seconds.
@@ -72,9 +73,10 @@ pub(super) struct Healing {
     /// The corrupt entries by index.
     wanted: BTreeMap<u64, Wanted>,
     ticks: u64,
-    /// The tick of the next request, and the index that it begins with.
+    /// The tick of the next request for copies, and the first entry index to ask for.
     next_request: (u64, u64),
-    /// The state machine's applied index when the node started: see [`start`].
+    /// The state machine's applied index when the node started. Raft may start below it (see
+    /// [`start`]); entries up to it are not given to the state machine again.
     pub(super) already_applied: u64,
     pub(super) repaired: u64,
 }
@@ -102,7 +104,7 @@ impl Healing {
     }
 }
 
-/// Fetching copies.
+/// Fetching copies of corrupt entries from the other members.
 impl Node {
     /// Processes a message from a peer's [`Output::repairs`](super::Output::repairs).
     ///
@@ -157,7 +159,8 @@ impl Node {
             .map_or(Item::Lacking, |entry| Item::Copy(entry.kind, entry.payload))
     }
 
-    /// Rewrites an entry from `copy` or from its own record, unless that would block.
+    /// Rewrites a corrupt entry from a peer's `copy`, or else by rereading its local record. Does
+    /// nothing if the write would block.
     fn repair(&mut self, at: Position, copy: Option<(EntryKind, &[u8])>) -> NodeResult<()> {
         if !self.can_write(copy.map_or(0, |(_, payload)| payload.len() as u64)) {
             return Ok(());
@@ -272,8 +275,9 @@ impl Node {
 
 /// Fallbacks for corruption for which no member supplies a copy.
 impl Node {
-    /// Replaces a corrupt snapshot, and compacts overdue entries that the state machine has
-    /// applied.
+    /// Replaces a corrupt snapshot by asking the application for a new one. Also compacts away
+    /// corrupt entries that the state machine has applied and that no peer supplied within an
+    /// election timeout.
     fn cover_with_own_snapshot(&mut self) {
         let (applied, corrupt) =
             (self.applying.applied, self.storage.corrupt_snapshot().map(|(index, _)| index));
@@ -354,8 +358,9 @@ impl Node {
         Ok((!is_snapshot || covers_log).then_some(m))
     }
 
-    /// Whether no member supplies an entry that may be uncommitted. As leader, this node could
-    /// replicate nothing after it, whereas a quorum that lacks it can elect one of its own.
+    /// Whether this node has a corrupt entry that may be uncommitted and that no member supplies.
+    /// As leader, this node could replicate nothing after that entry, whereas a quorum that lacks
+    /// the entry can elect a leader among its own members.
     fn lacks_uncommitted_entry(&self) -> bool {
         self.healing.overdue(self.raft.raft_log.committed).any(|(_, wanted)| wanted.compacted_by.is_empty())
     }
@@ -369,7 +374,8 @@ impl Node {
         !self.healing.wanted.is_empty() && (self.lacks_uncommitted_entry() || may_be_change())
     }
 
-    /// Whether the next committed entry cannot be handed out yet.
+    /// Whether the next committed entry cannot be given to the state machine yet, because the entry
+    /// is corrupt or the state machine is waiting for a leader's snapshot.
     pub(super) fn is_apply_blocked(&self) -> bool {
         let is_corrupt = || {
             let next = self.raft.raft_log.first_index().max(self.applying.handed_out + 1);
@@ -378,7 +384,8 @@ impl Node {
         self.config.repairs && (self.raft.lacks_state() || is_corrupt())
     }
 
-    /// Hands out committed entries, except those that the state machine had at the start.
+    /// Gives committed entries to the state machine, except those that it had already applied when
+    /// the node started.
     pub(super) fn hand_out_entries(&mut self, mut entries: Vec<Entry>) -> NodeResult<()> {
         let known = entries.partition_point(|entry| entry.index <= self.healing.already_applied);
         if known > 0 {

@@ -28,7 +28,8 @@ pub(in crate::raft::node) struct GuardedReads {
 }
 
 impl GuardedReads {
-    /// Like [`GroupStorage::entries_for`].
+    /// Reads entries for raft like [`GroupStorage::entries_for`], but stops before the first
+    /// corrupt entry instead of failing.
     pub(in crate::raft::node) fn entries(
         self,
         storage: &GroupStorage,
@@ -91,13 +92,15 @@ fn unapplied(storage: &GroupStorage, range: Range<u64>) -> Result<Vec<Entry>> {
     Ok(entries)
 }
 
-/// The index up to which the stored configuration, and so raft's, includes all changes.
+/// The log index up to which all configuration changes are included in the stored ConfState, and
+/// therefore in raft's configuration.
 pub(super) fn configured_through(storage: &GroupStorage) -> u64 {
     let fixed = storage.read().map(|contents| fields::fixed_of(contents.state()));
     fixed.map_or(0, |fixed| fixed.applied.index.max(fixed.conf_index))
 }
 
-/// Like [`GroupStorage::snapshot_for`].
+/// Gets a snapshot for raft like [`GroupStorage::snapshot_for`], but returns `None` (not available
+/// yet) if the snapshot is corrupt.
 pub(in crate::raft::node) fn snapshot(
     storage: &GroupStorage,
     at_least: u64,

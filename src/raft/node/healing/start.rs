@@ -1,4 +1,4 @@
-//! Starts a node although its snapshot, or an entry that the start reads, is corrupt.
+//! Starts a node although its snapshot, or an entry that is read at startup, is corrupt.
 
 use super::read::configured_through;
 use crate::groups::raft_interface::is_unreadable;

@@ -26,7 +26,8 @@ impl Node {
     pub fn propose_conf_change(&mut self, change: ConfChangeV2, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
         self.check_change(&change)?;
-        // Encoding would copy an oversized context.
+        // Do not encode a change with an oversized context just to measure it: that would copy the
+        // context.
         let is_oversized = change.context.len() as u64 > self.config.max_entry_size;
         let size = if is_oversized { change.context.len() } else { encode_change(&change).len() };
         self.propose_entry(size, timeout, |raft, context| raft.propose_conf_change(context, change))
@@ -82,11 +83,12 @@ impl Node {
             .or_else(|e| refuse(&format!("{e}; check `Node::conf_state`, and propose a change that fits it")))
     }
 
-    /// Applies a committed configuration change, in raft and for the next batch.
+    /// Applies a committed configuration change in raft, and queues the resulting ConfState to be
+    /// stored with the next batch.
     pub(super) fn change_configuration(&mut self, entry: &Entry) -> NodeResult<()> {
-        // A snapshot or an earlier run may be ahead of this entry and already include its effect.
-        // Raft adopts the configuration of a received snapshot before it is written and recorded
-        // here.
+        // The configuration from a snapshot, or one stored before a restart, may already include
+        // this change. Raft adopts a received snapshot's configuration before the snapshot is
+        // written and recorded in `self.configurations`.
         if entry.index <= self.configurations.newest_index().max(self.pending_snapshot_index().unwrap_or(0)) {
             return Ok(());
         }
