@@ -58,8 +58,8 @@ impl RaftOptions {
         self
     }
 
-    /// Options for the underlying write-ahead log. The Raft log overrides its owner and its
-    /// summarizer.
+    /// Options for the underlying write-ahead log. The Raft log overrides two of them: the owner
+    /// (set to the node id) and the summarizer, which builds segment footers.
     ///
     /// [`Options::codec`] applies to the data and contexts of entries, which are stored nowhere
     /// else. It does not apply to the group, index, term and kind of each record; to each group's
@@ -126,7 +126,7 @@ impl RaftOptions {
         self
     }
 
-    /// Whether a log that has records, but none of a group, may be opened: see
+    /// Whether a log that has records, none of which belongs to a group, may be opened: see
     /// [`GroupOptions::allow_other_records`].
     #[must_use]
     pub fn allow_other_records(mut self, yes: bool) -> Self {
@@ -134,7 +134,8 @@ impl RaftOptions {
         self
     }
 
-    /// See [`GroupOptions::scrub`]. The scrubber reads the snapshots too.
+    /// Starts a background scrubber that looks for corrupt entries and snapshots, with one pass
+    /// every `interval`: see [`GroupOptions::scrub`].
     #[must_use]
     pub fn scrub(mut self, bytes_per_second: u64, interval: std::time::Duration) -> Self {
         self.groups = self.groups.scrub(bytes_per_second, interval);

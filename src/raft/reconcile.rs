@@ -31,7 +31,7 @@ const CHUNK: u64 = 1 << 20;
 pub struct Start {
     /// For `raft::Config::applied`: the last entry that the state machine contains.
     pub applied: u64,
-    /// The indexes of the committed entries after it. Raft hands them out first.
+    /// The indexes of the committed entries after `applied`. Raft hands them out first.
     pub replayed: Range<u64>,
     /// The index from which the stored ConfState holds. Raft starts with that ConfState, so a
     /// configuration change at or below this index must not be applied again, although raft hands
@@ -53,9 +53,9 @@ impl Start {
 }
 
 impl GroupStorage {
-    /// Prepares the start of raft for a state machine that contains everything up to this entry;
-    /// `(0, 0)` if it is empty. Raises the stored commit index if the state machine is ahead of it;
-    /// this is durable when the call returns.
+    /// Prepares the start of raft for a state machine that contains everything up to the entry at
+    /// `index` and `term`; `(0, 0)` if it is empty. Raises the stored commit index if the state
+    /// machine is ahead of it; this is durable when the call returns.
     ///
     /// For an in-memory state machine, pass the index and term of the snapshot that it was restored
     /// from (`Recovered::snapshot`), not `Recovered::applied`: the entries in between would be
@@ -97,7 +97,7 @@ impl GroupStorage {
         })
     }
 
-    /// The configuration changes among these entries, both ends included.
+    /// The configuration changes among the entries from `first` to `last`, both ends included.
     fn conf_changes(&self, first: u64, last: u64) -> Result<Vec<Entry>> {
         let mut changes = Vec::new();
         let (mut next, end) = (first, last.saturating_add(1));

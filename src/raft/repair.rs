@@ -80,9 +80,9 @@ pub struct Dropped {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LostSnapshot {
-    /// The index of the last entry in it.
+    /// The index of the last entry that the snapshot covers.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     pub term: u64,
     /// The problem with its file.
     pub reason: CorruptionReason,

@@ -15,8 +15,9 @@ use crate::groups::repair::{self as below, Wanted};
 use crate::io::Disk;
 use crate::repair::Repaired;
 
-/// Like [`groups::repair::CopyPlan`](below::CopyPlan), and also for snapshots. The replica keeps
-/// its id, because it loses nothing.
+/// A plan for replacing unreadable entries and snapshots with copies from another member's log. It
+/// extends [`groups::repair::CopyPlan`](below::CopyPlan) to snapshots. The replica keeps its id,
+/// because it loses nothing.
 #[derive(Debug)]
 pub struct CopyPlan {
     entries: below::CopyPlan,
@@ -55,7 +56,8 @@ impl CopyPlan {
         &self.snapshots
     }
 
-    /// See [`groups::repair::CopyPlan::keep_segments`](below::CopyPlan::keep_segments).
+    /// Leaves the corrupt segments in the log instead of freeing them: see
+    /// [`groups::repair::CopyPlan::keep_segments`](below::CopyPlan::keep_segments).
     #[must_use]
     pub fn keep_segments(self) -> Self {
         CopyPlan { entries: self.entries.keep_segments(), ..self }
@@ -83,8 +85,8 @@ impl CopyPlan {
     }
 }
 
-/// The other log's snapshot of a group, if it is intact, and its last entry is applied here and
-/// matches this log.
+/// The source log's snapshot of `group`, if it is intact, and if the log being repaired has applied
+/// the snapshot's last entry and has the same term for it.
 fn find(plan: &below::CopyPlan, files: &SnapshotFiles, group: u64) -> Result<SnapshotSource, &'static str> {
     let (ours, theirs) = (plan.damage.groups.get(&group), plan.source.1.get(&group));
     let (ours, theirs) = ours.zip(theirs).ok_or("the other log does not have the group")?;

@@ -66,9 +66,10 @@ impl GroupStorage {
         Ok(self.corrupt_snapshot())
     }
 
-    /// Replaces a corrupt snapshot with another member's. Its last entry must be applied here, and
-    /// must be in the log or be the last compacted one. The snapshot is durable when this returns.
-    /// Returns `false`, and changes nothing, if the group's snapshot is intact.
+    /// Replaces a corrupt snapshot with another member's. The replacement's last entry must be
+    /// applied on this member, and must be in the log or be the last compacted one. The snapshot is
+    /// durable when this returns. Returns `false`, and changes nothing, if the group's snapshot is
+    /// intact.
     ///
     /// # Errors
     /// [`Error::TermMismatch`], and those of [`GroupStorage::save_snapshot`]; [`Error::Log`] also
@@ -140,7 +141,8 @@ impl RaftLog {
         })
     }
 
-    /// See [`GroupLog::has_corrupt_segment`](crate::groups::GroupLog::has_corrupt_segment).
+    /// Whether the log still has a corrupt segment that [`RaftLog::purge`] has yet to free: see
+    /// [`GroupLog::has_corrupt_segment`](crate::groups::GroupLog::has_corrupt_segment).
     #[must_use]
     pub fn has_corrupt_segment(&self) -> bool {
         self.shared().log().has_corrupt_segment()

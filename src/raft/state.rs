@@ -99,7 +99,7 @@ pub(crate) struct Fixed {
 }
 
 impl Fixed {
-    /// The state of a group whose log begins after this entry, without a snapshot of it.
+    /// The state of a group whose log begins after the entry `at`, and that has no snapshot file.
     pub(crate) fn starting_after(at: Position, policy: SnapshotPolicy) -> Self {
         Fixed::default().restarted_from(at, policy.starting_after(at))
     }
@@ -151,7 +151,7 @@ impl SnapshotPolicy {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ForcedConf {
-    /// The last entry of the recovery; the configuration holds from here on.
+    /// The last entry of the recovery; the forced configuration holds from this index on.
     pub index: u64,
     /// The term of the recovery's entries.
     pub term: u64,

@@ -48,15 +48,15 @@ pub struct Recovered {
     pub last_term: u64,
     /// The members.
     pub conf_state: ConfState,
-    /// The index from which that ConfState holds: membership changes up to it are included.
+    /// The index from which `conf_state` holds: membership changes up to it are included.
     pub conf_state_index: u64,
     /// Index and term of the newest snapshot kept beside the log.
     pub snapshot: Option<(u64, u64)>,
     /// Index and term up to which the state machine was reported as durably applied; `None` if
     /// the group stores snapshot files (`SnapshotPolicy::Kept`).
     pub durably_applied: Option<(u64, u64)>,
-    /// Index and term of a snapshot that was announced to a durable state machine, and that the log
-    /// does not have.
+    /// Index and term of a snapshot that a durable state machine was about to install, according to
+    /// a record in the log, and that is not installed in the log yet.
     pub announced: Option<(u64, u64)>,
     /// The last recovery from a lost quorum that was done on this replica.
     pub forced_conf: Option<ForcedConf>,
@@ -66,7 +66,8 @@ pub struct Recovered {
 }
 
 impl Forgotten {
-    /// The state for a replica that was declared restored, merged with any earlier data-loss state.
+    /// The state for a replica that the application declared to be restored from a backup, merged
+    /// with any earlier data-loss state.
     pub(super) fn declared(recovered: &Recovered) -> Forgotten {
         let (index, term) = recovered.forgotten.map_or((0, 0), |before| (before.index, before.term));
         Forgotten { index: recovered.commit.max(index), term: recovered.term.max(term), is_final: false }
@@ -74,7 +75,7 @@ impl Forgotten {
 }
 
 impl Recovered {
-    /// The group's fields must have been validated.
+    /// Decodes a group's stored state. The group's fields must have been validated.
     pub(crate) fn of(contents: &Contents) -> Recovered {
         let state = contents.state();
         let Fixed { hard, applied, conf_index, snapshots, forgotten } = fields::fixed_of(state);
@@ -123,7 +124,7 @@ impl GroupStorage {
         GroupStorage { shared, group, fetches: false }
     }
 
-    /// A handle for a `Node`, which fetches cold entries asynchronously.
+    /// A handle for a `Node`, which fetches cold (not recently written) entries asynchronously.
     pub(crate) fn fetching(&self) -> GroupStorage {
         GroupStorage { fetches: true, ..self.clone() }
     }
@@ -331,13 +332,13 @@ impl GroupStorage {
         Ok(fields::fixed_of(self.read()?.state()).snapshot())
     }
 
-    /// Entries of a range in the log, as many as raft's limit allows.
+    /// Reads the entries in `range`, up to a total of `max_size` bytes, but at least one.
     pub(super) fn collect(&self, range: Range<u64>, max_size: Option<u64>) -> Result<Vec<Entry>> {
         collect(&self.group, range, max_size)
     }
 
-    /// Reads entries for raft. For a [`Node`](super::Node), cold entries are fetched asynchronously
-    /// if raft allows it, and the result is `None` until they have arrived.
+    /// Reads entries for raft. For a [`Node`](super::Node), cold (not recently written) entries are
+    /// fetched asynchronously if raft allows it, and the result is `None` until they have arrived.
     pub(super) fn entries_for(
         &self,
         range: Range<u64>,
@@ -412,7 +413,7 @@ fn collect_concurrently(group: &Group, wanted: FetchRange) -> Result<Vec<Entry>>
     })
 }
 
-/// Entries of a range in the log, as many as raft's limit allows.
+/// Reads the entries in `range`, up to a total of `max_size` bytes, but at least one.
 fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Vec<Entry>> {
     let most = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(CAPACITY).min(CAPACITY);
     group.read_consistent(|| {
@@ -432,8 +433,8 @@ fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Ve
     })
 }
 
-/// Selects the entries that raft wants, counted as in `util.rs`, `limit_size`: always the first,
-/// then as long as the sum of their protobuf sizes stays within the limit.
+/// Selects the entries that raft wants, counted as in the raft crate's `util.rs`, `limit_size`:
+/// always the first, then as long as the sum of their protobuf sizes stays within the limit.
 #[derive(Debug)]
 struct SizeLimit {
     max: u64,
@@ -489,10 +490,10 @@ impl Storage for GroupStorage {
         Ok(last(&*self.read()?).index)
     }
 
-    /// The newest kept snapshot, or one made on demand
+    /// The newest snapshot stored beside the log, or one made on demand
     /// ([`SnapshotProvider`](super::SnapshotProvider)). `SnapshotTemporarilyUnavailable` without a
     /// snapshot, or with one below `request_index`: the application must save one first
-    /// ([`GroupStorage::save_snapshot`]), or is making it; raft asks again.
+    /// ([`GroupStorage::save_snapshot`]), or its provider is still making one; raft asks again.
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
         Ok(self.snapshot_for(request_index, to)?.ok_or(StorageError::SnapshotTemporarilyUnavailable)?)
     }
@@ -514,8 +515,8 @@ mod tests {
         e
     }
 
-    /// A thread reads for a node that has lost its leadership, or has compacted its log, since it
-    /// asked.
+    /// The fetch thread reads entries for a node that has lost its leadership, or has compacted its
+    /// log, since it requested them.
     #[test]
     fn fetching_compacted_or_overwritten_entries_is_not_an_error() {
         let dir = tempfile::tempdir().unwrap();
@@ -532,7 +533,7 @@ mod tests {
                 .map(|entries| entries.len())
         };
         assert_eq!(read(41).unwrap(), 10);
-        // Another leader replaces the last ones by fewer.
+        // Another leader replaces the last six entries with one.
         append(&[entry(45, 2)]);
         assert_eq!((read(41).unwrap(), read(46).unwrap()), (5, 0));
         let groups = group.shared.log();

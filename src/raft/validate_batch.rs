@@ -38,7 +38,7 @@ impl Extent {
         known.map(|known| known.term).or_else(|| terms(index)).unwrap_or(0)
     }
 
-    /// Whether these entries come after the last one.
+    /// Whether these entries come after the log's last entry.
     pub(crate) fn ends_before(&self, entries: &[Entry]) -> bool {
         entries.first().is_some_and(|first| first.index > self.last.index)
     }
@@ -91,8 +91,9 @@ impl Extent {
     }
 }
 
-/// A group's state as a batch sees it. It is separate from the draft in `groups`, because a whole
-/// Ready must be validated before any part of it is staged there.
+/// A group's state as a batch sees it. It is separate from the `groups` layer's record of the
+/// batch's changes (its draft), because a whole Ready must be validated before any part of it is
+/// staged there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View {
     log: Extent,
@@ -109,7 +110,8 @@ impl View {
         View::new(Extent::of(group, contents.before(), contents.last()), fields::fixed_of(contents.state()))
     }
 
-    /// Not validated: the data-loss state is derived from messages, not from the log.
+    /// Sets the position that a replica which lost acknowledged data must reach before it votes
+    /// again. It is not validated, because it is derived from messages, not from the log.
     pub(crate) fn set_forgotten(&mut self, forgotten: Option<Forgotten>) {
         self.fixed.forgotten = forgotten;
     }
@@ -124,14 +126,14 @@ impl View {
         self.fixed.snapshots = Snapshots::Kept(Some(file));
     }
 
-    /// As [`Extent::append`].
+    /// Checks that the entries may be appended ([`Extent::append`]), and advances the last index.
     pub(crate) fn append(&mut self, terms: TermAt<'_>, entries: &[Entry]) -> Result<()> {
         self.log.append(terms, self.fixed.hard.commit, entries)
     }
 
     /// Term and commit index must not decrease, a vote must not change within its term, and
     /// committed entries must exist: raft refuses to start with a commit index beyond the last
-    /// index (`raft.rs`, `load_state`).
+    /// index (`load_state` in the raft crate).
     ///
     /// Whether the terms of entries stay at or below the HardState's is not checked: raft may
     /// return an entry and the HardState of its term in one Ready, and they arrive here one after
@@ -278,8 +280,8 @@ impl View {
     /// A snapshot must name members, lie at or beyond the commit index, and have a term that does
     /// not contradict the log.
     ///
-    /// Raft restores a snapshot at its commit index after `request_snapshot` (`raft.rs`, `restore`:
-    /// only a lower one is dropped), and its Ready must be stored.
+    /// Raft restores a snapshot at its commit index after `request_snapshot` (`restore` in the raft
+    /// crate: only a lower one is dropped), and its Ready must be stored.
     pub(crate) fn install(&mut self, terms: TermAt<'_>, at: Position, conf: &ConfState) -> Result<()> {
         let (group, Position { index, term }, commit) = (self.log.group, at, self.fixed.hard.commit);
         if conf.voters.is_empty() {
@@ -297,7 +299,8 @@ impl View {
             return Err(Error::SnapshotTermFalls { group, index, term, previous });
         }
         let snapshots = match self.fixed.snapshots {
-            // Its file is known only when it is staged; until then only its position counts.
+            // The snapshot's file is known only when the batch is staged; until then only its
+            // position counts.
             Snapshots::Kept(_) => Snapshots::Kept(Some(SnapshotRef { at, serial: 0 })),
             Snapshots::OnDemand(Durable { announced: Some(announced), .. }) if announced == at => {
                 Snapshots::OnDemand(Durable { applied: at, announced: None })
@@ -348,7 +351,8 @@ pub(crate) fn save_snapshot(
     if index <= current && (!is_corrupt || index == 0) {
         return Err(Error::SnapshotNotNewer { group: id, index, current });
     }
-    // Below the first index there is no term: the group began after it and has no snapshot yet.
+    // Below the first index there is no term: the group began after `index` and has no snapshot
+    // yet.
     let below = Error::BelowFirst { group: id, index, first: contents.first_index() };
     let term = contents.term(index).ok_or(below)?;
     Ok(Position { index, term })

@@ -28,7 +28,8 @@ use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct RaftVerifyReport {
-    /// The result for the log itself. Its list of unrecognized files includes those in `snapshots`.
+    /// The result for the log itself. Its list of unrecognized files includes those in the snapshot
+    /// directory.
     pub log: VerifyReport,
     /// Number of groups, complete or not.
     pub groups: usize,

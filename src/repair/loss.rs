@@ -21,9 +21,10 @@ pub struct Loss {
     pub records: u64,
     /// Total size of their payloads in bytes.
     pub bytes: u64,
-    /// Their streams, ascending, with the lowest and the highest sequence number.
+    /// The streams (group ids) in the labels of the discarded records, ascending, with the lowest
+    /// and the highest sequence number.
     pub streams: Vec<StreamRange>,
-    /// The corrupt ranges within it.
+    /// The corrupt ranges within `lsns`.
     pub damage: Vec<Corruption>,
     /// Files that are completely unreadable, including the page that identifies their log.
     pub unreadable: Vec<String>,

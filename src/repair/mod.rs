@@ -62,7 +62,7 @@ pub enum Choice {
     /// result. Segments that the log had released but not yet removed come back.
     RebuildSuperblock {
         /// The id of the owner that the directory belongs to
-        /// ([`Options::owner`](crate::Options::owner)). The segments do not record it: without it
+        /// ([`Options::owner`](crate::Options::owner)). The segments do not record it: with `None`
         /// the log has no owner until it is opened with one.
         owner: Option<u64>,
         /// The first segment of the log, if the segments do not determine it. All older segments
@@ -79,7 +79,7 @@ pub struct NewSuperblock {
     pub uuid: LogUuid,
     /// The first segment of the log.
     pub oldest: SegmentId,
-    /// The segment before that one, if there was one. Whether it was released or lost is unknown.
+    /// The segment before `oldest`, if there was one. Whether it was released or lost is unknown.
     pub before: Option<SegmentId>,
     /// The newest segment that has a durable block.
     pub newest: Option<SegmentId>,
@@ -295,8 +295,8 @@ impl Plan {
     /// Changes the log. Returns the file that the last segment was rewritten into.
     fn change(&self) -> Result<Option<String>> {
         let disk = self.dirs.disk();
-        // An earlier run may have left directory entries unsynced, and the following steps depend
-        // on them.
+        // An earlier process may have left directory entries unsynced, and the following steps
+        // depend on them.
         sync_names(&**disk)?;
         for kept in self.footers() {
             let segment = &kept.member.segment;

@@ -42,7 +42,7 @@ impl OfflineLog {
     /// Copies what a repair may change into `undo_dir`, which must be empty, or into a new
     /// directory `repair-<n>` in the log's directory, so that [`undo`](super::undo) can restore it:
     /// all files of the log except the `untouched` ones, which neither the repair nor later use of
-    /// the log writes to, and those of the `layers`.
+    /// the log writes to. The files of the `layers` are copied too.
     ///
     /// # Errors
     /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use;

@@ -10,7 +10,8 @@ pub struct Repaired {
     pub undo_dir: Option<PathBuf>,
     /// The files copied before anything was changed.
     pub copied: Vec<String>,
-    /// The file that the last segment was rewritten into, or the superblock.
+    /// The file that the repair wrote, if any: the rewritten last segment, or the rebuilt
+    /// superblock.
     pub written: Option<String>,
     /// The files that are no longer part of the log.
     pub removed: Vec<String>,

@@ -92,7 +92,8 @@ fn restore(
     let here: Vec<&Entry> = manifest.entries.iter().filter(|e| e.directory.as_deref() == directory).collect();
     let (from, to) = match existing(undo_dir, directory)? {
         Some(from) => (from, place(disk, directory)?),
-        // There was no such directory, so there are no copies of it; files added since are removed.
+        // This subdirectory did not exist before the repair, so there is nothing to restore; files
+        // added to it since are removed.
         None => match existing(disk, directory)? {
             Some(to) => (Arc::clone(&to), to),
             None => return Ok(()),

@@ -48,7 +48,7 @@ pub(super) struct Entry {
     pub(super) directory: Option<String>,
     pub(super) name: String,
     pub(super) fingerprint: Fingerprint,
-    /// Whether there is a copy of it.
+    /// Whether the undo directory has a copy of the file.
     pub(super) copied: bool,
 }
 
@@ -104,9 +104,9 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
 }
 
 /// Saves the files that [`undo`](super::undo()) must restore: all files of the log except the
-/// `untouched` ones, and those in `directories`. The target is `undo_dir`, which must be empty, or
-/// a new subdirectory of the log. Returns that directory and the copied files, all synced. The lock
-/// must be held.
+/// `untouched` ones, plus the files in `directories`. The target is `undo_dir`, which must be
+/// empty, or a new subdirectory of the log. Returns that directory and the copied files, all
+/// synced. The log's lock must be held.
 pub(super) fn copy_to_undo_dir(
     disk: &Arc<dyn Disk>,
     undo_dir: Option<&Arc<dyn Disk>>,

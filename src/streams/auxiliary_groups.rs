@@ -18,7 +18,7 @@ use crate::wal::manager::random_salt;
 /// The field that holds an auxiliary group's value.
 pub(super) const VALUE: Field = Field::ALL[0];
 
-/// The first byte of a key.
+/// The first byte of an auxiliary group's key, which gives the kind of data that the group holds.
 pub(super) const POSITION: u8 = 0xff;
 pub(super) const CLOCK_MARKS: u8 = 0xfe;
 
@@ -51,7 +51,8 @@ pub(super) fn parse(state: &State) -> Option<(u8, Owner, &str)> {
     Some((*kind, owner, std::str::from_utf8(name).ok()?))
 }
 
-/// The name and position of a consumer, if this is the state of one.
+/// The name and position of a consumer, if `state` is that of an auxiliary group which stores a
+/// consumer position.
 pub(super) fn position(state: &State) -> Option<(Owner, &str, u64)> {
     let (_, owner, name) = parse(state).filter(|(kind, ..)| *kind == POSITION)?;
     Some((owner, name, state.get(VALUE)?.0.index))

@@ -20,8 +20,9 @@ use crate::{Flush, Ticket};
 /// would otherwise lose every race.
 const MAX_CONFLICTS: usize = 4;
 
-/// The longest pause. The lock that pauses writers (`GroupLog::turnstile`) is only advisory, so
-/// waits for it can time out, which rules out deadlocks.
+/// The longest time that a batch waits to pause the other writers, or waits while paused. The lock
+/// that pauses writers (`GroupLog::turnstile`) is only advisory, so waits for it can time out,
+/// which rules out deadlocks.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
 /// The maximum number of auxiliary groups (consumer positions and clock marks) that are removed
@@ -50,7 +51,8 @@ const MAX_AUXILIARY: usize = 64;
 #[derive(Default)]
 pub struct StreamBatch<'a> {
     appends: Vec<(Stream, Payload<'a>, u64)>,
-    /// The consumer's name, unless it is invalid. `None` removes the position.
+    /// For each change of a consumer position: the stream, the consumer's name (an error if it is
+    /// invalid), and the new offset (`None` removes the position).
     positions: Vec<(Stream, Result<String>, Option<u64>)>,
     removals: Vec<Stream>,
 }

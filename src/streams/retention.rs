@@ -21,8 +21,8 @@ use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};
 use crate::util::mutant::mutant;
 
-/// A stream gets at most this many clock marks per retention period, which bounds how late its
-/// records expire.
+/// A stream gets at most this many clock marks (see `Mark`) per retention period, which bounds how
+/// late its records with future timestamps expire.
 const MARKS_PER_PERIOD: u32 = 16;
 
 /// The retention policy of a stream.
@@ -79,7 +79,8 @@ fn encode_marks(marks: &[Mark]) -> Vec<u8> {
 pub(super) struct Plan {
     /// The last entry to drop.
     pub(super) last_expired: Option<Position>,
-    /// The stream's new clock marks, encoded, if they have changed. Empty if none is left.
+    /// The stream's new clock marks (see `Mark`), encoded, if they have changed. Empty if none is
+    /// left.
     pub(super) marks: Option<Vec<u8>>,
 }
 
@@ -133,10 +134,12 @@ impl<'a> Planner<'a> {
         let end = group.durable_end()?;
         let first = cutoff.first_kept(group, end, old_below)?.max(at_least);
 
-        // Read the clock after `end`, so that the mark is not older than the entries.
+        // Read the clock after `end`, so that a new clock mark ("the entries below `end` existed at
+        // `now`") is true.
         let is_future = cutoff.has_future_times(group, first..end)?;
         let now = seconds(if is_future || !stored.is_empty() { self.log.wal().now() } else { self.now });
-        // A mark from a clock that was itself ahead is useless.
+        // Drop the clock marks that cover no retained entry, and those whose own time is in the
+        // future, because the clock was ahead when they were made.
         let mut marks: Vec<Mark> =
             stored.iter().copied().filter(|m| m.end > first && m.time <= now).collect();
         let spacing = (period / MARKS_PER_PERIOD).as_secs().max(1);

@@ -129,9 +129,9 @@ impl Stream {
         Ok(Some(offsets).filter(|offsets| offsets.contains(&offset)))
     }
 
-    /// Reads durable records, starting with the one that holds `offset`, or with the first one if
-    /// that was trimmed. Returns as many as fit into `max_bytes`, but at least one if there is any.
-    /// The result ends before a record that cannot be read.
+    /// Reads durable records, starting with the one that holds `offset`, or with the stream's first
+    /// record if `offset` was trimmed. Returns as many as fit into `max_bytes`, but at least one if
+    /// there is any. The result ends before a record that cannot be read.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the first record cannot be read, or the stream
@@ -178,7 +178,7 @@ impl Stream {
     pub fn find_time(&self, time: SystemTime) -> Result<Option<u64>> {
         while let Some(index) = self.group.find_time(time)? {
             let contents = self.group.read()?;
-            // Search again if it was trimmed in the meantime.
+            // Search again if the record found was trimmed in the meantime.
             if index >= contents.first_index() {
                 return Ok(Some(contents.offset_of(index)));
             }

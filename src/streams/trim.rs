@@ -63,7 +63,7 @@ impl Streams {
             applied => applied?,
         }
         match update_auxiliary(log, &marks) {
-            // The next trim catches up.
+            // On a full disk, leave these updates to the next trim.
             Err(e) if e.is_full() => {}
             updated => updated?,
         }
@@ -125,7 +125,8 @@ fn apply_on_full_disk(
     }
 }
 
-/// Stores the changed clock marks, and removes the auxiliary groups of removed streams.
+/// Stores the changed clock marks (which let records with future timestamps expire; see
+/// `retention`), and removes the auxiliary groups of removed streams.
 fn update_auxiliary(log: &GroupLog, marks: &[(Stream, Vec<u8>)]) -> Result<(), GroupError> {
     let store = |batch: &mut WriteBatch, (stream, marks): &(Stream, Vec<u8>)| {
         let key = stream.owner().key(CLOCK_MARKS, "");

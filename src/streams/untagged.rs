@@ -11,7 +11,8 @@ use super::stream::Stream;
 use crate::groups::stream_tag::{MAX_NAME, Role};
 use crate::groups::{GroupLog, ReserveUse, State, WriteBatch};
 
-/// Submits a tag for each of these streams that is confirmed and has none.
+/// Submits a stream tag (the field that marks a group as a stream) for each of these streams that
+/// has none and that the application has looked up by name or appended to.
 pub(super) fn store_tags(log: &GroupLog, streams: &[Stream]) {
     let lacks_tag = |stream: &&Stream| {
         let is_untagged = |state: &State| state.tag().is_some_and(|tag| tag.role == Role::UntaggedStream);
@@ -25,6 +26,7 @@ pub(super) fn store_tags(log: &GroupLog, streams: &[Stream]) {
         let nth = stream.group().add_to(batch)?;
         batch.tag_stream(nth).map(|()| 0)
     };
-    // The caller may only want to read, which works on a full disk. The next trim tries again.
+    // Ignore errors: the caller may only want to read, which must work on a full disk. The next
+    // trim tries again to store the tags.
     drop(submit_in_batches(log, &streams, MAX_NAME, ReserveUse::Never, &tag, &mut 0));
 }

@@ -12,7 +12,8 @@ use crate::groups::GroupView;
 pub struct StreamInfo {
     /// The stream's name.
     pub name: String,
-    /// See [`Stream::id`](super::Stream::id).
+    /// The random number that distinguishes this stream from others that had its name: see
+    /// [`Stream::id`](super::Stream::id).
     pub id: u64,
     /// The offsets in use.
     pub offsets: Range<u64>,

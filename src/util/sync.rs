@@ -132,7 +132,7 @@ mod modelled {
     #[derive(Debug, Default)]
     pub(crate) struct Mutex<T>(sync::Mutex<T>);
 
-    /// `None` only while the lock is briefly released.
+    /// A guard whose `held` is `None` only while the lock is briefly released.
     #[derive(Debug)]
     pub(crate) struct MutexGuard<'a, T> {
         mutex: &'a Mutex<T>,

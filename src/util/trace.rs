@@ -12,7 +12,7 @@ macro_rules! event {
     ($level:ident, $($body:tt)+) => { ::tracing::$level!(target: "seawall", $($body)+) };
 }
 
-/// Without the feature the fields are type-checked but never evaluated.
+/// Without the `tracing` feature the fields are type-checked but never evaluated.
 #[cfg(not(feature = "tracing"))]
 macro_rules! event {
     ($level:ident, target: $target:literal, $($key:ident = $value:expr,)* $message:literal) => {
@@ -31,7 +31,7 @@ macro_rules! span {
     };
 }
 
-/// Without the feature the fields are type-checked but never evaluated.
+/// Without the `tracing` feature the fields are type-checked but never evaluated.
 #[cfg(not(feature = "tracing"))]
 macro_rules! span {
     ($level:ident, $name:literal $(, $key:ident = $value:expr)*) => {{
@@ -40,7 +40,7 @@ macro_rules! span {
     }};
 }
 
-/// The placeholder for a span when the feature is disabled.
+/// The placeholder for a span when the `tracing` feature is disabled.
 #[cfg(not(feature = "tracing"))]
 pub(crate) struct NoSpan;
 

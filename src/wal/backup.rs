@@ -124,7 +124,8 @@ pub trait FilesBeside: fmt::Debug + Send + Sync {
     /// As [`FilesBeside::open`].
     fn verify(&self, name: &str) -> Result<()>;
 
-    /// Removes the [earlier](FilesBeside::earlier) files, unless another holder retains them.
+    /// Removes the files that the log [no longer needs](FilesBeside::earlier), unless another user,
+    /// such as a backup, also prevents their removal.
     fn let_go_of_earlier(&self);
 
     /// The total size of the side files that the log no longer needs, and that exist only because
@@ -225,7 +226,8 @@ impl Capture {
         }
     }
 
-    /// The captured part of each segment, for a caller that does the copying itself.
+    /// The part of each segment below [`Capture::end_lsn`], for a caller that does the copying
+    /// itself.
     pub fn segments(&self) -> impl Iterator<Item = CapturedSegment<'_>> {
         self.segments.iter().map(|segment| CapturedSegment { capture: self, segment })
     }
@@ -280,7 +282,8 @@ impl Capture {
     /// The start of the block that contains `lsn`, or of the first block if `lsn` precedes it.
     fn block_start(&self, segment: &Segment, lsn: Lsn) -> Result<Lsn> {
         let (mut at, end) = (segment.first_lsn(), self.end_in(segment));
-        // Callers nearly always pass a block boundary, which saves the walk.
+        // Callers nearly always pass a block boundary, which saves walking the block headers from
+        // the segment's start.
         if at < lsn && (lsn >= end || segment.read_block_header(lsn, end).is_ok()) {
             return Ok(lsn.min(end));
         }
@@ -339,7 +342,8 @@ impl Capture {
         Ok(())
     }
 
-    /// Verifies every record of a segment up to the end of the capture, and returns their number.
+    /// Verifies every record of a segment up to the LSN at which the backup ends, and returns their
+    /// number.
     fn verify(&self, segment: &Arc<Segment>) -> Result<u64> {
         // Verifying does not need decoding; records are copied as stored.
         let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new(0));

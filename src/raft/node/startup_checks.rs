@@ -17,8 +17,8 @@ pub(super) fn wait_until_durable(log: &RaftLog) -> NodeResult<()> {
     Ok(())
 }
 
-/// Checks that the group has another voter. A restored node waits for a leader and cannot elect
-/// itself.
+/// Checks that the group has another voter. A node that was restored from a backup waits for a
+/// leader and cannot elect itself.
 pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, group: u64) -> NodeResult<()> {
     let mut voters = members.get_voters().iter().chain(members.get_voters_outgoing());
     if voters.any(|id| *id != config.id) {

@@ -94,17 +94,17 @@ pub enum Membership {
 pub struct PeerStatus {
     /// The member's id.
     pub id: u64,
-    /// The highest index that it is known to have durably.
+    /// The highest index that the member is known to have durably.
     pub matched: u64,
     /// The next index to send.
     pub next: u64,
-    /// How entries are sent to it.
+    /// How entries are sent to the member.
     pub state: PeerState,
-    /// Whether sending to it is paused.
+    /// Whether sending to the member is paused.
     pub paused: bool,
-    /// Whether it was heard from within the last election timeout.
+    /// Whether the member was heard from within the last election timeout.
     pub recent_active: bool,
-    /// The index of the snapshot being sent to it; 0 without one.
+    /// The index of the snapshot being sent to the member; 0 without one.
     pub pending_snapshot: u64,
     /// Bytes read so far from the latest snapshot sent to this peer. `None` once the peer has
     /// caught up.
@@ -120,8 +120,8 @@ pub struct CorruptEntry {
     pub index: u64,
     /// Its term.
     pub term: u64,
-    /// The state machine needs it, and all other members have replied that they have neither an
-    /// intact copy nor a snapshot that covers it.
+    /// Whether the state machine needs the entry, and all other members have replied that they have
+    /// neither an intact copy nor a snapshot that covers it.
     pub is_lost: bool,
 }
 
@@ -134,46 +134,47 @@ pub struct NodeStatus {
     pub id: u64,
     /// The group's id.
     pub group: u64,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// The leader known to it.
+    /// The id of the leader, if this node knows one.
     pub leader: Option<u64>,
     /// The current term.
     pub term: u64,
-    /// The node it voted for in this term.
+    /// The node that this node voted for in this term.
     pub vote: Option<u64>,
     /// The last index known to be committed.
     pub commit: u64,
     /// The last index that the state machine reported as applied.
     pub applied: u64,
-    /// The last index handed out for application.
+    /// The last index handed to the state machine to be applied.
     pub handed_out: u64,
     /// The first index still in the log.
     pub first: u64,
-    /// The last index in raft's log, passed to the log or not.
+    /// The last index in raft's log, including entries not yet submitted to the write-ahead log.
     pub last: u64,
-    /// The last index readable from the log.
+    /// The last index readable from the write-ahead log, durable or not.
     pub visible: u64,
     /// The last index that is on the device.
     pub durable: u64,
-    /// Proposals without an outcome.
+    /// The number of proposals whose outcome is not known yet.
     pub pending_proposals: usize,
     /// Batches submitted and not known to be durable.
     pub in_flight: usize,
     /// Set if the node has lost acknowledged data: the position it must reach before it votes or
     /// campaigns again.
     pub forgotten: Option<Forgotten>,
-    /// Whether its log has been stalled for
-    /// [`NodeConfig::stuck_tick`](super::NodeConfig::stuck_tick) ticks, so that it must not lead.
+    /// Whether the node's log writes have been stalled for
+    /// [`NodeConfig::stuck_tick`](super::NodeConfig::stuck_tick) ticks, so that the node must not
+    /// lead.
     pub stuck: bool,
     /// The index of a snapshot that a durable state machine is installing. Until that is done, the
     /// log may end below [`NodeStatus::commit`].
     pub installing: Option<u64>,
-    /// Whether it is a voter, a learner, or not a member.
+    /// Whether the node is a voter, a learner, or not a member.
     pub membership: Membership,
-    /// Whether it has failed and is inactive.
+    /// Whether the node has failed and is inactive.
     pub failed: bool,
-    /// Information about the members, if it is the leader.
+    /// Information about the members, if this node is the leader.
     pub peers: Vec<PeerStatus>,
     /// A committed index at which a leader's log has contradicted this node's since it started
     /// ([`NodeError::Diverged`](super::NodeError::Diverged)).
@@ -184,7 +185,7 @@ pub struct NodeStatus {
     /// Whether the node's snapshot was corrupt at startup, so that the node applies nothing until
     /// it receives a snapshot from a leader.
     pub awaits_snapshot: bool,
-    /// Corrupt entries that it has replaced since it started.
+    /// Corrupt entries that the node has replaced since it started.
     pub repaired: u64,
 }
 

@@ -176,8 +176,8 @@ impl Node {
     }
 
     /// Guards `Raft::become_leader` and `RawNode::ready`, which assert that all entries are
-    /// durable. Vote requests are sent only once they are, so a genuine response cannot arrive
-    /// earlier.
+    /// durable. Vote requests are sent only once all entries are durable, so a genuine response
+    /// cannot arrive earlier.
     fn check_vote_response(&self, m: &Message) -> NodeResult<()> {
         // A leader ignores late votes.
         let campaigning = matches!(self.raft.state, StateRole::Candidate | StateRole::PreCandidate);

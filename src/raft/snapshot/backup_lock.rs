@@ -9,7 +9,8 @@ use std::task::{Context, Waker};
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// A reader-writer lock that async tasks can also wait for.
+/// The reader-writer lock on the groups' references to snapshot files: shared to change one,
+/// exclusive for a backup. Async tasks can also wait for it.
 #[derive(Debug, Default)]
 pub(in crate::raft) struct References {
     lock: RwLock<()>,

@@ -78,7 +78,7 @@ impl SnapshotDir {
         Identity { uuid: self.uuid, group, file }
     }
 
-    /// The identity of a new snapshot, with a new serial.
+    /// The identity of a new snapshot, with a new serial number.
     pub(super) fn next_identity(&self, meta: &Meta<'_>) -> Identity {
         let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
         self.identity(meta.group, SnapshotRef { at: meta.at, serial })
@@ -113,8 +113,8 @@ impl Drop for SweepPause<'_> {
 impl SnapshotDir {
     /// Keeps all existing files, even if they become obsolete, until the guard is dropped.
     pub(crate) fn keep(&self) -> SweepPause<'_> {
-        // Take the lock of `sweep`, so that a concurrent sweep cannot remove a file that was still
-        // referenced before this call.
+        // Take the `obsolete` lock, which `sweep` also takes, so that a concurrent sweep cannot
+        // remove a file that was still referenced before this call.
         let obsolete = self.obsolete.lock();
         self.holders.fetch_add(1, Ordering::Acquire);
         drop(obsolete);

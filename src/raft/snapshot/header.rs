@@ -129,7 +129,7 @@ pub(super) enum Peek {
 }
 
 impl Header {
-    /// The header of a file with `data_len` bytes of data in chunks of this length; `conf` is the
+    /// The header of a file with `data_len` bytes of data in chunks of `chunk` bytes; `conf` is the
     /// encoded ConfState.
     pub(super) fn encode(identity: &Identity, conf: &[u8], data_len: u64, chunk: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(FIXED + conf.len());

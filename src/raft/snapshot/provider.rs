@@ -40,7 +40,7 @@ use crate::util::trace;
 /// [`GroupStorage::set_snapshot_provider`](crate::raft::GroupStorage::set_snapshot_provider) for
 /// one.
 pub trait SnapshotProvider: Send + Sync {
-    /// A snapshot for the member that needs one.
+    /// A snapshot for the member `request.to`.
     ///
     /// Called repeatedly while the member waits (about once per heartbeat), on the thread that
     /// drives the group, so it must not block. Do slow work on another thread, and return
@@ -54,7 +54,7 @@ pub trait SnapshotProvider: Send + Sync {
 pub struct SnapshotRequest {
     /// The group.
     pub group: u64,
-    /// The member that needs it.
+    /// The member that needs the snapshot.
     pub to: u64,
     /// The lowest acceptable index.
     pub at_least: u64,
@@ -72,7 +72,7 @@ pub struct SnapshotRequest {
 pub enum Provided {
     /// The snapshot.
     Snapshot {
-        /// The index of the last entry in it.
+        /// The index of the last entry that the snapshot covers.
         index: u64,
         /// Its content.
         data: SnapshotData,
@@ -90,7 +90,8 @@ pub struct SnapshotData {
 
 enum Source {
     File(Box<SnapshotSource>),
-    /// Never locked: the mutex lets a node that holds this be shared between threads.
+    /// Never locked: the mutex lets a node that holds this reader, which need not be `Sync`, be
+    /// shared between threads.
     Program(Mutex<Box<dyn Read + Send>>),
 }
 
@@ -167,14 +168,16 @@ impl Read for SnapshotData {
     }
 }
 
-/// The snapshot providers and the parked outgoing snapshots of all groups in a log.
+/// The snapshot providers of all groups in a log, and the data of outgoing snapshots, which is
+/// parked here until the sender takes it.
 pub(crate) struct Providers {
     /// The snapshot policy for new groups.
     policy: SnapshotPolicy,
-    /// For groups without a provider of their own.
+    /// The default provider, for groups without a provider of their own.
     provider: Option<Arc<dyn SnapshotProvider>>,
     providers: RwLock<HashMap<u64, Arc<dyn SnapshotProvider>>>,
-    /// For each group that streams its snapshots, the parked data by receiver.
+    /// For each group that streams its snapshots, the data that the sender has yet to take, by the
+    /// receiver's id.
     streaming: Mutex<HashMap<u64, HashMap<u64, Waiting>>>,
 }
 
@@ -213,7 +216,7 @@ impl Providers {
         self.streaming.lock().entry(group).or_default();
     }
 
-    /// Disables streaming for the group, and drops its parked data.
+    /// Disables streaming for the group, and drops the snapshot data that its sender has not taken.
     pub(crate) fn stop(&self, group: u64) {
         self.streaming.lock().remove(&group);
     }
@@ -222,8 +225,8 @@ impl Providers {
         self.streaming.lock().contains_key(&group)
     }
 
-    /// Parks the data for the message's sender. Returns the data instead if the group does not
-    /// stream.
+    /// Stores a snapshot's data until the sender of the snapshot message calls `take`. Returns the
+    /// data instead if the group does not stream its snapshots.
     pub(crate) fn put(&self, group: u64, to: u64, at: Position, data: SnapshotData) -> Option<SnapshotData> {
         match self.streaming.lock().get_mut(&group) {
             Some(waiting) => {
@@ -342,8 +345,9 @@ impl GroupStorage {
         }
     }
 
-    /// Builds raft's `Snapshot`. The data is parked if the group streams, and inlined otherwise.
-    /// `None` if the data cannot be read; raft asks again.
+    /// Builds raft's `Snapshot`. If the group streams its snapshots, the data is stored for
+    /// `take_snapshot`; otherwise it is inlined. `None` if the data cannot be read; raft asks
+    /// again.
     fn hand_over(
         &self,
         to: u64,

@@ -134,7 +134,8 @@ impl ReceivedSnapshot {
         self.file.file
     }
 
-    /// Transfers the file to its group, once a batch that installs it is assigned its LSN.
+    /// Makes the group the owner of the file, so that dropping this value no longer removes the
+    /// file. Called once a batch that installs the snapshot is assigned its LSN.
     pub(crate) fn set_installing(&self) {
         self.file.installing.store(true, Ordering::Relaxed);
     }

@@ -19,8 +19,8 @@ use crate::raft::validate_batch;
 ///
 /// A sink keeps the log open, but does not block writes, compaction or purging. Errors from
 /// [`Write::write`] wrap an [`Error`] (`io::Error::get_ref`) and have the OS error's kind.
-/// `StorageFull` does not endanger the log, which keeps a disk reserve. After an error, the sink
-/// accepts no more data.
+/// `StorageFull` does not endanger the log, which has set disk space aside for a full disk. After
+/// an error, the sink accepts no more data.
 ///
 /// An example is at [`SnapshotSource`](crate::raft::SnapshotSource).
 #[must_use = "a snapshot is only saved by calling `finish`"]

@@ -91,7 +91,7 @@ pub struct SnapshotSource {
     directory: PathBuf,
     file: Arc<dyn File>,
     header: Header,
-    /// The current chunk, verified; returned from `next` on.
+    /// The current chunk, verified. Its bytes from index `next` on have not been returned yet.
     chunk: Vec<u8>,
     next: usize,
     progress: Progress,
@@ -105,9 +105,9 @@ pub struct SnapshotSource {
 struct Progress {
     /// Number of chunks so far.
     chunks: u64,
-    /// Position of the next one.
+    /// The file offset of the next chunk.
     at: u64,
-    /// Checksum over their checksums.
+    /// Checksum over the checksums of the chunks read so far.
     sums: Hasher,
 }
 
@@ -124,37 +124,37 @@ impl fmt::Debug for SnapshotSource {
 }
 
 impl SnapshotSource {
-    /// The group that it is a snapshot of.
+    /// The id of the group that the snapshot belongs to.
     #[must_use]
     pub fn group(&self) -> u64 {
         self.identity.group
     }
 
-    /// The index of the last entry in it.
+    /// The index of the last entry that the snapshot covers.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.identity.file.at.index
     }
 
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.identity.file.at.term
     }
 
-    /// The members at that entry.
+    /// The group's configuration as of the last entry that the snapshot covers.
     #[must_use]
     pub fn conf_state(&self) -> &ConfState {
         &self.header.conf
     }
 
-    /// The length of its data in bytes.
+    /// The length of the snapshot's data in bytes.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.header.data_len
     }
 
-    /// Whether it has no data.
+    /// Whether the snapshot has no data.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

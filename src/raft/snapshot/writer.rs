@@ -24,7 +24,7 @@ impl SnapshotDir {
     }
 }
 
-/// An incomplete file. It is removed if dropped.
+/// Writes one snapshot file. Dropping the writer before `finish` succeeds removes the file.
 #[derive(Debug)]
 pub(crate) struct FileWriter {
     store: Arc<SnapshotDir>,

@@ -52,13 +52,13 @@ impl IncomingSnapshot {
         self.metadata.index
     }
 
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.metadata.term
     }
 
-    /// The configuration as of that entry.
+    /// The configuration as of the last entry that the snapshot covers.
     #[must_use]
     pub fn conf_state(&self) -> &ConfState {
         self.metadata.get_conf_state()
@@ -113,7 +113,7 @@ struct Complete {
     content: Content,
 }
 
-/// Completely received snapshots, queued from any thread for the next drive.
+/// Completely received snapshots, queued from any thread for the next `Node::drive`.
 #[derive(Default)]
 struct Inbox {
     complete: Vec<Complete>,
@@ -147,13 +147,13 @@ impl Incoming {
         self.inbox.lock().waker = Some(waker.clone());
     }
 
-    /// The file received for this snapshot.
+    /// The file that the data of `snapshot` was streamed into, if any.
     pub(in crate::raft::node) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
         let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
         restoring.received.as_ref()
     }
 
-    /// The content received for this snapshot.
+    /// Takes the location of the data of `snapshot`, if that data was streamed separately.
     pub(in crate::raft::node) fn take_content(&mut self, snapshot: &Snapshot) -> Option<Content> {
         let restoring = self.restoring.take_if(|restoring| restoring.is_of(snapshot))?;
         Some(restoring.content)
@@ -212,8 +212,8 @@ impl SnapshotReceiving {
         self.written
     }
 
-    /// Completes the transfer; the node's next drive passes the snapshot to raft. A file beside the
-    /// log is durable when this returns. A writer supplied by the application is flushed.
+    /// Completes the transfer; the next [`Node::drive`] passes the snapshot to raft. A file beside
+    /// the log is durable when this returns. A writer supplied by the application is flushed.
     ///
     /// # Errors
     /// An error from the file or the writer. The snapshot is then discarded.

@@ -95,7 +95,8 @@ impl Node {
         self.install.is_some()
     }
 
-    /// Hands the snapshot to the state machine, once its announcement is durable.
+    /// Hands the snapshot to the state machine, once its announcement (the log record that the
+    /// state machine is about to install it) is durable.
     pub(in crate::raft::node) fn announced(&mut self) {
         let Some(snapshot) = self.raft.raft_log.unstable_snapshot() else { return };
         self.install = Some(Install::InStateMachine);
@@ -130,7 +131,7 @@ impl Node {
             return Err(Error::SnapshotsAreKept { group: self.group }.into());
         }
         if self.install == Some(Install::InStateMachine) && self.pending_snapshot_index() == Some(index) {
-            // Raft is notified later, when the snapshot is durable in the log.
+            // Raft is told the new applied index later, when the snapshot is durable in the log.
             self.install = Some(Install::Installed);
             self.applying.report(index);
         } else if index > self.applying.applied {

@@ -108,7 +108,8 @@ impl Node {
     }
 
     /// Saves a snapshot of the state machine as of `index` on this thread. It is durable when this
-    /// returns, and the call blocks until then; [`Node::snapshot_writer`] does the work elsewhere.
+    /// returns, and the call blocks until then; [`Node::snapshot_writer`] lets another thread do
+    /// the work.
     ///
     /// # Errors
     /// As [`Node::snapshot_writer`], and errors of the store.

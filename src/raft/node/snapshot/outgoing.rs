@@ -60,13 +60,13 @@ impl fmt::Debug for OutgoingSnapshot {
 }
 
 impl OutgoingSnapshot {
-    /// The member that it is for.
+    /// The id of the member that the snapshot is sent to.
     #[must_use]
     pub fn to(&self) -> u64 {
         self.message.to
     }
 
-    /// The index of the last entry in it.
+    /// The index of the last entry that the snapshot covers.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.message.get_snapshot().get_metadata().index
@@ -130,7 +130,8 @@ impl Drop for OutgoingSnapshot {
 pub(in crate::raft::node) struct Outgoing {
     /// Transfers by receiver id.
     transfers: HashMap<u64, Transfer>,
-    /// A member waits for a snapshot at this index or above, as of the last tick.
+    /// If members were waiting for a snapshot at the last tick: the lowest snapshot index that
+    /// satisfies all of them.
     pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
     pub(in crate::raft::node) unreadable: Option<u64>,
@@ -144,9 +145,9 @@ pub(in crate::raft::node) struct Outgoing {
 struct Transfer {
     index: u64,
     progress: Arc<Progress>,
-    /// The progress last seen, and the tick at which it changed.
+    /// The value of `progress.bytes` that was last seen, and the tick at which it changed.
     seen: (u64, u64),
-    /// The tick and byte counters when the snapshot was sent.
+    /// The values of `Outgoing::ticks` and `Outgoing::bytes` when the snapshot was sent.
     since: (u64, u64),
 }
 
@@ -166,12 +167,14 @@ impl Outgoing {
         OutgoingSnapshot { message, data, progress }
     }
 
-    /// Counts bytes of entries written, for the retention limit.
+    /// Counts bytes of entries written. Compaction retains the entries that follow an outgoing
+    /// snapshot only until `SnapshotLimits::hold_bytes` more bytes were written.
     pub(in crate::raft::node) fn note_written(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// The lowest snapshot index among the transfers that are still within the retention limits.
+    /// The lowest snapshot index among the transfers that are still within `limits`, in ticks and
+    /// in bytes written since they were sent. Compaction retains the entries after that index.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.transfers.values().filter(|sent| {
             let (ticks, bytes) = (self.ticks - sent.since.0, self.bytes - sent.since.1);
@@ -275,8 +278,8 @@ impl Node {
 
     /// The minimum index of a snapshot that a member needs and the application has not saved yet.
     fn missing_snapshot(&self) -> Option<u64> {
-        // Ask for a replacement of an unreadable snapshot. That is possible only once more entries
-        // are applied.
+        // Ask for a replacement of an unreadable snapshot. The replacement needs a higher index, so
+        // wait until an entry after the unreadable snapshot is applied.
         let unreadable = self.outgoing.unreadable.filter(|index| *index < self.applying.applied);
         let index = self.outgoing.awaited?.max(unreadable.map_or(0, |index| index + 1));
         let is_there = self.storage.recovered().snapshot.is_some_and(|(newest, _)| newest >= index);
