@@ -217,12 +217,14 @@ impl Wal {
         self.submitting(batch)
     }
 
-    /// For a layer with its own batch type: see `Submitting::poll_with`.
+    /// The future of an async submit, for a layer with its own batch type: see
+    /// `Submitting::poll_with`.
     pub(crate) fn submitting<B>(&self, batch: B) -> Submitting<B> {
         Submitting::new(&self.log.pipeline, batch)
     }
 
-    /// For a layer that implements its own future.
+    /// Creates a [`Submitter`], which submits batches without blocking the polling thread, for a
+    /// layer that implements its own future.
     #[must_use]
     #[doc(hidden)]
     pub fn submitter(&self) -> Submitter {
@@ -240,7 +242,8 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
     }
 
-    /// The space that batches may still take from the reserve.
+    /// The space that batches may still take from the reserve, the disk space set aside for a full
+    /// disk.
     pub(crate) fn reserve_space(&self) -> manager::ReserveSpace {
         self.log.segments.reserve_space(self.next_lsn())
     }
@@ -469,7 +472,8 @@ impl Wal {
         self.log.segments.quarantine(&*self.segment(id)?)
     }
 
-    /// The segments in quarantine, released or not.
+    /// The segments in quarantine (their files are kept after a release because of read errors),
+    /// released or not.
     pub(crate) fn quarantined(&self) -> Vec<SegmentId> {
         self.log.segments.quarantined()
     }

@@ -41,8 +41,9 @@ pub trait Codec: Send + Sync {
     fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool;
 
     /// Decodes `stored` and appends the payload to `out`, which is empty. If the payload would be
-    /// longer than `max_len`, it must refuse before allocating memory for it. `stored` has been
-    /// verified: up to a 32-bit checksum, it is what [`encode`](Codec::encode) produced.
+    /// longer than `max_len`, the codec must return an error before allocating memory for it.
+    /// `stored` has been verified: up to a 32-bit checksum, it is what [`encode`](Codec::encode)
+    /// produced.
     ///
     /// # Errors
     /// Why these bytes cannot be decoded.
@@ -78,7 +79,8 @@ impl Encoder {
         self.0.as_ref().map(|codec| codec.id())
     }
 
-    /// Whether both are the same codec instance. Equal ids are not enough: the keys may differ.
+    /// Whether both encoders use the same codec instance. Equal ids are not enough: the keys may
+    /// differ.
     #[inline]
     pub(crate) fn is(&self, other: &Encoder) -> bool {
         match (&self.0, &other.0) {

@@ -39,9 +39,9 @@ pub struct Batch {
 /// The size limits of a log, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// A payload before encoding.
+    /// The maximum size of a payload before encoding.
     pub(crate) record: u64,
-    /// A batch in the log.
+    /// The maximum size of a batch as stored in the log.
     pub(crate) batch: u64,
 }
 
@@ -67,7 +67,7 @@ impl Limits {
 pub struct RecordOffset(u64);
 
 impl RecordOffset {
-    /// The distance in bytes.
+    /// The distance from the batch's first record, in bytes.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
@@ -263,11 +263,12 @@ impl Batch {
         }
     }
 
-    /// Whether there is memory for a record of this size, including the slack that framing
-    /// reserves.
+    /// Whether there is memory for a record of this size, including the extra bytes that framing
+    /// reserves for alignment.
     #[inline(always)]
     fn try_reserve(&mut self, size: usize) -> bool {
-        // Framing has a faster way to make a small first allocation.
+        // A small first allocation is left to the code that frames the record, which makes it
+        // faster.
         let is_small_first = self.body.capacity() == 0 && size <= 64 << 10;
         is_small_first || self.body.try_reserve(size.saturating_add(RECORD_ALIGN)).is_ok()
     }

@@ -19,7 +19,7 @@ const MAX_ZEROED: usize = 4096;
 /// memory.
 pub(super) const MAX_RETAINED: usize = 32 << 20;
 
-/// See the module's documentation.
+/// A reusable buffer for one block. Every byte from `end` on is zero, so padding is free.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buffer {
     bytes: Vec<u8>,

@@ -31,7 +31,7 @@ const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy)]
 struct FileCheck {
     at: Instant,
-    /// The durable LSN at that time.
+    /// The durable LSN at the time of the check.
     end: Lsn,
 }
 
@@ -205,12 +205,14 @@ impl Pipeline {
         let is_slow = in_flight.is_some() && *last_in_flight == in_flight;
         *last_in_flight = in_flight;
         let (idle, threshold) = (self.options.idle_marker, self.monitor.limit());
-        // Sleep an eighth longer than the idle time. If the running sync ends within that eighth,
-        // the log has been idle long enough for a marker block when this sleep ends, which saves a
-        // second wake-up.
+        // Sleep an eighth longer than `idle`, the idle time after which a marker block (an empty
+        // block that proves the previous one durable) is due. If the running sync ends within that
+        // eighth, the log has been idle long enough for that block when this sleep ends, which
+        // saves a second wake-up.
         let short = idle.max(MIN_SLEEP).saturating_add(idle / 8).min(threshold);
-        // No marker block is needed while a staged block waits for its delayed sync: that block's
-        // header will prove the previous block durable.
+        // No marker block (an empty block that proves the previous one durable) is needed while a
+        // staged block waits for its delayed sync: that block's header will prove the previous
+        // block durable.
         let needs_marker = state.idle_marker().is_needed()
             && !state.leader().sync_can_wait()
             && state.status().is_writable();

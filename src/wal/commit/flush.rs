@@ -25,7 +25,7 @@ pub(super) struct InFlightBlock {
     lsn: Lsn,
     kind: BlockKind,
     bytes: Arc<Buffer>,
-    /// The part that is already in the file, written without sync.
+    /// The part of the block that is already in the file, written without sync.
     prefix: Option<WrittenPrefix>,
     /// Failover has moved the block to another segment.
     is_moved: bool,
@@ -90,8 +90,8 @@ impl InFlightBlock {
         self.before.segment != self.after.segment
     }
 
-    /// Whether the block's segment has a lower id than its predecessor, because it was prepared
-    /// before a failover.
+    /// Whether the block's segment has a lower id than the previous segment, because it was
+    /// prepared before a failover.
     fn has_outdated_segment(&self) -> bool {
         self.starts_segment() && self.before.segment > Some(self.segment.id())
     }
@@ -265,7 +265,8 @@ impl Pipeline {
         state.leader_mut().update_concurrency(would_help);
     }
 
-    /// Whether the flusher must stop, because it has been replaced or the log is poisoned.
+    /// Whether the flush leader must stop, because it is a stalled committer that has been
+    /// replaced, or the log is poisoned.
     fn is_deposed(&self, flusher: Flusher) -> bool {
         let state = self.state.lock();
         state.status().is_poisoned() || state.leader().is_deposed(flusher)
@@ -274,8 +275,8 @@ impl Pipeline {
 
 /// Flushing one block.
 impl Pipeline {
-    /// Flushes the next block as the leader, and returns its waiters. After a failure the list is
-    /// empty, because they have been woken already. Returns `None` if nothing is staged or this
+    /// Flushes the next block as the leader, and returns its waiters. After a failure none are
+    /// returned, because they have been woken already. Returns `None` if nothing is staged or this
     /// thread may no longer write. Adds observer events to `events`, to be reported without a lock.
     pub(super) fn flush_next(
         &self,
@@ -437,8 +438,8 @@ impl Pipeline {
         block.segment.file.sync_data().map_err(Error::at("fdatasync", &block.segment.path))
     }
 
-    /// Puts this thread's disk calls under the watchdog, if this thread is the committer and a
-    /// watchdog is running.
+    /// Puts this thread's disk calls under the watchdog (the thread that takes over when one times
+    /// out), if this thread is the committer and a watchdog is running.
     #[inline]
     fn arm_watchdog(&self, block: &InFlightBlock) -> Option<Watched> {
         // A watched thread writes without the write lock, and relies on `Progress::delivered` to
@@ -475,7 +476,7 @@ impl Pipeline {
         self.segments.reclaim_space()
     }
 
-    /// Publishes the durable LSN of a block that was synced at `at`. Returns its waiters.
+    /// Publishes the durable LSN of a block that was synced at `at`. Returns the block's waiters.
     fn complete_flush(
         &self,
         state: &mut MutexGuard<'_, State>,
@@ -488,7 +489,8 @@ impl Pipeline {
             return Waiters::default();
         };
         self.update_concurrency(state, &done, &block);
-        // Drop the other reference, so that the buffer can be reused without a copy.
+        // Drop the leader's reference to the block's buffer, so that the buffer can be reused
+        // without a copy.
         drop(block.bytes);
         state.staging_mut().recycle(buffer);
         state.request_deferred_segment(&*self.segments);

@@ -18,18 +18,20 @@ use crate::util::sync::{has_passed, thread};
 /// else.
 const WINDOW: Duration = Duration::from_micros(40);
 
-/// After each unsuccessful linger the backoff doubles, up to this many blocks.
+/// Each time the committer lingers for writers in vain, the backoff (the number of blocks flushed
+/// without lingering) doubles, up to this many blocks.
 const MAX_BACKOFF: u32 = 1024;
 
 /// The minimum backoff, in blocks, when other threads compete for the CPU.
 const BUSY_BACKOFF: u32 = 64;
 
-/// Counts how often a thread has begun to wait for its block. Readable without a lock.
+/// Counts the times that any thread has begun to wait for a block to become durable. Readable
+/// without a lock.
 #[derive(Debug, Default)]
 pub(super) struct WaitCounter(AtomicU64);
 
 impl WaitCounter {
-    /// The caller must hold the commit lock, which saves an atomic read-modify-write.
+    /// Adds one. The caller must hold the commit lock, so no atomic read-modify-write is needed.
     #[inline]
     pub(super) fn increment(&self) {
         self.0.store(self.get() + 1, Ordering::Relaxed);

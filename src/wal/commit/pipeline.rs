@@ -86,7 +86,7 @@ pub(crate) struct PipelineParts {
     pub(crate) opener: Opener,
     pub(crate) counters: Arc<Counters>,
     pub(crate) monitor: Arc<Monitor>,
-    /// Must have the same durable LSN as `tip`.
+    /// The log's shared progress counters. Their durable LSN must equal the end of `tip`.
     pub(crate) progress: Arc<Progress>,
     pub(crate) segments: Arc<dyn SegmentSource>,
     /// The end of the log.
@@ -311,9 +311,9 @@ impl Pipeline {
         }
     }
 
-    /// Whether a batch of `len` bytes may be staged. A batch that frees disk space is small and is
-    /// exempt from backpressure: its records would be out of date after waiting behind other
-    /// writers.
+    /// Whether a batch of `len` bytes may be staged. A batch that frees disk space
+    /// (`SpacePool::Reserve`) is small and is exempt from backpressure: its records would be out of
+    /// date after waiting behind other writers.
     fn has_space(&self, state: &State, len: u64, pool: SpacePool) -> bool {
         pool == SpacePool::Reserve || state.staging().has_space(len, self.options.max_staged)
     }
@@ -395,7 +395,8 @@ impl Pipeline {
 
     fn wait_for_space(&self, state: &mut MutexGuard<'_, State>) {
         if self.options.threads || state.leader().is_held() {
-            // The staged batches may have been left to a caller that never waits for them.
+            // The staged batches may have been submitted for their caller to flush, and that caller
+            // may never wait for them.
             self.request_flush(state);
             self.changed.wait(state);
         } else {

@@ -17,7 +17,8 @@ use crate::error::Error;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::event;
 
-/// See [`Pipeline::panic_guard`].
+/// Poisons the log if its thread panics, so that nobody waits forever for that thread. Created by
+/// [`Pipeline::panic_guard`].
 pub(super) struct PanicGuard<'a> {
     pipeline: &'a Pipeline,
     thread: &'static str,

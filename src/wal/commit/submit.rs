@@ -105,7 +105,7 @@ impl Pipeline {
     /// [`Wal::submit_waiting`](crate::Wal::submit_waiting).
     ///
     /// `admit` may reject the batch right before the assignment, and `on_assigned` receives the
-    /// result. Both run under the commit lock, so no other batch is staged between them.
+    /// assigned LSNs. Both run under the commit lock, so no other batch is staged between them.
     pub(crate) fn submit_waiting<E: From<Error>>(
         self: &Arc<Self>,
         batch: &Batch,
@@ -117,7 +117,8 @@ impl Pipeline {
         self.check(batch)?;
         self.start_committer()?;
         if !self.options.threads && matches!(wait, Wait::Task(..)) {
-            // No thread would wake the task, so the poll does all the work itself.
+            // The log has no background thread that could wake the task, so the poll blocks and
+            // does all the work itself.
             wait = Wait::Blocking;
         }
         let (blocks, flush) = (matches!(wait, Wait::Blocking), how.flush);

@@ -136,8 +136,8 @@ impl Ticket {
             Ok(()) => {
                 let mut state = self.pipeline.state.lock();
                 let poison = state.status().poison().cloned();
-                // Check again: the leader publishes the durable LSN and takes the waiters under
-                // this lock.
+                // Check again whether the batch is durable: the flush leader publishes the durable
+                // LSN and takes the waiters under the commit lock.
                 match poison {
                     _ if self.is_durable() => Ok(first),
                     Some(poison) => Err(poison),
@@ -171,7 +171,8 @@ impl Future for Ticket {
         }
         let pipeline = Arc::clone(&self.pipeline);
         let mut state = pipeline.state.lock();
-        // Check again: the leader publishes the durable LSN and takes the waiters under this lock.
+        // Check again whether the batch is durable: the flush leader publishes the durable LSN and
+        // takes the waiters under the commit lock.
         if self.is_durable() {
             return Poll::Ready(Ok(self.at.lsn()));
         }

@@ -45,7 +45,8 @@ const SPIN: Duration = Duration::from_micros(200);
 /// The longest sleep of a blocking caller between two checks.
 const MAX_SLEEP: Duration = Duration::from_millis(5);
 
-// The next batch overwrites the trailer, so the trailer must keep the alignment of records.
+// The next batch overwrites a partial block's trailer (its length and record count so far), so the
+// trailer must keep the alignment of records.
 const _: () = assert!(TRAILER.is_multiple_of(8));
 
 /// The right to write to the active segment. It also guards a scratch buffer for the bytes to
@@ -75,7 +76,7 @@ impl WriteLock {
 
 impl Pipeline {
     /// Writes a batch to the page cache before its submit returns. If that is not possible, a
-    /// blocking caller waits until the batch is durable instead.
+    /// blocking caller (`blocks` is set) waits until the batch is durable instead.
     pub(super) fn write_unsynced(&self, batch: &Assigned, blocks: bool) -> Result<()> {
         match self.try_write_unsynced(batch, blocks) {
             Ok(true) => Ok(()),
@@ -161,7 +162,7 @@ impl Pipeline {
     }
 }
 
-/// Whether the block in flight is in the page cache. Nothing may be written after it before then,
+/// Whether the block in flight is in the page cache. Until it is, no later block may be written,
 /// because a killed process would leave a gap.
 fn is_in_flight_written(staging: &Staging, progress: &Progress) -> bool {
     let end = staging.in_flight().map_or(staging.tip().end, |block| block.tip().end);
@@ -175,11 +176,13 @@ struct PartialWrite {
     /// The part of the block that was in the file already.
     written_before: Option<Trailer>,
     /// A block header that covers `written_before`, if it must be written before the old trailer is
-    /// overwritten (invariant 4 of this module).
+    /// overwritten. Until then, that trailer tells recovery how many records are in the file
+    /// (invariant 4 of this module).
     header_before: Option<[u8; BLOCK_HEADER]>,
     /// The offset of the new bytes in the block.
     offset: usize,
-    /// A header that covers the new bytes too, if no trailer fits before the next block.
+    /// A header that covers the new bytes too, if no trailer (the length and record count that
+    /// follow a partial block) fits before the next block.
     header_after: Option<[u8; BLOCK_HEADER]>,
     /// The LSN after the last batch.
     end: Lsn,

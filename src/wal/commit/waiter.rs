@@ -48,7 +48,8 @@ const FAILED: u32 = 3;
 pub(crate) struct Gate(Futex);
 
 impl Gate {
-    /// Blocks until the gate opens or this thread is chosen to lead.
+    /// Waits until the block is durable, the log is poisoned, or this thread is chosen to lead the
+    /// flush.
     pub(super) fn wait(&self) -> Outcome {
         loop {
             match self.0.load() {
@@ -62,7 +63,7 @@ impl Gate {
     }
 
     /// Promotes one waiting thread to flush leader. Does nothing if the log has been poisoned
-    /// meanwhile, because all threads have left then.
+    /// meanwhile, because all waiting threads have been woken then.
     pub(super) fn promote_one(&self) {
         if self.0.replace(WAITING, LEAD) {
             self.0.wake_one();
@@ -173,7 +174,7 @@ enum Waiter {
 }
 
 impl Waiters {
-    /// Registers a thread that will wait at the gate.
+    /// Registers a thread that will wait for the block, and returns the gate (a futex) to wait on.
     pub(super) fn enter(&mut self) -> Arc<Gate> {
         self.threads += 1;
         Arc::clone(self.gate.get_or_insert_default())
@@ -209,8 +210,8 @@ impl Waiters {
         self.threads == 0 && self.others.is_empty()
     }
 
-    /// Returns the gate if a thread is waiting there. The caller must then call
-    /// [`Gate::promote_one`].
+    /// Returns the block's gate (a futex) if a thread is waiting there that can become the flush
+    /// leader. The caller must then call [`Gate::promote_one`].
     pub(super) fn choose_leader(&mut self) -> Option<Arc<Gate>> {
         self.threads = self.threads.checked_sub(1)?;
         self.gate.clone()
@@ -253,7 +254,7 @@ impl Waiters {
     }
 }
 
-/// The waiters of durable blocks. They are woken even if the responsible thread panics.
+/// The waiters of durable blocks. They are woken even if the thread that should wake them panics.
 #[derive(Debug, Default)]
 pub(super) struct WakeOnDrop(Waiters);
 

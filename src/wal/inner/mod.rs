@@ -85,7 +85,7 @@ impl Log {
             if let Some(record) = self.pipeline.find_staged(lsn)? {
                 return Ok(record);
             }
-            // It may have become durable in the meantime.
+            // The record may have become durable and left the staging area in the meantime.
             durable = self.durable_lsn();
             if lsn >= durable {
                 return Err(Error::NotFound { lsn, next: self.pipeline.end() });
@@ -121,7 +121,7 @@ impl Log {
     }
 
     /// Makes everything submitted durable, writes a final marker block (an empty block that proves
-    /// the previous one durable), stops the threads, and releases the lock.
+    /// the previous one durable), stops the threads, and releases the directory lock.
     pub(crate) fn close(&self) -> Result<()> {
         self.opener.check()?;
         self.opener.may_close()?;
@@ -164,7 +164,7 @@ impl Drop for Log {
     fn drop(&mut self) {
         let closer = Arc::clone(&self.closer);
         if self.opener.is_here() {
-            // An application that needs the result calls `close` itself.
+            // An application that needs the result of the close calls `close` itself.
             self.opener.close_when_safe(move || drop(closer.close()));
         } else {
             // A forked child has only a copy of the memory. The threads, the lock and their data

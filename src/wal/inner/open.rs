@@ -61,7 +61,8 @@ impl Log {
         Ok(Arc::new(log))
     }
 
-    /// Builds the parts, and starts the segment manager's thread if the log has threads.
+    /// Builds the parts of an open log, and starts the segment manager's thread if the log has
+    /// threads.
     fn assemble(
         dirs: Dirs,
         lock: Box<dyn Lock>,

@@ -21,7 +21,8 @@ use crate::format::superblock::Superblock;
 use crate::wal::segment::SuperblockFile;
 
 impl SegmentManager {
-    /// Frees space for a block. Returns whether there was anything to free.
+    /// Frees disk space for a block by deleting the released files or, failing that, freeing the
+    /// reserve. Returns whether there was anything to free.
     pub(super) fn free_space_for_block(&self) -> bool {
         let has_freed = self.recycler.delete_all() || self.reserve.free_all();
         if has_freed {

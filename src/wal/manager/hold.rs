@@ -17,7 +17,8 @@ pub(crate) struct Holds {
     all: Mutex<Vec<Arc<AtomicU64>>>,
 }
 
-/// The lowest held LSN. No new hold can be taken while this guard exists.
+/// The lowest LSN that any hold protects from release. No new hold can be taken while this guard
+/// exists.
 #[derive(Debug)]
 pub(crate) struct Lowest<'a> {
     _locked: MutexGuard<'a, Vec<Arc<AtomicU64>>>,

@@ -10,9 +10,10 @@ use crate::util::sync::{Condvar, Mutex};
 use crate::wal::segment::{Segment, SpacePool};
 use crate::wal::stall_detector::Monitor;
 
-/// With more queued jobs than this, they take priority over the next segment, and commits may have
-/// to wait. Without this limit, a log that fills segments faster than their footers are written
-/// would have to be scanned in full after a crash. Each rotation queues two jobs.
+/// With more queued jobs than this, the jobs take priority over preparing the next segment, and
+/// commits may have to wait. Without this limit, a log that fills segments faster than their
+/// footers are written would have to be scanned in full after a crash. Each rotation queues two
+/// jobs.
 const MAX_BACKLOG: usize = 4;
 
 /// Background work that no commit waits for.
@@ -58,7 +59,7 @@ struct Queue {
     /// The manager is asleep and will not wake up in time to detect a stall.
     is_asleep: bool,
     /// Another thread has begun I/O that may stall. The manager's next wait has a timeout even if
-    /// that I/O has finished by then, so that it need not be woken for every call.
+    /// that I/O has finished by then, so that the manager need not be woken for every call.
     must_watch: bool,
 }
 
@@ -138,12 +139,13 @@ impl Jobs {
     /// Takes the work with the highest priority.
     pub(super) fn take(&self) -> Option<Work> {
         let mut queue = self.queue.lock();
-        // Writing a footer truncates its file, and on a full disk the reserve needs that space.
+        // Writing a footer truncates its file, and a request for a segment from the reserve (the
+        // space set aside for a full disk) needs the space that this frees.
         let is_for_reserve = matches!(queue.segment_request, Some((_, SpacePool::Reserve)));
         if queue.jobs.len() > if is_for_reserve { 0 } else { MAX_BACKLOG } {
             return queue.jobs.pop_front().map(Work::Job);
         }
-        // Preparing a segment includes a file check.
+        // Preparing a segment includes the check that the log's files still exist.
         let is_file_check_due = std::mem::take(&mut queue.is_file_check_due);
         match queue.segment_request.take() {
             Some((first_lsn, pool)) => Some(Work::Prepare(queue.next_id(), first_lsn, pool)),
@@ -195,8 +197,8 @@ impl Jobs {
         true
     }
 
-    /// Makes [`Jobs::wait`] return `false` once the queue is empty. `before_waking` runs after the
-    /// flag is set and before the manager is woken.
+    /// Makes [`Jobs::wait`] return `false` once the queue is empty. `before_waking` runs after
+    /// `is_stopping` is set and before the manager is woken.
     pub(super) fn stop(&self, before_waking: impl FnOnce()) {
         self.queue.lock().is_stopping = true;
         before_waking();

@@ -105,7 +105,8 @@ pub(crate) struct SegmentManager {
     jobs: Jobs,
     file_check: FileCheck,
     errors: BackgroundErrors,
-    /// See [`SegmentManager::pause_releases`].
+    /// Held during a release, or to keep releases from running: see
+    /// [`SegmentManager::pause_releases`].
     release_lock: Mutex<()>,
 
     // Fixed at open, and shared with the rest of the log.
@@ -217,12 +218,14 @@ impl SegmentManager {
         self.preallocator.first_lsns()
     }
 
-    /// The space that batches may still take from the reserve, if the log ends at `end`.
+    /// The space that batches may still take from the reserve (the disk space set aside for a full
+    /// disk), if the log ends at `end`.
     pub(crate) fn reserve_space(&self, end: Lsn) -> ReserveSpace {
         self.reserve.space(end)
     }
 
-    /// See [`Summarizer::unreadable`].
+    /// The records that the layer above needs and knows to be unreadable, as reported by
+    /// [`Summarizer::unreadable`].
     pub(crate) fn unreadable(&self) -> Vec<StreamRange> {
         self.summarizer.as_ref().map_or_else(Vec::new, |layer| layer.unreadable())
     }

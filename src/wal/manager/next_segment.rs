@@ -81,7 +81,7 @@ impl SegmentManager {
     }
 
     /// Records a prepared segment in the superblock, along with the newest segment that has a block
-    /// and the durable LSN that this proves.
+    /// and the end of that segment's predecessor, up to which the log is known to be durable.
     pub(super) fn record_prepared(&self, segment: &Arc<Segment>) -> Result<()> {
         let started = self.table.newest_with_a_block();
         let mut superblock = self.superblock.lock();
@@ -89,7 +89,8 @@ impl SegmentManager {
             return Err(Error::internal("the standby was removed while a segment was being created in it"));
         }
         let record = |sb: &mut Superblock| {
-            // If a later segment is already recorded, that one links to this one.
+            // If a later segment is already recorded, it links back to `segment`, so recovery finds
+            // both.
             if sb.ready.is_none_or(|(id, _)| id < segment.id()) {
                 sb.ready = Some((segment.id(), segment.first_lsn()));
             }
@@ -151,9 +152,9 @@ impl SegmentManager {
         while let Some(recycled) = self.recycler.take() {
             plan.recycles_filled = recycled.is_filled();
             match self.create_in(&self.dirs.active_disk(), &plan, Some(recycled.name())) {
-                // The file was too short and could not be extended. It has been deleted, which
-                // frees space for the next attempt. That attempt needs a new id, and so a new file
-                // name, in case the deletion failed and is still pending.
+                // The recycled file was too short and could not be extended. It has been deleted,
+                // which frees space for the next attempt. That attempt needs a new id, and so a new
+                // file name, in case the deletion failed and is still pending.
                 Err(e) if e.is_full() => plan.id = self.jobs.next_id(),
                 created => {
                     let segment = created?;

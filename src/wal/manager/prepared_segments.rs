@@ -66,10 +66,11 @@ impl Chain {
 
 /// The result of [`Preallocator::begin_discard`].
 pub(super) enum Discard {
-    /// A later segment links to this one, so its file stays for now. The discard is complete.
+    /// A later segment links to the discarded one, whose file therefore stays for now. The discard
+    /// is complete.
     Retained,
-    /// The superblock must record this segment (id and first LSN) in place of the discarded one.
-    /// Then call [`Preallocator::finish_discard`].
+    /// The superblock must record the given segment (id and first LSN), or none, in place of the
+    /// discarded one. Then call [`Preallocator::finish_discard`].
     RollBackTo(Option<(SegmentId, Lsn)>),
 }
 
@@ -140,13 +141,14 @@ impl Preallocator {
         chain.recorded.push(Arc::clone(segment));
     }
 
-    /// Keeps the file of an unusable segment that the superblock may record.
+    /// Keeps the file of an unusable segment, because the superblock may record the segment and
+    /// recovery would then look for it.
     pub(super) fn retain(&self, segment: &Arc<Segment>) {
         self.chain.lock().retained.push(Arc::clone(segment));
     }
 
-    /// Notes that a segment has its first durable block. Returns the retained segments, which
-    /// recovery no longer looks for.
+    /// Notes that a segment has its first durable block. Returns the discarded segments whose files
+    /// were retained for recovery, which no longer looks for them.
     pub(super) fn mark_started(&self, id: SegmentId) -> Vec<Arc<Segment>> {
         let mut chain = self.chain.lock();
         chain.recorded.retain(|segment| segment.id() != id);
@@ -190,7 +192,8 @@ impl Preallocator {
         self.chain.lock().recorded.iter().any(|segment| segment.id() == id)
     }
 
-    /// Whether `test` holds for any segment that recovery would look for, including retained ones.
+    /// Whether `test` holds for any segment that recovery would look for, including discarded ones
+    /// whose files are retained.
     pub(super) fn any(&self, test: impl Fn(&Arc<Segment>) -> bool) -> bool {
         let chain = self.chain.lock();
         chain.live().chain(&chain.retained).any(test)
@@ -206,7 +209,8 @@ impl Preallocator {
         self.chain.lock().is_urgent = true;
     }
 
-    /// Returns and clears the flag set by [`Preallocator::mark_urgent`].
+    /// Whether a commit will need the next segment soon. Clears the flag set by
+    /// [`Preallocator::mark_urgent`].
     pub(super) fn take_urgent(&self) -> bool {
         std::mem::take(&mut self.chain.lock().is_urgent)
     }
@@ -221,7 +225,8 @@ impl Preallocator {
         self.sizer.lock().current_capacity()
     }
 
-    /// Notes that an ordinary segment with this capacity was created.
+    /// Notes that an ordinary segment (one not made from the reserve) with this capacity was
+    /// created.
     pub(super) fn note_created(&self, capacity: u64) {
         self.sizer.lock().note_created(capacity);
     }

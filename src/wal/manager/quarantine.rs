@@ -62,7 +62,8 @@ impl SegmentManager {
         Segment::new(generation, file, name, path, false).ok().map(Arc::new)
     }
 
-    /// Deletes the file and the marker of a quarantined segment, if it has been released.
+    /// Deletes a quarantined segment's file and the empty marker file that protects it, if the
+    /// segment has been released.
     pub(crate) fn end_quarantine(&self, id: SegmentId) -> Result<()> {
         let _one_at_a_time = self.pause_releases();
         if self.table.get(id).is_some() {

@@ -8,7 +8,8 @@ use crate::io::mapping::Watch;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::Segment;
 
-/// Above its minimum, the pool may hold at most the disk's free space divided by this.
+/// Above its minimum number of files, the recycle pool may hold at most the disk's free space
+/// divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
 /// A pool that has not changed for this long shrinks to its minimum.
@@ -29,7 +30,8 @@ pub(crate) struct ReleasedSegment {
 pub(super) struct RetiredFile {
     name: String,
     bytes: u64,
-    /// See [`Segment::is_filled`].
+    /// Whether every byte of the file is known to have been written, with zeros or with blocks: see
+    /// [`Segment::is_filled`].
     is_filled: bool,
     /// The segment that the file held and its readers, if it was released since the log was opened.
     released: Option<(ReleasedSegment, Watch)>,
@@ -97,7 +99,8 @@ pub(super) struct RecyclePool {
     demand: usize,
     /// When a file was last added or taken.
     changed: Instant,
-    /// The size limit above the minimum, derived from the free space at the last release.
+    /// The pool's size limit while it has more than its minimum number of files, derived from the
+    /// free space at the last release.
     max_bytes: u64,
 }
 
@@ -110,10 +113,10 @@ impl RecyclePool {
         self.started += 1;
     }
 
-    /// Updates the estimated demand before released files are added. One garbage collection
-    /// (`purge`) may release several times in a row, so a release with no segment started since the
-    /// last one is ignored. The estimate falls by at most one per release, so that a short lull
-    /// barely shrinks the pool.
+    /// Updates the estimated demand (the segments started between two releases) before released
+    /// files are added. One garbage collection (`purge`) may release several times in a row, so a
+    /// release with no segment started since the last one is ignored. The estimate falls by at most
+    /// one per release, so that a short lull barely shrinks the pool.
     pub(super) fn note_release(&mut self, free_space: u64) {
         self.max_bytes = free_space / FREE_SPACE_DIVISOR;
         match std::mem::take(&mut self.started) {
@@ -153,7 +156,7 @@ impl RecyclePool {
         (self.files.len() > *self.limits.start()).then(|| self.changed + IDLE_TIMEOUT)
     }
 
-    /// Evicts the files above the minimum.
+    /// Evicts files until only the pool's minimum number remains.
     pub(super) fn shrink(&mut self) -> Vec<RetiredFile> {
         self.demand = 0;
         self.evict_down_to(0)

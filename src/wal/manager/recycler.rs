@@ -103,7 +103,8 @@ impl Recycler {
         self.obsolete.lock().extend(files.into_iter().map(|(name, bytes)| RetiredFile::unread(name, bytes)));
     }
 
-    /// Schedules the pooled files above the minimum for deletion. Returns whether there were any.
+    /// Schedules the pooled files above the pool's minimum number for deletion. Returns whether
+    /// there were any.
     pub(super) fn shrink_pool(&self) -> bool {
         let evicted = self.pool.lock().shrink();
         let any = !evicted.is_empty();

@@ -40,7 +40,8 @@ impl SegmentManager {
         let newest = self.table.newest_with_a_block().map(|(id, _)| id);
         let record_remaining = |sb: &mut Superblock| {
             sb.oldest = oldest;
-            // If the remaining segments are lost too, only this shows that the log had records.
+            // If the remaining segments are lost too, only `sb.newest` shows that the log had
+            // records.
             sb.newest = sb.newest.max(newest);
         };
         mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());

@@ -18,7 +18,8 @@ use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::wal::segment::{RESERVE_FILE, empty_reserve, make_reserve, size_of};
 use crate::wal::stall_detector::CallTracker;
 
-/// The smallest piece that is split off the reserve, or left of it.
+/// The smallest piece that is split off the reserve to become a segment, or left as the remaining
+/// reserve.
 const MIN_PIECE: u64 = DATA_START + 4 * PAGE as u64;
 
 /// The reserve files of a log. Methods act on the one in the active directory.

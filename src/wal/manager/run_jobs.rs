@@ -96,8 +96,8 @@ impl SegmentSource for SegmentManager {
                 self.errors.record(&prepared);
                 offer(prepared.clone());
                 drop(exclusive);
-                // Retry only one deferred footer for each prepared segment, because the footer's
-                // disk may still be unhealthy.
+                // Of the footers that could not be written earlier, retry only one for each
+                // prepared segment, because the footer's disk may still be unhealthy.
                 self.jobs.retry_one_deferred();
                 self.progress.set_urgent(false);
                 self.report_prepared(&prepared);
@@ -148,8 +148,8 @@ impl SegmentManager {
         if finished.is_ok()
             && self.dirs.pair().is_some_and(|pair| !pair.is_stalled(superblock.side().other()))
         {
-            // Allow that disk the longer background timeout. The close succeeds even if this update
-            // fails.
+            // Give the standby's disk the background timeout, which is longer than a commit's. The
+            // close succeeds even if this update fails.
             self.progress.set_urgent(false);
             self.errors.record(&superblock.update_inactive_copy());
         }

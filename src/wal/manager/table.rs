@@ -39,7 +39,8 @@ impl SegmentTable {
         if let Some(last) = segments.last()
             && last.end().is_none()
         {
-            // Seal at `end` rather than at the limit: an abandoned write may still land beyond it.
+            // Seal the previous segment at `end` rather than at the end of its capacity: a write
+            // that timed out may still land beyond `end`.
             last.set_end(mutant!(end, CountedTwice => last.limit()));
         }
         self.without_mapping

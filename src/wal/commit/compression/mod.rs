@@ -68,14 +68,16 @@ struct CompressionPolicy {
     compresses: bool,
     /// Whether a trial of the other mode is running.
     in_trial: bool,
-    /// The time until the next trial starts, or the running one ends.
+    /// The time until the next trial starts, or the running one ends, in nanoseconds spent
+    /// flushing.
     remaining: u64,
-    /// The flush time, in nanoseconds, for which measurements are still ignored: see [`SETTLING`].
+    /// The flush time, in nanoseconds, for which measurements are still ignored after a change of
+    /// mode: see [`SETTLING`].
     settling: u64,
     /// The pause between trials: while compression is off, and while it is on.
     pauses: [u64; 2],
-    /// The last switch turned compression off. Uncompressed writes may have won only by spending
-    /// the throttling credit that compression had saved.
+    /// The last change of mode turned compression off. Uncompressed writes may have won only by
+    /// spending the throttling credit that compression had saved.
     was_turned_off: bool,
     /// The throughput of the current mode, and that of the other mode in the running trial.
     current: Throughput,
@@ -111,7 +113,7 @@ impl BlockCompressor {
         *self.policy.lock() = None;
     }
 
-    /// Stops the worker. Any later block is compressed by the leader alone.
+    /// Stops the compression worker. Any later block is compressed by the flush leader alone.
     pub(super) fn stop(&self) {
         self.worker.stop();
     }
@@ -171,7 +173,8 @@ impl Session<'_> {
         compressed
     }
 
-    /// Records that the block became durable at `at`, and returns the policy to its owner.
+    /// Records that the block became durable at `at`, and returns the compression policy to the
+    /// `BlockCompressor` for the next flush.
     pub(super) fn finish(mut self, at: Instant) {
         let Some(mut policy) = self.policy.take() else { return };
         if let Some(bytes) = self.measured_len {
@@ -220,9 +223,10 @@ impl CompressionPolicy {
             return;
         }
         if self.in_trial {
-            // The margin keeps two equally fast modes from alternating, and a clear winner makes
-            // trials rarer. The margin favours compression, because on a throttled device fewer
-            // bytes also help other writers.
+            // The mode on trial (compressed or uncompressed) must win by a margin, which keeps two
+            // equally fast modes from alternating. A clear winner makes trials rarer. The margin
+            // favours compression, because on a throttled device fewer bytes also help other
+            // writers.
             let is_better = self.trial.takes_less_than(if self.compresses { 90 } else { 95 }, &self.current);
             let is_clear = self.trial.takes_less_than(70, &self.current);
             let [plain, compressed] = &mut self.pauses;
@@ -269,7 +273,8 @@ impl Throughput {
         u128::from(self.nanos) * 1000 * 2 > u128::from(self.bytes) * u128::from(MIN_PICOS_PER_BYTE) * 3
     }
 
-    /// Whether this takes less than `share` percent of the time that `other` takes per byte.
+    /// Whether these flushes take less than `share` percent of the time that `other` takes per
+    /// byte.
     fn takes_less_than(&self, share: u128, other: &Throughput) -> bool {
         let product = |nanos: u64, bytes: u64| u128::from(nanos) * u128::from(bytes);
         product(self.nanos, other.bytes) * 100 < product(other.nanos, self.bytes) * share

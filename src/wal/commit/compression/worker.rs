@@ -64,7 +64,8 @@ impl Shared {
     }
 }
 
-/// See the module's documentation.
+/// The worker thread that compresses the second half of a large block while the flush leader
+/// compresses the first.
 #[derive(Default)]
 pub(super) struct Worker {
     shared: Mutex<Shared>,
@@ -95,7 +96,8 @@ impl Worker {
         self.submitted.notify_one();
     }
 
-    /// Waits for the result. If the worker has not started the job, the calling thread runs it.
+    /// Waits for the result of the submitted compression job. If the worker has not started the
+    /// job, the calling thread runs it.
     pub(super) fn result(&self) -> MutexGuard<'_, Shared> {
         let mut shared = self.shared.lock();
         shared.run_job();

@@ -75,8 +75,8 @@ impl File for ModelFile {
             }
             let start = extent.first.plus(data);
             // A failover rewrites unsynced data ahead of the preceding block, and possibly after
-            // another thread has synced it. The checks below then do not hold, so they are skipped
-            // in the scenario with stalls.
+            // another thread has synced it. The order checks below then do not hold, so they are
+            // skipped in the scenario with stalls.
             if !self.device.hangs {
                 assert!(start <= extent.written, "blocks are written in order, without gaps");
                 assert!(start >= extent.synced, "durable data is never rewritten");

@@ -372,7 +372,8 @@ fn run_concurrently_on(device: Device, options: &Options, parts: Vec<Part>) -> R
 }
 
 fn options() -> Options {
-    // The model has no clock: the schedule decides when the wait for the idle marker ends.
+    // The model has no clock: the schedule decides when the log has been idle long enough to write
+    // a marker block (an empty block that proves the previous one durable).
     Options::new().idle_marker(Duration::ZERO)
 }
 

@@ -41,16 +41,17 @@ pub(crate) struct StagedBlock {
     /// Space for the header, then the records. The `Arc` is not shared before the flush, so
     /// `Arc::make_mut` never copies the buffer while batches are appended.
     bytes: Arc<Buffer>,
-    /// The part that is already in the file, written without sync.
+    /// The size and record count of the part of the block that is already in the file, written
+    /// without sync.
     written: Option<Trailer>,
-    /// The header's timestamp: see [`Segment::date`].
+    /// The header's timestamp, never earlier than the previous block's: see [`Segment::date`].
     time: u32,
     waiters: Waiters,
 }
 
 impl StagedBlock {
-    /// An empty block. A marker block stays empty. A data block must get a batch at once, because
-    /// recovery treats an empty one as corrupt.
+    /// An empty block. A marker block, which only proves the previous block durable, stays empty. A
+    /// data block must get a batch at once, because recovery treats an empty one as corrupt.
     #[inline]
     pub(super) fn new(
         seq: BlockSeq,
@@ -183,7 +184,8 @@ impl StagedBlock {
         self.time = self.segment.date(now);
     }
 
-    /// Encodes the final header and pads the block. Returns the digest that the next block stores.
+    /// Encodes the final header and pads the block. Returns this block's digest, which the next
+    /// block's header stores.
     #[inline]
     pub(crate) fn close(&mut self, durable: Lsn, previous: u32) -> u32 {
         assert_eq!(self.kind == BlockKind::Data, self.records > 0, "a block of {} records", self.records);
@@ -193,7 +195,8 @@ impl StagedBlock {
         BlockHeader::digest(&encoded)
     }
 
-    /// The header of a partial block that covers `content`.
+    /// The header of a partial block (one that is written before its flush and may still grow) that
+    /// covers `content`.
     pub(crate) fn partial_header(&self, content: Trailer, durable: Lsn, previous: u32) -> [u8; BLOCK_HEADER] {
         self.header(BlockKind::Partial, content, durable, previous)
     }
@@ -211,7 +214,8 @@ impl StagedBlock {
         header.encode(&self.segment.identity)
     }
 
-    /// Replaces the contents of `out` with the whole block, encoded as a partial block.
+    /// Replaces the contents of `out` with the whole block, encoded as a partial block (one that is
+    /// written before its flush and may still grow).
     pub(crate) fn encode_partial(&self, out: &mut Vec<u8>, durable: Lsn, previous: u32) {
         out.clear();
         out.extend_from_slice(&self.partial_header(self.content(), durable, previous));

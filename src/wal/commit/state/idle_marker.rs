@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::format::block::BlockKind;
 
-/// See the module's documentation.
+/// Tracks whether the log needs a marker block: an empty block that proves the newest data block
+/// durable.
 #[derive(Debug)]
 pub(crate) struct IdleMarker {
     /// The newest durable block holds data, and no later block shows that it was synced.

@@ -29,7 +29,8 @@ pub(crate) enum CommitterState {
     InCallback,
 }
 
-/// See the module's documentation.
+/// Flush leadership: whether a thread leads the flush, when a delayed sync is due, and the state of
+/// the committer thread.
 #[derive(Debug, Default)]
 pub(crate) struct Leader {
     /// Some thread is the flush leader. Stays set while leadership is handed over.
@@ -123,8 +124,8 @@ impl Leader {
 /// Lingering.
 impl Leader {
     /// Called when a block has become durable. Decides whether the committer leads the next flush
-    /// and lingers before it. `would_help` says whether the current waiters would gain from that:
-    /// see `Pipeline::update_concurrency`.
+    /// and lingers before it (waits briefly for more batches). `would_help` says whether the
+    /// current waiters would gain from that: see `Pipeline::update_concurrency`.
     pub(crate) fn update_concurrency(&mut self, would_help: bool) {
         self.concurrent_writers = self.backoff.tick() && would_help;
     }
@@ -133,12 +134,13 @@ impl Leader {
         self.concurrent_writers
     }
 
-    /// A copy of the backoff, for the leader to update while it lingers without the commit lock.
+    /// A copy of the backoff that suspends lingering, for the leader to update while it lingers
+    /// without the commit lock.
     pub(crate) fn begin_linger(&self) -> Backoff {
         self.backoff
     }
 
-    /// Stores the updated backoff.
+    /// Stores the backoff that the leader updated while it lingered.
     pub(crate) fn end_linger(&mut self, backoff: Backoff) {
         self.backoff = backoff;
     }

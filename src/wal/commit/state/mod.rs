@@ -60,7 +60,7 @@ pub(crate) struct State {
     status: Status,
 }
 
-/// Access to the parts, for queries and for transitions that involve only one of them.
+/// Access to the parts of the state, for queries and for transitions that involve only one of them.
 impl State {
     pub(crate) fn staging(&self) -> &Staging {
         &self.staging
@@ -133,8 +133,8 @@ impl State {
         self.staging.open_block(BlockKind::Data, segment);
     }
 
-    /// Stages a marker block (see [`IdleMarker`]) if one is needed and fits. Returns whether it
-    /// did.
+    /// Stages a marker block (an empty block that proves the previous one durable; see
+    /// [`IdleMarker`]) if one is needed and fits. Returns whether it did.
     pub(crate) fn stage_marker(&mut self) -> bool {
         if mutant!(!self.idle_marker.is_needed() || self.staging.has_work(), Marker => true) {
             return false;
@@ -148,7 +148,7 @@ impl State {
             return false;
         }
         self.staging.open_block(BlockKind::Marker, segment);
-        // Close it at once, so that no batch can join it before it is flushed.
+        // Close the marker block at once, so that no batch can join it before it is flushed.
         self.staging.close_open();
         true
     }
@@ -166,7 +166,8 @@ impl State {
     }
 
     /// Removes the block in flight, which became durable at `at` and ends at `tip`. Returns its
-    /// buffer, and its waiters together with the subscribers that it satisfies.
+    /// buffer, and its waiters together with the tasks that were waiting for an LSN that is now
+    /// durable.
     #[inline]
     pub(crate) fn complete_flush(
         &mut self,
@@ -300,7 +301,8 @@ impl State {
         self.wait_queue.take_all()
     }
 
-    /// The last flush is over: lets the committer exit. Returns the remaining subscribers.
+    /// The last flush is over: lets the committer exit. Returns the tasks that still wait for an
+    /// LSN to become durable.
     pub(crate) fn finish_close(&mut self) -> Wakeups {
         self.status.stop();
         self.subscribers.take_all()

@@ -22,8 +22,8 @@ enum Next {
     /// The segment will be requested once the block in flight is written. An earlier request would
     /// compete with that block for disk space.
     Deferred,
-    /// Preparation failed. No data is affected: the commit that needs the segment gets the error,
-    /// and the request is repeated.
+    /// Preparing the segment failed. No data is affected: the commit that needs the segment gets
+    /// the error, and the request is repeated.
     Failed(Error),
 }
 
@@ -58,7 +58,7 @@ impl Attempts {
     }
 }
 
-/// See the module's documentation.
+/// The segment that new blocks go to, and the state of the request for the next one.
 #[derive(Debug)]
 pub(crate) struct Rotation {
     /// `None` until the first segment is needed, and after [`Rotation::abandon`].
@@ -82,8 +82,8 @@ impl Rotation {
     }
 
     /// The current segment, if a block with `len` bytes of records fits into it at `start`, and a
-    /// batch of `pool` may use it. A segment made from the reserve takes only batches that may use
-    /// the reserve.
+    /// batch of `pool` may use it. A segment made from the reserve (the disk space set aside for a
+    /// full disk) takes only batches that may use the reserve.
     #[inline]
     pub(crate) fn current_with_space(&self, start: Lsn, len: u64, pool: SpacePool) -> Option<&Arc<Segment>> {
         let end = start.plus(BLOCK_HEADER as u64 + len);
@@ -104,7 +104,7 @@ impl Rotation {
         self.blocked_since
     }
 
-    /// The first LSN of the next segment.
+    /// The first LSN of the next segment. `tail` is the LSN at which the next block would begin.
     fn next_start(&self, tail: Lsn) -> Lsn {
         self.current.as_ref().map_or(tail, |segment| segment.limit())
     }
@@ -118,8 +118,9 @@ impl Rotation {
         self.blocked_since = None;
     }
 
-    /// If the segment being delivered is stale, returns the first LSN of its replacement. The
-    /// caller must then return the segment to the manager and request that replacement.
+    /// If the segment being delivered is stale (requested before the disk filled up or the log
+    /// failed over), returns the first LSN of its replacement. The caller must then return the
+    /// segment to the manager and request that replacement.
     pub(crate) fn reject_stale(&mut self, tail: Lsn) -> Option<Lsn> {
         matches!(self.next, Next::Stale).then(|| {
             self.next = Next::Requested;
@@ -193,7 +194,8 @@ impl Rotation {
         empty
     }
 
-    /// Makes the request that [`Rotation::abandon`] has deferred, if there is one.
+    /// Makes the request for the next segment that [`Rotation::abandon`] has deferred, if there is
+    /// one.
     #[inline]
     pub(super) fn request_deferred(&mut self, tail: Lsn, segments: &dyn SegmentSource) {
         if matches!(self.next, Next::Deferred) {

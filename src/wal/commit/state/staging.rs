@@ -21,7 +21,7 @@ use crate::wal::commit::buffer::{Buffer, MAX_RETAINED};
 use crate::wal::commit::waiter::{Gate, Waiters};
 use crate::wal::segment::{Segment, SpacePool, StoredRecord, Tip};
 
-/// See the module's documentation.
+/// The staging area: the blocks that have been submitted and are not durable yet, in log order.
 #[derive(Debug)]
 pub(crate) struct Staging {
     /// The durable end of the log.
@@ -177,7 +177,7 @@ impl Staging {
         }
     }
 
-    /// Moves the tail to the first LSN of a new segment.
+    /// Makes the next block begin at `first`, the first LSN of a new segment.
     pub(super) fn skip_to(&mut self, first: Lsn) {
         self.tail = first;
     }

@@ -5,7 +5,7 @@ use std::task::Context;
 
 use crate::wal::commit::waiter::{TaskSlot, UserCalls};
 
-/// A waiting task's subscription. Dropping it lets the list discard the entry.
+/// A waiting task's subscription. Dropping it lets `Subscribers` discard the task's entry.
 #[derive(Debug)]
 pub(crate) struct Subscriber(Arc<TaskSlot>);
 

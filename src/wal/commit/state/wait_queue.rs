@@ -30,13 +30,13 @@ pub(crate) struct Position(u64);
 #[derive(Debug)]
 struct Member {
     position: Position,
-    /// The size of its batch in bytes.
+    /// The size of the task's batch in bytes.
     len: u64,
     woken: bool,
     task: Arc<TaskSlot>,
 }
 
-/// See the module's documentation.
+/// The FIFO queue of tasks that wait for buffer space or for the next segment.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueue {
     members: VecDeque<Member>,
@@ -45,7 +45,7 @@ pub(crate) struct WaitQueue {
     waiting: usize,
 }
 
-/// How much of the free space a wake-up offers.
+/// How much of the free buffer space a wake-up offers to the queued tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Budget {
     /// All free space, including space that was offered to woken tasks that have not been polled

@@ -138,7 +138,7 @@ impl State {
     }
 }
 
-/// A simulated directory or file, on one side of the log.
+/// A simulated directory or file, on the log's primary or standby.
 #[derive(Debug)]
 pub(super) struct Scheduled<T> {
     inner: T,

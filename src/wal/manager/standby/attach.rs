@@ -8,7 +8,8 @@ use crate::wal::manager::SegmentManager;
 use crate::wal::segment::Segment;
 
 impl SegmentManager {
-    /// Records `standby` in the superblock. It must hold no log, and this log must have no standby.
+    /// Records `standby` in the superblock. That directory must hold no log, and this log must have
+    /// no standby.
     pub(crate) fn record_standby(&self, standby: &Arc<dyn Disk>) -> Result<()> {
         self.standby.reset_probes();
         self.superblock.lock().join(self.dirs.disk(), standby)

@@ -70,7 +70,7 @@ impl SegmentManager {
         Ok(segment)
     }
 
-    /// Makes the opposite of `side` the active directory, unless it already is.
+    /// Fails over from `side` (the primary or the standby), unless the log has left it already.
     fn fail_over_from(&self, pair: &Pair, side: Side) {
         let before = pair.active();
         pair.fail_over_from(side);

@@ -43,9 +43,9 @@ impl SegmentManager {
         standby.sync().map_err(Error::at(SYNC_NAMES, standby.path()))
     }
 
-    /// Schedules the block copies on the standby for deletion if the segment `started` is on the
-    /// primary. The primary's file system has then made a new segment durable, so it did not fail
-    /// for good. Returns whether there were any copies.
+    /// Schedules the block copies (last durable blocks, saved on the standby at failovers) for
+    /// deletion if the segment `started` is on the primary. The primary's file system has then made
+    /// a new segment durable, so it did not fail for good. Returns whether there were any copies.
     pub(in crate::wal::manager) fn discard_block_copies(&self, started: &Segment) -> bool {
         if self.dirs.pair().is_none_or(|pair| pair.side_of(&started.path) != Side::Primary) {
             return false;

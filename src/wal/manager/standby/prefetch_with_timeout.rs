@@ -31,8 +31,8 @@ impl SegmentManager {
             {
                 at += read as u64;
             }
-            // Drop the permit before closing the channel, so that the manager can start the next
-            // prefetch as soon as it sees this one end.
+            // Drop the permit (there is one prefetch thread per disk) before closing the channel,
+            // so that the manager can start the next prefetch as soon as it sees this one end.
             drop(permit);
             drop(progress);
         };

@@ -12,7 +12,8 @@ use crate::util::sync::atomic::{AtomicBool, Ordering};
 #[derive(Default)]
 pub(in crate::wal::manager) struct Standby {
     probes: Mutex<Probes>,
-    /// The names and sizes of the block copies on the standby: see `last_block`.
+    /// The names and sizes of the files on the standby that each hold a copy of the last durable
+    /// block before a failover: see `last_block`.
     block_copies: Mutex<Vec<(String, u64)>>,
     /// The log has failed back, and the commit path does not know yet.
     has_failed_back: AtomicBool,
@@ -68,7 +69,8 @@ impl Standby {
         self.probes.lock().unavailable.clone()
     }
 
-    /// Notes a block copy that is about to be written. Returns `false` if it exists already.
+    /// Notes that a copy of the last durable block is about to be written to the standby. Returns
+    /// `false` if it exists already.
     pub(super) fn add_block_copy(&self, name: &str, bytes: u64) -> bool {
         let mut copies = self.block_copies.lock();
         let is_new = copies.iter().all(|(known, _)| known != name);
@@ -93,12 +95,14 @@ impl Standby {
         self.has_failed_back.store(true, Ordering::Relaxed);
     }
 
-    /// Returns and clears the flag set by [`Standby::note_failback`].
+    /// Whether the log has failed back to the primary since the last call. Clears the flag set by
+    /// [`Standby::note_failback`].
     pub(in crate::wal::manager) fn take_failback(&self) -> bool {
         self.has_failed_back.load(Ordering::Relaxed) && self.has_failed_back.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns `None` if an earlier prefetch thread is still reading from this side.
+    /// The right to start a prefetch thread on the disk of `side`, or `None` if an earlier one is
+    /// still reading from it.
     pub(super) fn prefetch_permit(&self, side: Side) -> Option<PrefetchPermit> {
         let [primary, standby] = &self.is_prefetching;
         let flag = if side == Side::Primary { primary } else { standby };
