@@ -44,7 +44,7 @@ pub enum Compression {
 #[derive(Clone)]
 pub struct Options {
     segment_size: u64,
-    /// Size of the first segment's file, if that is less than a full one.
+    /// Size of the first segment's file, if that is less than `segment_size`.
     pub(crate) first_size: u64,
     pub(crate) block_align: u32,
     max_record_size: Option<u32>,
@@ -55,7 +55,8 @@ pub struct Options {
     pub(crate) sync_every: Duration,
     pub(crate) mmap: bool,
     pub(crate) compression: Compression,
-    /// The owner to check, or to record if the log has none.
+    /// The owner id, such as a Raft node id, to check against the log's, or to record if the log
+    /// has none.
     pub(crate) owner: Option<u64>,
     pub(crate) create: bool,
     wait_for_lock: Duration,
@@ -123,7 +124,7 @@ const BLOCK_ALIGN: u32 = 4096;
 
 impl Options {
     /// The defaults: segments of up to 64 MiB, blocks at multiples of 4096, records up to 16 MiB.
-    // See `Batch::new`.
+    // Not inlined; `Batch::new` gives the reason.
     #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
@@ -214,8 +215,8 @@ impl Options {
     ///
     /// The default adapts to the workload: as many files as segments were started between two
     /// releases. It is at least 2, and at most 16, 1 GiB, or a quarter of the disk's free space.
-    /// Without that, a log that releases many segments at once would delete files only to zero-fill
-    /// new ones. Files that go unused for a minute are removed, down to 2.
+    /// With a small fixed limit, a log that releases many segments at once would delete files only
+    /// to zero-fill new ones. Files that go unused for a minute are removed, down to 2.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);
@@ -610,7 +611,7 @@ pub(crate) struct Checked {
     pub(crate) most_rewritten: u64,
 }
 
-/// Gives access to the options that need no derived value.
+/// Gives access to the fields of the underlying [`Options`].
 impl Deref for Checked {
     type Target = Options;
 

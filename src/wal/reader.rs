@@ -26,7 +26,7 @@ pub struct Follow {
 #[derive(Debug)]
 struct Cursor {
     log: Arc<Log>,
-    /// Records below this are skipped.
+    /// Records below this LSN are skipped.
     from: Lsn,
     /// Where the next block begins; at or below `from` until the first record is found.
     block: Lsn,

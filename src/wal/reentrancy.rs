@@ -60,7 +60,7 @@ impl Opener {
         self.dir().as_os_str().as_encoded_bytes().as_ptr().addr()
     }
 
-    /// Gives this thread a role until the guard is dropped.
+    /// Marks this thread as one that the log waits for, in `role`, until the guard is dropped.
     pub(crate) fn enter_role(&self, role: ThreadRole) -> RoleGuard {
         RoleGuard { entered: with_local(|local| local.roles.push((self.id(), role))).is_some() }
     }
@@ -73,8 +73,8 @@ impl Opener {
         }
     }
 
-    /// Fails if this thread has a role in the log, so that closing would deadlock. A higher layer
-    /// calls this before it begins to close its own parts.
+    /// Fails if the log waits for this thread (as its flush leader, for example), so that closing
+    /// would deadlock. A higher layer calls this before it begins to close its own parts.
     ///
     /// # Errors
     /// [`Error::InCallback`].
@@ -90,7 +90,8 @@ impl Opener {
         Error::InCallback { dir: self.dir().to_owned() }
     }
 
-    /// Runs `close` now, or as soon as this thread has no role in the log.
+    /// Runs `close` now, or as soon as this thread has no [`ThreadRole`], in which the log would
+    /// wait for it.
     pub(crate) fn close_when_safe(&self, close: impl FnOnce() + 'static) {
         match self.may_close() {
             Ok(()) => close(),
@@ -98,19 +99,19 @@ impl Opener {
         }
     }
 
-    /// Whether this thread must close the log once it has no role left.
+    /// Whether this thread must close the log once it has no [`ThreadRole`] left.
     pub(crate) fn has_deferred_close(&self) -> bool {
         with_local(|local| local.deferred_closes.iter().any(|(id, _)| *id == self.id())).unwrap_or(false)
     }
 
-    /// A guard that runs the deferred close, if any, when it is dropped and the thread has no role
-    /// left.
+    /// A guard that runs the deferred close of the log, if any, when it is dropped and the thread
+    /// has no [`ThreadRole`] left.
     pub(crate) fn close_scope(&self) -> CloseScope<'_> {
         CloseScope(self)
     }
 }
 
-/// See [`Opener::enter_role`].
+/// Keeps this thread in a [`ThreadRole`] until it is dropped. See [`Opener::enter_role`].
 #[must_use]
 pub(crate) struct RoleGuard {
     entered: bool,
@@ -124,7 +125,8 @@ impl Drop for RoleGuard {
     }
 }
 
-/// See [`Opener::close_scope`].
+/// When dropped, runs a deferred close of the log, unless this thread still has a [`ThreadRole`] in
+/// that log. See [`Opener::close_scope`].
 #[must_use]
 pub(crate) struct CloseScope<'a>(&'a Opener);
 

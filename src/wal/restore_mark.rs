@@ -23,8 +23,8 @@ use crate::wal::recovery::RESTORED;
 use crate::wal::segment::{check_block, decompress_block, move_block};
 
 impl Wal {
-    /// Calls `declare` if the log was restored and nobody has acted on that yet. `declare` must
-    /// make its changes durable, and is repeated after a crash.
+    /// Calls `declare` if the log was restored from an archive and no earlier call has recorded the
+    /// resulting data loss. `declare` must make its changes durable, and is repeated after a crash.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))]
     pub(crate) fn if_restored<E: From<Error>>(
         &self,
@@ -57,7 +57,7 @@ impl Wal {
 pub struct SplitBlock {
     /// The new segment.
     pub generation: Generation,
-    /// Its file, up to the end of the block.
+    /// The contents of the new segment's file, up to the end of the block.
     pub bytes: Vec<u8>,
     /// The LSN after the last record.
     pub records_end: Lsn,
@@ -86,8 +86,8 @@ impl SplitBlock {
         let kept = BlockHeader { body_len: in_header(len - BLOCK_HEADER), records, ..*header };
         block.truncate(len);
         block.resize(in_memory(kept.padded_len(old.block_align)), 0);
-        // The new segment replaces the old one if this was its first block, and follows it
-        // otherwise.
+        // The new segment replaces the old one if `block` was the old one's first block, and
+        // follows it otherwise.
         let (id, predecessor) = match header.lsn == old.first_lsn {
             true => (old.id, before),
             false => {

@@ -49,7 +49,8 @@ use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
 use crate::wal::reentrancy::ThreadRole;
 
-/// The lowest stall threshold, whatever the options say. It bounds how often watchers wake up.
+/// The lowest stall threshold, whatever the options say. It bounds how often the threads that watch
+/// for stalls wake up.
 const MIN_THRESHOLD: Duration = Duration::from_millis(5);
 
 /// Tracks the disk calls of one source of I/O, which makes one call at a time.
@@ -180,15 +181,16 @@ impl Drop for CallGuard<'_> {
 /// The health state of one log.
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    /// The flush leader.
+    /// Tracks the disk calls of the flush leader.
     pub(crate) flush: CallTracker,
-    /// The segment manager, or the thread that does its work in a log without threads.
+    /// Tracks the disk calls of the segment manager, or of the thread that does its work in a log
+    /// without threads.
     pub(crate) background: CallTracker,
-    /// The thread that holds the superblock's lock.
+    /// Tracks the disk calls of the thread that holds the superblock's lock.
     superblock: Arc<CallTracker>,
-    /// A caller that releases segments.
+    /// Tracks the disk calls of a caller that releases segments.
     pub(crate) release: CallTracker,
-    /// A caller that writes without sync.
+    /// Tracks the disk calls of a caller that writes without sync.
     pub(crate) unsynced: CallTracker,
     /// The number of threads doing work that could stall: the committer while it flushes, the
     /// segment manager, and callers that release segments.
@@ -208,7 +210,7 @@ pub(crate) struct Monitor {
     counters: Arc<Counters>,
 }
 
-/// Counts a thread as working until it is dropped.
+/// Counts a thread as working until this guard is dropped.
 pub(crate) struct WorkGuard<'a>(&'a AtomicUsize);
 
 impl Drop for WorkGuard<'_> {
@@ -253,8 +255,8 @@ impl Monitor {
         self.limit
     }
 
-    /// Counts this thread as working across a series of disk calls. `wake` must wake a watcher that
-    /// sleeps without a timeout.
+    /// Counts this thread as working across a series of disk calls. `wake` must wake a thread that
+    /// watches for stalls, if that thread sleeps without a timeout.
     pub(crate) fn begin_work(&self, wake: impl FnOnce()) -> WorkGuard<'_> {
         self.working.fetch_add(1, Ordering::AcqRel);
         let guard = WorkGuard(&self.working);
@@ -262,8 +264,8 @@ impl Monitor {
         guard
     }
 
-    /// How long a watcher may sleep before a call could count as stalled, or `None` if the log is
-    /// idle.
+    /// How long a thread that watches for stalls may sleep before a call could count as stalled, or
+    /// `None` if the log is idle.
     pub(crate) fn next_check_in(&self) -> Option<Duration> {
         let calls = self.trackers().into_iter().filter_map(CallTracker::unreported_since);
         let oldest = calls.min().map(|since| self.limit.saturating_sub(since.elapsed()));
@@ -369,7 +371,8 @@ impl Monitor {
         drop(self.poison.set(why.clone()));
     }
 
-    /// Records the outcome of preparing an ordinary segment, which shows whether the disk is full.
+    /// Records the outcome of preparing a segment from ordinary disk space (not from the reserve),
+    /// which shows whether the disk is full.
     pub(crate) fn note_segment(&self, failed: Option<&Error>) {
         match failed {
             None => *self.full.lock() = None,

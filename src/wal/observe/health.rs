@@ -20,20 +20,21 @@ use std::time::{Duration, Instant};
 use crate::error::Error;
 use crate::lsn::StreamRange;
 
-/// An I/O call of the log. It is still in progress, unless stated otherwise.
+/// An I/O call of the log. It is still in progress, except when it is passed to
+/// [`Observer::resumed`](crate::Observer::resumed).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct DiskCall {
     /// The call: "write", "fdatasync", "fsync", "allocate", ..., in the terms of [`Error::Io`].
     pub op: &'static str,
-    /// The file or directory it was made on.
+    /// The file or directory that the call was made on.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: Arc<Path>,
-    /// When it began.
+    /// When the call began.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub since: Instant,
-    /// How long it has lasted; once it has returned, how long it took.
+    /// How long the call has lasted; once it has returned, how long it took.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub lasts: Duration,
 }
@@ -83,7 +84,8 @@ pub struct Health {
     pub standby_failed: Option<Error>,
     /// The live entries of groups that are known to be unreadable and have not been replaced; at
     /// most 100 ranges. A corrupt Raft snapshot is listed by its index. After a restart, only
-    /// entries that have tombstones are known until the others are found again.
+    /// entries that have tombstones are known until the others are found again. A tombstone is a
+    /// record that stands for an entry which was unreadable when its segment was freed.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
     pub unreadable: Vec<StreamRange>,
     /// The stall threshold: a call that lasts this long makes the condition [`Condition::Busy`].

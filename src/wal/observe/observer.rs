@@ -136,18 +136,18 @@ pub struct Flushed {
     pub lsn: Lsn,
     /// The end of the block, which is the new durable LSN.
     pub end: Lsn,
-    /// Bytes written for it, including padding but not a segment's header page.
+    /// Bytes written for the block, including padding but not a segment's header page.
     pub bytes: u64,
     /// Number of records; zero in a marker block, which proves the block before it durable.
     pub records: u32,
-    /// Number of batches they came in.
+    /// Number of batches in the block.
     pub batches: u32,
     /// Duration of the write.
     pub write: Duration,
     /// Duration of the `fdatasync`.
     pub sync: Duration,
-    /// Time from staging the first of its batches to the end of the sync: the longest that any of
-    /// them had to wait.
+    /// Time from staging the block's first batch to the end of the sync: the longest that any of
+    /// its batches had to wait.
     pub commit: Duration,
 }
 

@@ -57,7 +57,7 @@ pub struct Recovery {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Cut {
-    /// The file.
+    /// The segment file that held the truncated data.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::path"))]
     pub file: PathBuf,
     /// The file offset of the truncation: the start of a block, or the segment header if that is
@@ -65,9 +65,9 @@ pub struct Cut {
     pub offset: u64,
     /// The truncated LSNs.
     pub lsns: Range<Lsn>,
-    /// Number of bytes.
+    /// Number of truncated bytes.
     pub bytes: u64,
-    /// The check that failed at that offset.
+    /// The check that failed at `offset`.
     pub reason: CorruptionReason,
     /// The highest LSN that is proven durable. The truncation begins at or above it, so no
     /// truncated record is known to have been acknowledged.

@@ -29,7 +29,8 @@ pub(crate) struct UnchainedSegment {
     pub(crate) end: Lsn,
 }
 
-/// See the module's documentation.
+/// The segments of a log, each read on its own, so that a broken chain of predecessor links hides
+/// none of them.
 #[derive(Debug)]
 pub(crate) struct Unchained {
     /// In ascending order of id.
@@ -113,7 +114,7 @@ impl Unchained {
 }
 
 impl UnchainedSegment {
-    /// The digest of the block before the first one, if known.
+    /// The digest of the block before this segment's first block, if known.
     pub(crate) fn previous(&self) -> Option<u32> {
         self.header.map(|h| h.previous_digest())
     }

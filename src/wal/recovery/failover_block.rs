@@ -29,7 +29,8 @@ struct Patch {
     bytes: Vec<u8>,
 }
 
-/// Writes the copies back to their segments and deletes them. The log's lock must be held.
+/// Writes the blocks that a failover saved on the standby back to their segments, and deletes the
+/// saved copies. The log's lock must be held.
 pub(crate) fn restore_blocks(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<()> {
     let mut copies = names(&**disk)?;
     copies.retain(|name| failover_block::segment_of(name).is_some());
@@ -49,7 +50,8 @@ pub(crate) fn restore_blocks(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<()
     remove_files(disk, &copies)
 }
 
-/// Makes the segment that the copy `name` applies to read as if it had been restored.
+/// Lays the block that a failover saved in the file `name` over its segment, so that reads see the
+/// block as restored although no file changes.
 pub(super) fn overlay(
     disk: &Arc<dyn Disk>,
     name: &str,
@@ -63,7 +65,8 @@ pub(super) fn overlay(
     Ok(())
 }
 
-/// Reads a copy. Returns `None` if it is torn, gone, or no longer applies.
+/// Reads the copy of a block that a failover saved in the file `name`. Returns `None` if the copy
+/// is torn, gone, or no longer applies.
 fn load(
     disk: &Arc<dyn Disk>,
     name: &str,
@@ -91,7 +94,7 @@ fn load(
     Ok(patch.map(|patch| (id, patch)))
 }
 
-/// A read-only segment file with a copy laid over it.
+/// A read-only segment file with the saved copy of one block laid over it.
 #[derive(Debug)]
 struct Patched {
     file: Arc<dyn File>,

@@ -17,7 +17,7 @@ use crate::wal::segment::{
 use super::scan::scan;
 use super::tail::streams;
 
-/// The contents of a segment.
+/// The result of checking a whole segment: counts of the intact data, and all corruption.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
     /// Blocks that are fully intact.

@@ -24,7 +24,7 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, load_footer, search_from};
 
-/// The state of a kept segment's footer.
+/// The state of the footer of a segment in the log's intact prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FooterState {
     /// The footer is valid and matches the segment.
@@ -52,7 +52,8 @@ pub(crate) struct Beyond {
     pub(crate) segment: Option<Arc<Segment>>,
 }
 
-/// See the module's documentation.
+/// The intact prefix of a corrupt log: the valid data from the oldest segment up to the first
+/// inconsistency, and the files beyond that point.
 #[derive(Debug)]
 pub(crate) struct Prefix {
     /// Oldest first; the last one is not empty.
@@ -105,7 +106,7 @@ fn footer_state(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<
     })
 }
 
-/// Files that are not yet classified as inside or beyond the prefix.
+/// Files that are not yet classified as inside or beyond the log's intact prefix.
 struct Candidates {
     members: Vec<ChainSegment>,
     rest: Vec<Beyond>,

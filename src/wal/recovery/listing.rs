@@ -92,7 +92,7 @@ impl Listing {
     fn add_released(&mut self, disk: &Arc<dyn Disk>, sb: &Superblock, name: String) {
         match is_foreign(disk, &name, sb.uuid) {
             Ok(false) => self.recyclable.push(name),
-            // A concurrent writer has removed it.
+            // A concurrent writer has removed the file.
             Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
             // An unreadable file may belong to someone else, so leave it alone.
             Ok(true) | Err(_) => self.foreign.push(name),
@@ -135,7 +135,7 @@ pub(super) fn identity(disk: &Arc<dyn Disk>) -> Result<Option<LogUuid>> {
     Ok(found)
 }
 
-/// The corruption for a file that claims another segment's LSNs.
+/// The corruption error for a file that claims another segment's LSNs.
 pub(super) fn overlap(disk: &Arc<dyn Disk>, name: &str, lsn: Lsn) -> Corruption {
     Corruption::new(disk.path_of(name), 0, lsn..lsn, CorruptionReason::SegmentChain)
 }

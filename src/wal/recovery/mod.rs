@@ -94,10 +94,11 @@ pub(crate) struct Opened {
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
     pub(crate) leftovers: Leftovers,
-    /// See [`Catalog::quarantined`].
+    /// The file names of the segments that have a quarantine marker, which keeps a file with
+    /// unreadable entries after its release. From [`Catalog::quarantined`].
     pub(crate) quarantined: BTreeMap<SegmentId, String>,
     /// Files replaced by an empty segment that is itself being dropped. They must be removed first,
-    /// or they would rejoin the log once it is gone.
+    /// or they would rejoin the log once that empty segment is gone.
     excluded: Vec<String>,
     /// The sealed segments, each with its end and the digest of its last block.
     ends: Vec<(Arc<Segment>, Lsn, u32)>,
@@ -264,8 +265,9 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     Ok(opened)
 }
 
-/// Updates the superblock, freeing the reserve if the disk is full. An update needs new space if a
-/// reflink copy shares the file. Both slots are then rewritten, so that later updates need none.
+/// Updates the superblock, freeing the reserve (the file that holds spare disk space) if the disk
+/// is full. An update needs new space if a reflink copy shares the file. Both slots of the
+/// superblock are then rewritten, so that later updates need none.
 fn with_reserve_fallback(
     dirs: &Dirs,
     superblock: &mut SuperblockFile,
@@ -329,7 +331,8 @@ fn remove_files(disk: &Arc<dyn Disk>, names: &[String]) -> Result<()> {
 }
 
 impl Tail {
-    /// Seals the segment, and copies its unconfirmed blocks to a new one.
+    /// Seals the newest segment, and copies its blocks that are not proven durable to a new
+    /// segment.
     fn copy(self, dirs: &Dirs, options: &Checked, random: Random<'_>, opened: &mut Opened) -> Result<()> {
         let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
@@ -354,7 +357,8 @@ impl Tail {
             mmap: options.mmap,
             version: version_of(dirs, options, opened.superblock.content()),
         };
-        // An interrupted open may have left a file with the copy's temporary name.
+        // An interrupted open may have left a file with the temporary name that the tail's copy
+        // needs.
         let (left, others) = opened.temporaries.drain(..).partition(|name| *name == rewrite.temporary());
         opened.temporaries = others;
         remove_temporaries(disk, &left)?;

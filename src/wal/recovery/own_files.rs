@@ -25,7 +25,8 @@ pub(crate) const RESTORED: &str = "restored";
 
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
-        // A timeout counts too: the previous holder may have left a stalled call behind.
+        // A timeout also counts as locked: the lock's previous holder may have left a stalled call
+        // behind.
         std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut => {
             Error::Locked { dir: dir.to_owned() }
         }
@@ -45,7 +46,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
     }
 }
 
-/// Whether the log uses such names. Foreign files may have segment names too: see
+/// Whether the log uses file names like `name`. Foreign files may have segment names too: see
 /// [`First::is_ours`].
 pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
@@ -69,7 +70,8 @@ impl First {
         Ok(first)
     }
 
-    /// Whether a file that begins like this is one of a log's segments, or was about to become one.
+    /// Whether a file that begins with these two pages is one of a log's segments, or was about to
+    /// become one.
     pub(super) fn is_ours(&self) -> bool {
         looks_like_a_segment(&self.generation, &self.header)
     }
@@ -104,7 +106,8 @@ pub(crate) fn is_foreign(disk: &Arc<dyn Disk>, name: &str, uuid: LogUuid) -> Res
     })
 }
 
-/// Fails if the reserve's name is taken by something that cannot be opened as a regular file.
+/// Fails if the name of the reserve (the file that holds space for a full disk) is taken by
+/// something that cannot be opened as a regular file.
 pub(super) fn check_reserve(disk: &Arc<dyn Disk>) -> Result<()> {
     match disk.open(RESERVE_FILE, Access::Read) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {

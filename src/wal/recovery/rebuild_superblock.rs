@@ -40,7 +40,8 @@ pub(crate) struct Rebuilt {
     pub(crate) before: Option<SegmentId>,
 }
 
-/// Builds a superblock. See the module's documentation.
+/// Reconstructs a lost superblock from the segments. Writes nothing. The module's documentation
+/// lists the source of each field.
 ///
 /// # Errors
 /// [`Error::Repair`] when the segments do not reveal enough or contradict each other.

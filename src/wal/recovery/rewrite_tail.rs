@@ -36,7 +36,7 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) end: Lsn,
     /// The predecessor named in the new segment's header.
     pub(crate) predecessor: Option<Predecessor>,
-    /// The digest of the block before the first.
+    /// The digest of the block before `start`.
     pub(crate) previous: u32,
     pub(crate) id: SegmentId,
     pub(crate) salt: u64,
@@ -45,8 +45,8 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) version: u32,
 }
 
-/// A complete and synced copy under its temporary name, not yet part of the log. Dropping it before
-/// it is renamed removes the file.
+/// A complete and synced copy of the log's unconfirmed tail under its temporary name, not yet part
+/// of the log. Dropping it before it is renamed removes the file.
 #[derive(Debug)]
 pub(crate) struct Copied {
     disk: Arc<dyn Disk>,
@@ -60,8 +60,8 @@ pub(crate) struct Copied {
 }
 
 impl Copied {
-    /// Renames the copy, which makes it part of the log. Returns the segment, reopened under its
-    /// final name.
+    /// Renames the copy of the tail, which makes it part of the log. Returns the segment, reopened
+    /// under its final name.
     pub(crate) fn name(mut self) -> Result<Arc<Segment>> {
         let (disk, made) = (Arc::clone(&self.disk), Arc::clone(&self.segment));
         let temporary = disk.path_of(&self.temporary);
@@ -86,12 +86,13 @@ impl Drop for Copied {
 }
 
 impl Rewrite<'_> {
-    /// The copy's temporary file name.
+    /// The temporary file name of the tail's copy.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
     }
 
-    /// Makes the copy from the reserve, and a new reserve from the space that is left.
+    /// Copies the tail into the reserve (the file that holds space for a full disk), and creates a
+    /// new reserve from the space that is left.
     pub(crate) fn run_from_reserve(&self) -> Result<Copied> {
         let had = size_of(self.disk, RESERVE_FILE);
         let copied = self.run(SpacePool::Reserve)?;
@@ -101,7 +102,8 @@ impl Rewrite<'_> {
         Ok(copied)
     }
 
-    /// Makes the copy. On a full disk it may be made from the reserve.
+    /// Copies the unconfirmed tail into a new segment file under a temporary name. With
+    /// `SpacePool::Reserve`, the copy may use the disk space set aside for a full disk.
     pub(crate) fn run(&self, pool: SpacePool) -> Result<Copied> {
         let (name, temporary) = (file_name(self.id, self.start), self.temporary());
         let path = self.disk.path_of(&temporary);
@@ -150,7 +152,8 @@ impl Rewrite<'_> {
         })
     }
 
-    /// Returns the digest and the time of the last block.
+    /// Writes the new segment, with the copied blocks, to `file`. Returns the digest and the time
+    /// of the last block.
     fn fill(&self, file: &dyn File, generation: &Generation, path: &Path) -> Result<(u32, u32)> {
         let io = |op| Error::at(op, path);
         // A file taken from the reserve may be too long or too short.
@@ -188,7 +191,8 @@ impl Rewrite<'_> {
             .map_err(Error::at("read", &self.from.path))?;
         let identity = &self.from.identity;
         let checked = check_block(&bytes, &header, identity);
-        // Decompress the block, because the copy's checksums must be masked anew.
+        // Decompress the block, because its record checksums must be masked with the new segment's
+        // salt.
         match checked.and_then(|()| decompress_block(bytes, &header, identity)) {
             Ok(bytes) => Ok((bytes, header)),
             Err(damage) => Err(self.from.damage(at, at.plus(damage.at), damage.reason).into()),

@@ -15,11 +15,11 @@ use crate::wal::segment::{
 /// The reason why a scan stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// The given end, or the end of the file.
+    /// The scan reached the end LSN that the caller gave, or the end of the file.
     End,
     /// Bytes never written in this generation (the current use of a possibly recycled file).
     Unwritten,
-    /// Invalid data. Its position is relative to the end of the scan.
+    /// Invalid data. Its position is relative to `Scan::end`, the LSN after the last valid block.
     Torn(BlockCorruption),
 }
 
@@ -29,7 +29,8 @@ pub(crate) struct Scan {
     /// The LSN after the last valid block: X in the verdict table of `tail_verdict`.
     pub(crate) end: Lsn,
     pub(crate) stop: Stop,
-    /// The end of any data written at or after the stop, as far as it can be determined.
+    /// The end of any data written at or after the point where the scan stopped, as far as it can
+    /// be determined.
     pub(crate) written: Lsn,
     /// The digest of the last valid block.
     pub(crate) digest: u32,
@@ -202,7 +203,7 @@ fn seen_within(segment: &Segment, lsns: &Range<Lsn>) -> Result<Seen> {
 
 /// The end of any valid records shortly after `at`. In a recycled file, a corrupt block header
 /// looks like a remnant of an earlier generation, but valid records after it show that it was
-/// written in this one. The search is bounded.
+/// written in the current generation. The search is bounded.
 fn records_after(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
     const MOST: usize = 256 << 10;
     let io = |e| Error::io("read", &segment.path, e);

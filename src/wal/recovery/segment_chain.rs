@@ -40,7 +40,7 @@ pub(crate) struct Stray {
 /// The files of a log, classified.
 #[derive(Debug)]
 pub(crate) struct Catalog {
-    /// Oldest first.
+    /// The segments of the log, oldest first.
     pub(crate) members: Vec<ChainSegment>,
     /// Files after the newest segment in which something was written.
     pub(crate) strays: Vec<Stray>,
@@ -197,9 +197,10 @@ impl Catalog {
     }
 }
 
-/// Checks the preallocated segments. The one in the superblock was complete before it was recorded,
-/// and so was each one before it. If such a file is missing or has lost its first page, it may have
-/// held acknowledged blocks. Segments that have a header are checked by the chain instead.
+/// Checks the preallocated segments. The one that the superblock records was complete before it was
+/// recorded, and so was each segment preallocated before it. If such a file is missing or has lost
+/// its first page, it may have held acknowledged blocks. Segments that have a header are checked by
+/// the chain instead.
 fn check_ready(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
@@ -280,7 +281,7 @@ fn find_stray(
     let path = disk.path_of(&candidate.name);
     let io = |e| Error::io("read", &path, e);
     let end = candidate.file.len().map_err(io)?;
-    // Blocks are written from the start. A fresh file that begins with this many zeros was never
+    // Blocks are written from the start. A fresh file that begins with 1 MiB of zeros was never
     // written to.
     let mut window = Window::new(&*candidate.file, end);
     if !generation.recycled && is_zero(window.get(DATA_START, 1 << 20).map_err(io)?) {

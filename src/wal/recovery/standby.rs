@@ -122,7 +122,7 @@ fn open_standby(recorded: &OtherDirectory) -> Result<Option<Arc<dyn Disk>>> {
 }
 
 /// Whether `primary` is a copy of a log and the standby belongs to the original. The copy's
-/// superblock still records that standby, but must not touch it.
+/// superblock still records that standby, but the copy must not touch it.
 fn belongs_to_original(standby: &Arc<dyn Disk>, primary: &Arc<dyn Disk>, uuid: LogUuid) -> bool {
     let recorded = superblock_of(standby).and_then(|superblock| superblock.other);
     let Some(Ok(owner)) = recorded.map(|recorded| open_directory(recorded.path.path())) else { return false };
@@ -241,7 +241,7 @@ pub(super) fn evacuate(primary: &Arc<dyn Disk>) -> Result<Evacuated> {
 }
 
 fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<()> {
-    // If this is interrupted, the next open deletes the temporary file.
+    // If the copying is interrupted, the next open deletes the temporary file.
     let temporary = format!("{name}{TEMPORARY}");
     let path = to.path().join(&temporary);
     let io = |op| {
@@ -290,7 +290,7 @@ pub(crate) fn clear_standby(mut standby: StandbyDir) -> Result<()> {
 fn superblock_of(directory: &Arc<dyn Disk>) -> Option<Superblock> {
     match SuperblockFile::find(&Dirs::single(directory), Access::Read) {
         Ok(FoundSuperblock::Some(superblock)) => Some(*superblock.content()),
-        // The problem is reported later, when the log is read.
+        // A missing, corrupt or unreadable superblock is reported later, when the log is read.
         Ok(FoundSuperblock::None | FoundSuperblock::Damaged(_)) | Err(_) => None,
     }
 }

@@ -142,7 +142,7 @@ impl TailScan {
         let mut bytes = 0;
         for member in &catalog.members {
             let end = member.segment.end().unwrap_or(self.tip.end);
-            // A dropped newest segment begins after the end.
+            // A dropped newest segment begins after the end of the log, and counts as 0 bytes.
             bytes += end.distance_from(member.segment.first_lsn()).unwrap_or(0);
         }
         report.bytes = bytes;
@@ -250,7 +250,8 @@ fn of_superblock(sb: &Superblock) -> Witness {
     Witness { source: WitnessSource::Superblock, durable: sb.durable }
 }
 
-/// The strongest evidence of durability: D in the verdict table of `tail_verdict`.
+/// The evidence that proves the highest LSN durable. That LSN is D in the verdict table of
+/// `tail_verdict`.
 fn best_witness(
     newest: &ChainSegment,
     before: Option<&ChainSegment>,
@@ -286,8 +287,8 @@ fn first_block(member: &ChainSegment, before: Option<&ChainSegment>, sb: &Superb
     Some(Witness { source, durable })
 }
 
-/// Whether a segment has a footer or was about to get one: before that, a file keeps its full
-/// length.
+/// Whether a segment has a footer or was about to get one: until its footer is written, a file
+/// keeps its full length.
 fn had_footer(segment: &Segment) -> bool {
     segment.footer().is_some() || segment.file_bytes() < segment.offset(segment.limit())
 }

@@ -78,9 +78,9 @@ impl Facts {
 /// The action that recovery takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The log ends here, as it should.
+    /// The log ends at the first invalid position, and nothing was written after it.
     CleanEnd,
-    /// The log ends here; the rest is truncated and reported.
+    /// The log ends at the first invalid position; the rest is truncated and reported.
     Cut,
     /// Corruption: refuse and change nothing.
     Refuse,

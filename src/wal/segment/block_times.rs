@@ -104,7 +104,7 @@ impl Segment {
     pub(crate) fn first_since(&self, time: u32, end: Lsn) -> Result<Option<Lsn>> {
         let align = u64::from(self.generation.block_align);
         // Invariant: a block begins at `from`, all blocks before it are older than `time`, and no
-        // block at or after `to` is.
+        // block at or after `to` is older than `time`.
         let (mut from, mut to) = (self.first_lsn(), end);
         while let Some(stretch) = to.distance_from(from).filter(|stretch| *stretch > NEAR) {
             let middle = from.plus((stretch / 2) & !(align - 1));

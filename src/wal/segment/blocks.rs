@@ -78,7 +78,8 @@ impl<'a> Window<'a> {
                 (header.body_len, header.records) = (trailer.body_len, trailer.records);
                 return Ok(header);
             }
-            // Records that no trailer follows belong to a write that a process crash interrupted.
+            // Each completed write to a partial block ends with a trailer. Records that no trailer
+            // follows belong to a write that a process crash interrupted.
             let Ok(record) = RecordHeader::decode(behind, identity, header.lsn.plus(at as u64)) else {
                 return Ok(header);
             };
@@ -279,8 +280,8 @@ pub(crate) fn move_block(
 pub(crate) enum Landmark {
     /// A block header.
     Block(BlockHeader),
-    /// A footer of a segment that ends here. If that is after the last good block, blocks are
-    /// missing.
+    /// A footer, with the end LSN that it records for the segment. If that LSN is after the last
+    /// good block, blocks are missing.
     Footer(Lsn),
 }
 
@@ -393,9 +394,9 @@ fn records_in<'a>(
     })
 }
 
-/// The LSN after the last record in `bytes` that has a valid header, or after the last table of a
-/// compressed block. It shows how far the file was written since it was last recycled, even without
-/// a valid block header.
+/// The LSN after the last record in `bytes` that has a valid header, or after the last piece table
+/// of a compressed block. It shows how far the file was written since it was last recycled, even
+/// without a valid block header.
 pub(crate) fn records_end(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let last = records_in(bytes, identity, lsn).last().map(|(lsn, record)| lsn.plus(record.padded_len()));
     last.max(compressed::last_table(bytes, identity, lsn))

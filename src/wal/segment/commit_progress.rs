@@ -6,7 +6,8 @@ use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The window, in blocks, of the moving average of the block size.
 const NEWEST: u64 = 16;
 
-/// Written by the commit path and read by other threads.
+/// The commit path's progress, such as the durable and written LSNs. Written by the commit path and
+/// read by other threads.
 ///
 /// **Invariants.** The durable LSN only increases. The flush leader publishes it after the sync
 /// that covers it has succeeded. The written LSN is published by the holder of the write lock, or

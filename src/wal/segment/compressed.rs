@@ -39,7 +39,7 @@ struct Last {
     records: Option<Bytes>,
 }
 
-/// The largest piece that a thread caches.
+/// The size of the largest decompressed piece of a block that a thread caches.
 const MAX_CACHED: usize = 64 << 10;
 
 thread_local! {
@@ -101,7 +101,7 @@ impl Segment {
     }
 
     /// The header of the record at `lsn`, and the decompressed bytes from that header to the end of
-    /// its piece.
+    /// its piece (an independently compressed part of the block).
     fn compressed_record(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHeader, Bytes)>> {
         if self.generation.version < WITH_COMPRESSION || lsn >= limit {
             return Ok(None);
@@ -123,8 +123,8 @@ impl Segment {
         }
     }
 
-    /// The decompressed bytes from `lsn` to the end of its piece; `None` if the block is not
-    /// compressed.
+    /// The decompressed bytes from `lsn` to the end of its piece (an independently compressed part
+    /// of the block); `None` if the block is not compressed.
     fn decompress_at(&self, lsn: Lsn, limit: Lsn) -> Result<Option<Bytes>> {
         let not_found = || Error::NotFound { lsn, next: limit };
         let Some((block, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
@@ -150,7 +150,7 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// The LSN and pieces of the compressed block that contains `lsn`.
+    /// The LSN and the independently compressed pieces of the compressed block that contains `lsn`.
     fn pieces_at(&self, lsn: Lsn) -> Result<Option<(Lsn, Vec<Piece>)>> {
         let mut block = match self.locate(lsn)? {
             Located::Block(header) => {
@@ -187,8 +187,8 @@ impl Segment {
             && record.is_some_and(|bytes| RecordHeader::decode(&bytes, &self.identity, first).is_ok())
     }
 
-    /// The pieces of the block at `block`, whose header is passed if valid; `None` if it is not
-    /// compressed.
+    /// The independently compressed pieces of the block at `block`, whose header is passed if
+    /// valid; `None` if it is not compressed.
     fn pieces_of(&self, block: Lsn, header: Option<&BlockHeader>) -> Result<Option<Vec<Piece>>> {
         let read = |lsn, len| match header {
             Some(_) => self.fetch(lsn, len),

@@ -8,18 +8,19 @@ use crate::io::read_full_at;
 use crate::lsn::{Label, Lsn};
 use crate::util::size::in_memory;
 
-/// The size of the reads that test a file.
+/// The size of the reads that test a segment file for I/O errors.
 const CHUNK: usize = 1 << 20;
 
 /// The surviving part of a labelled record.
 #[derive(Debug)]
 pub(crate) enum Remains {
-    /// All of it: the read succeeded this time, or one flipped bit in the header was corrected.
+    /// The whole record: the read succeeded this time, or one flipped bit in the header was
+    /// corrected.
     Intact(StoredRecord),
     /// The header. For a record that stores its original write time, also that time as it was
     /// found, which may be corrupt.
     Header(RecordHeader, u32),
-    /// Only its position.
+    /// Only the record's position is known.
     Nothing,
 }
 
@@ -75,16 +76,17 @@ impl SegmentReader {
         })
     }
 
-    /// The error that reading the tombstone at `lsn` returns.
+    /// The error that reading the tombstone at `lsn` returns. A tombstone stands for a record that
+    /// was unreadable when its segment was freed.
     pub(crate) fn tombstone_error(&self, lsn: Lsn, label: Label) -> Corruption {
         self.segment.tombstone_error(lsn, Some(label))
     }
 }
 
 impl Segment {
-    /// The labelled header at `lsn`, even if one of its bits is flipped. At this length, two valid
-    /// CRC-32 codewords differ in at least five bits, so up to three flipped bits are never
-    /// corrected wrongly. The caller also compares the label.
+    /// The labelled header at `lsn`, even if one of its bits is flipped. At the length of a header,
+    /// two valid CRC-32 codewords differ in at least five bits, so up to three flipped bits are
+    /// never corrected wrongly. The caller also compares the label.
     fn corrected_header(&self, lsn: Lsn) -> Option<RecordHeader> {
         let bytes = self.fetch_from_file(self.offset(lsn), LABELLED_HEADER).ok()?;
         let found: [u8; LABELLED_HEADER] = *bytes.first_chunk()?;

@@ -32,7 +32,8 @@ fn footer_offset(segment: &Segment, end: Lsn) -> u64 {
 
 /// Writes the footer with its fixed part last, truncates the file after it, and reads it back.
 ///
-/// The successor must have a durable header and first block: see [`crate::format::footer`].
+/// The segment's successor must have a durable header and first block: see
+/// [`crate::format::footer`].
 pub(crate) fn seal(
     segment: &Arc<Segment>,
     input: &SealInput,

@@ -26,15 +26,16 @@ use crate::util::size::in_memory;
 pub(super) enum Located {
     /// The block with this header.
     Block(BlockHeader),
-    /// No valid header covers the LSN. The last known block ends here.
+    /// No valid header covers the LSN. The value is the end of the last known block before that
+    /// LSN.
     Unknown(Lsn),
 }
 
-/// The size of the largest read of a search. A range without a further header is cached if it is
-/// longer than this.
+/// The size of the largest read in a search for a block header. A range without a further header is
+/// cached if it is longer than this.
 const MAX_READ: u64 = 64 << 10;
 
-/// A search stops after this many unreadable pages.
+/// A search for a block header stops after this many unreadable pages.
 pub(super) const MAX_UNREADABLE: usize = 16;
 
 /// A cache of long ranges that contain no further block header.
@@ -150,8 +151,9 @@ impl Segment {
                 Ok(None) => end.plus(align),
                 Err(_) => {
                     unreadable += 1;
-                    // After `lsn`, the next block may begin in this unreadable page, so end the
-                    // corrupt range here. Up to `lsn`, skip the page.
+                    // If this unreadable page lies after `lsn`, the next block may begin in it, so
+                    // end the corrupt range here. Otherwise skip the page, unless too many were
+                    // unreadable.
                     if end > lsn || unreadable > MAX_UNREADABLE {
                         break;
                     }

@@ -64,7 +64,8 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Discards a delivered segment that has no block. This writes the superblock.
+    /// Discards a segment that [`SegmentSource::work`] delivered and that has no block. This writes
+    /// the superblock.
     fn discard(&self, segment: Arc<Segment>);
 
     /// Queues segments, newest first, to be discarded before the next one is prepared. This does no

@@ -85,16 +85,16 @@ pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
 /// The end of the log after the last flushed block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tip {
-    /// The segment of that block; `None` before the first block of the log.
+    /// The segment of the last flushed block; `None` before the first block of the log.
     pub(crate) segment: Option<SegmentId>,
-    /// The LSN after that block.
+    /// The LSN after the last flushed block.
     pub(crate) end: Lsn,
-    /// Its digest.
+    /// The digest of the last flushed block.
     pub(crate) digest: u32,
 }
 
 impl Tip {
-    /// The tip in the form stored in the next segment's header.
+    /// This end of the log, in the form stored in the next segment's header.
     pub(crate) fn predecessor(&self) -> Option<Predecessor> {
         self.segment.map(|id| Predecessor { id, end: self.end, digest: self.digest })
     }
@@ -120,7 +120,7 @@ pub(crate) struct LoadedFooter {
 }
 
 impl LoadedFooter {
-    /// Whether the summary is intact and the footer's counts equal these.
+    /// Whether the summary is intact and the footer's counts equal `blocks` and `records`.
     pub(crate) fn agrees_with(&self, blocks: u64, records: u64) -> bool {
         self.footer.blocks == blocks && self.footer.records == records && self.is_whole()
     }
@@ -140,16 +140,17 @@ pub(crate) struct Segment {
     pub(crate) name: String,
     /// The file's full path, for messages.
     pub(crate) path: PathBuf,
-    /// The pool that the file's space came from.
+    /// Whether the file was created from ordinary disk space, or from the reserve for a full disk.
     pub(crate) pool: SpacePool,
-    /// See [`Segment::is_filled`].
+    /// Whether every byte of the file is known to have been written, with zeros or with blocks.
     is_filled: AtomicBool,
     map: Option<Mapping>,
     /// Counts the users of the file: this value, and everything mapped from it, footer included.
     uses: UseCount,
     /// The segment's end LSN; `u64::MAX` until the segment is sealed.
     end: AtomicU64,
-    /// See [`Segment::seen`]; `u64::MAX` if the last block is not partial.
+    /// The end of the last block's records when that block was read; `u64::MAX` if the block is not
+    /// partial.
     seen: AtomicU64,
     /// The file's size in bytes, as of the log's last change or query.
     file_len: AtomicU64,
@@ -233,8 +234,8 @@ impl Segment {
     /// Whether the byte at `lsn` belongs to this segment and not to a later one.
     #[inline]
     pub(crate) fn holds(&self, lsn: Lsn) -> bool {
-        // Nothing lies beyond an active segment. Once it is sealed, the next segment may begin at
-        // its end.
+        // An active segment holds its whole preallocated LSN range (`end` is `u64::MAX`). Once it
+        // is sealed, the next segment may begin at its end.
         self.first_lsn() <= lsn && lsn.get() < self.end.load(Ordering::Acquire).min(self.limit().get())
     }
 

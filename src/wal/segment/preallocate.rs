@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     pub(crate) version: u32,
     pub(crate) uuid: LogUuid,
     pub(crate) id: SegmentId,
-    /// The segment prepared before it.
+    /// The segment prepared before this one.
     pub(crate) before: Option<SegmentId>,
     pub(crate) first_lsn: Lsn,
     pub(crate) capacity: u64,

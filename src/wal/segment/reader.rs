@@ -37,13 +37,14 @@ pub trait Summarizer: Send + Sync + 'static {
         let _ = segment;
     }
 
-    /// The bytes by which the reserve should exceed its basic size, so that the layer can free a
-    /// segment on a full disk. Called whenever a segment is created.
+    /// The bytes by which the reserve (the disk space set aside for a full disk) should exceed its
+    /// basic size, so that the higher layer can free a segment on a full disk. Called whenever a
+    /// segment is created.
     fn reserve_headroom(&self) -> u64 {
         0
     }
 
-    /// The records that the layer needs and knows to be unreadable, for the log's health.
+    /// The records that the higher layer needs and knows to be unreadable, for the log's health.
     fn unreadable(&self) -> Vec<StreamRange> {
         Vec::new()
     }
@@ -67,25 +68,25 @@ impl SegmentReader {
         self.segment.id()
     }
 
-    /// The LSN of its first byte.
+    /// The LSN of the segment's first byte.
     #[must_use]
     pub fn first_lsn(&self) -> Lsn {
         self.segment.first_lsn()
     }
 
-    /// The LSN after its last block.
+    /// The LSN after the segment's last block.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.end
     }
 
-    /// The name of its file.
+    /// The name of the segment's file.
     #[must_use]
     pub fn file_name(&self) -> &str {
         &self.segment.name
     }
 
-    /// Path of its file.
+    /// The path of the segment's file.
     #[must_use]
     pub fn path(&self) -> &std::path::Path {
         &self.segment.path
@@ -104,7 +105,7 @@ impl SegmentReader {
         self.segment.generation.capacity
     }
 
-    /// Alignment of its blocks in bytes.
+    /// Alignment of the segment's blocks in bytes.
     #[must_use]
     pub fn block_align(&self) -> u32 {
         self.segment.generation.block_align
@@ -119,8 +120,8 @@ impl SegmentReader {
         self.segment.footer().filter(|f| f.is_whole()).map(|f| f.summary.clone())
     }
 
-    /// Like [`SegmentReader::summary`], but only the head is verified. Records that the body points
-    /// to are verified when they are read.
+    /// Like [`SegmentReader::summary`], but only the summary's head is verified. Records that the
+    /// summary's body points to are verified when they are read.
     #[must_use]
     #[doc(hidden)]
     pub fn summary_head(&self) -> Option<Summary> {
@@ -143,7 +144,7 @@ impl SegmentReader {
         Heads { blocks: Blocks::new(&self.segment, start, self.limit), in_block: None }
     }
 
-    /// Like [`SegmentReader::heads`], in the blocks of one of the
+    /// Like [`SegmentReader::heads`], but only in `blocks`, one of the LSN ranges returned by
     /// [`pieces`](SegmentReader::pieces).
     pub(crate) fn heads_within(&self, blocks: &Range<Lsn>) -> impl Iterator<Item = Result<RecordHead>> {
         let (start, end) = (blocks.start.max(self.first_lsn()), blocks.end.min(self.limit));

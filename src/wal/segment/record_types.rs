@@ -78,7 +78,7 @@ impl StoredRecord {
         StoredRecord { lsn, label: None, codec: Some(TOMBSTONE), bytes, date: None }
     }
 
-    /// The body, if this record is a tombstone.
+    /// The payload after the magic bytes, if this record is a tombstone (see [`TOMBSTONE`]).
     pub(crate) fn tombstone_body(&self) -> Option<&[u8]> {
         self.bytes.strip_prefix(TOMBSTONE_MAGIC).filter(|_| self.codec == Some(TOMBSTONE))
     }
@@ -119,7 +119,7 @@ pub(super) fn is_intact(payload: &[u8], header: &RecordHeader) -> bool {
     mutant!(crc32(payload) == header.payload_crc, Payload => true)
 }
 
-/// Removes the trailing timestamp from a dated payload and returns it.
+/// Removes the trailing timestamp from a relocated record's payload and returns it.
 #[cold]
 fn take_date(bytes: &mut Bytes) -> Option<u32> {
     let date = bytes.split_off(bytes.len().checked_sub(DATE)?);

@@ -32,7 +32,8 @@ use crate::wal::stall_detector::CallTracker;
 pub(crate) enum SpacePool {
     /// Space that all writes may use.
     Ordinary,
-    /// Also the reserve; only for operations that free space.
+    /// Ordinary space and also the reserve, which is set aside for a full disk; only for operations
+    /// that free space.
     Reserve,
 }
 
@@ -73,8 +74,8 @@ pub(crate) fn make_reserve(
         caller.call("allocate", &path, || mutant!(allocate(&*file, want), ReserveHole => file.set_len(want)))
     {
         if !e.is_full() || want / 2 < LEAST {
-            // A smaller reserve would be useless, so free it. The original error is the one to
-            // report.
+            // A smaller reserve would be useless, so free the file's space. The original error is
+            // the one to report.
             drop(caller.call("truncate", &path, || file.set_len(0)));
             return Err(e);
         }

@@ -56,13 +56,13 @@ const MAX_PAUSE: Duration = Duration::from_millis(5);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blank {
     pub(super) from: u64,
-    /// Whether its space is reserved, which makes zero-filling optional.
+    /// Whether the file system has allocated the space, which makes zero-filling optional.
     pub(super) is_reserved: bool,
 }
 
 /// Zero-fills the unwritten part of the file, and calls `rest` to pause in favour of commits. If
-/// the space is reserved, it stops early when a commit needs the file or filling does not pay off.
-/// Returns whether it reached the end of the file.
+/// the file system has allocated the space, it stops early when a commit needs the file or filling
+/// does not pay off. Returns whether it reached the end of the file.
 ///
 /// The zeros go through the page cache. With `O_DIRECT`, commits would be the first to touch each
 /// page, which costs more than filling saves.
@@ -106,9 +106,9 @@ pub(super) fn fill(
     Ok(at >= full)
 }
 
-/// Reads the unfilled part into the page cache, which needs no device I/O. Otherwise commits would
-/// be the first to touch these pages. On a virtual machine whose host reclaims free memory, that
-/// takes several times as long as the write itself.
+/// Reads the part of the file that was not zero-filled into the page cache, which needs no device
+/// I/O. Otherwise commits would be the first to touch these pages. On a virtual machine whose host
+/// reclaims free memory, that takes several times as long as the write itself.
 fn touch(
     file: &dyn File,
     path: &Path,

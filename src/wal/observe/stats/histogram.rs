@@ -79,8 +79,8 @@ impl Recorder {
     }
 }
 
-/// The distribution of values, as a snapshot. The unit is that of its field of
-/// [`Stats`](super::Stats).
+/// The distribution of values, as a snapshot. The unit is documented on the field that holds the
+/// histogram in [`Stats`](super::Stats).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Histogram {
@@ -132,8 +132,8 @@ impl Histogram {
     }
 
     /// A value that `percent` of the values do not exceed: the end of the bucket that holds the
-    /// exact one, or [`max`](Histogram::max) if that is lower. It is never too low, and at most a
-    /// quarter too high. 0 if there are no values.
+    /// exact percentile, or [`max`](Histogram::max) if that is lower. It is never too low, and at
+    /// most a quarter too high. 0 if there are no values.
     #[must_use]
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn percentile(&self, percent: f64) -> u64 {

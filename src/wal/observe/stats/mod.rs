@@ -128,11 +128,11 @@ pub struct Stats {
     pub records: u64,
     /// Batches whose write has begun; each `append` counts as one.
     pub batches: u64,
-    /// Bytes of those batches: payloads and record headers.
+    /// Bytes of the batches whose write has begun: payloads and record headers.
     pub batch_bytes: u64,
     /// Blocks written, without marker blocks. Batches per block shows how well commits are grouped.
     pub blocks: u64,
-    /// Marker blocks written: blocks without records that prove the previous one durable.
+    /// Marker blocks written: blocks without records that prove the previous block durable.
     pub markers: u64,
     /// Bytes written to segments on the commit path, headers and padding included.
     pub written_bytes: u64,
@@ -200,11 +200,11 @@ pub struct Stats {
     pub staged_bytes: u64,
     /// Segments that are part of the log.
     pub segments: u64,
-    /// Total size of their files in bytes.
+    /// Total size in bytes of the files of the log's segments.
     pub disk_bytes: u64,
-    /// The size of the log's other files: released files, the preallocated next segment, and files
-    /// that could not be removed yet. Adding `disk_bytes`, `reserve_bytes` and the 8 KiB superblock
-    /// gives the size of all of the log's files.
+    /// The size of the segment files that are not part of the log: released files, the preallocated
+    /// next segment, and files that could not be removed yet. Adding `disk_bytes`, `reserve_bytes`
+    /// and the 8 KiB superblock gives the size of all of the log's files.
     pub spare_bytes: u64,
     /// The size of released segments that records or readers still pin. No other field includes it.
     /// [`Wal::unfreed_segments`](crate::Wal::unfreed_segments) lists them.

@@ -36,7 +36,7 @@ use crate::wal::stall_detector::CallTracker;
 pub(crate) struct SuperblockFile {
     /// The file that updates are written to.
     active: SlotFile,
-    /// The peer directory's file, if the log has a standby.
+    /// If the log has a standby, the superblock file in the directory that is not being updated.
     peer: Option<SlotFile>,
     content: Superblock,
     /// The log is being opened with its standby detached.
@@ -53,7 +53,7 @@ struct SlotFile {
     file: Arc<dyn File>,
     path: PathBuf,
     side: Side,
-    /// This file's content. The peer's may be newer.
+    /// This file's content. In a log with a standby, the second superblock file may be newer.
     content: Superblock,
     /// The sequence number that survives any crash: both slots have it or a higher one.
     durable: u64,
@@ -93,7 +93,7 @@ impl SlotFile {
     }
 }
 
-/// One of the two slots.
+/// One of the two copies of the superblock within its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Slot {
     First,
@@ -175,11 +175,11 @@ fn damaged(path: PathBuf) -> Corruption {
 
 type Slots = [std::result::Result<Superblock, Invalid>; 2];
 
-/// Reads both slots, tolerating a concurrent writer. During an update one slot may read torn while
-/// the other is valid, but a slow reader may have read that other slot before an earlier update, or
-/// during the next. A slot therefore counts as invalid only if both slots read the same twice: any
-/// update between two reads of the first slot would have changed its sequence number. The result is
-/// never older than one that any reader saw before.
+/// Reads both slots of the superblock file, tolerating a concurrent writer. During an update one
+/// slot may read torn while the other is valid, but a slow reader may have read that other slot
+/// before an earlier update, or during the next. A slot therefore counts as invalid only if both
+/// slots read the same twice: any update between two reads of the first slot would have changed its
+/// sequence number. The result is never older than one that any reader saw before.
 fn read_slots(file: &dyn File) -> std::io::Result<Slots> {
     const MOST: usize = 100;
     let mut pages = read_pages(file)?;
@@ -229,7 +229,8 @@ impl SuperblockFile {
         };
         let slots = read_slots(&*file).map_err(Error::at("read", &path))?;
         let newest = slots.iter().flatten().max_by_key(|s| s.sequence).copied();
-        // The other slot may have been written by a process that was killed before it synced.
+        // Only the lower sequence number is certainly durable: the newer slot may have been written
+        // by a process that was killed before it synced.
         let durable = slots.iter().flatten().map(|s| s.sequence).min().unwrap_or(0);
         let pending = mutant!(possibly_unsynced(&slots), SuperblockSlot => &[]);
         let newer = slots.iter().find_map(|s| match s {
@@ -322,7 +323,8 @@ impl SuperblockFile {
         Ok(FoundSuperblock::Some(newest))
     }
 
-    /// Refuses to open one directory alone if the log may have records in its peer.
+    /// Refuses to open the primary or the standby alone if the log may have records in the one that
+    /// is absent.
     fn check_other_directory(&self) -> Result<()> {
         let Some(other) = self.content.other.filter(|_| self.peer.is_none()) else { return Ok(()) };
         let (active, peer) = (self.active.directory().to_owned(), other.path.path().to_owned());
@@ -395,8 +397,8 @@ impl SuperblockFile {
         self.update(|sb| {
             sb.other = Some(sb.other.map_or(other, |sb| OtherDirectory { is_unused: false, ..sb }))
         })?;
-        // Update stale peer records: either directory may have been moved or copied, and neither
-        // may still mark the standby as unused.
+        // Update the records that the primary and the standby keep of each other: either directory
+        // may have been moved or copied, and neither may still mark the standby as unused.
         for side in [Side::Standby, Side::Primary] {
             self.switch_to(side);
             let peer = self.peer.as_ref().and_then(|peer| PathText::of(peer.directory()));
@@ -408,8 +410,8 @@ impl SuperblockFile {
         Ok(())
     }
 
-    /// Detaches the standby. After an error it is detached too, but the primary's superblock
-    /// records it until the next update.
+    /// Detaches the standby. After an error the standby is still detached, but the primary's
+    /// superblock records it until the next update.
     pub(crate) fn part(&mut self) -> Result<()> {
         self.switch_to(Side::Primary);
         self.peer = None;
@@ -436,7 +438,7 @@ impl SuperblockFile {
     }
 
     /// Makes the primary's superblock win over the standby's, after undoing a repair has restored
-    /// the primary's.
+    /// the primary's superblock.
     pub(crate) fn prefer_primary(dirs: &Dirs) -> Result<()> {
         let Some(pair) = dirs.pair() else { return Ok(()) };
         let find = |side| Self::find_in(&*pair.at(side), side, Access::ReadWrite);
@@ -493,8 +495,8 @@ impl SuperblockFile {
         self.write_newer(content)
     }
 
-    /// Records this directory's sequence number in the peer's superblock. Until then, a stale copy
-    /// of this directory would go undetected.
+    /// Records this directory's sequence number in the superblock of its peer (the standby for the
+    /// primary, and vice versa). Until then, a stale copy of this directory would go undetected.
     pub(crate) fn update_inactive_copy(&mut self) -> Result<()> {
         let active = self.side();
         self.switch_to(active.other());
@@ -568,7 +570,7 @@ impl SuperblockFile {
         written
     }
 
-    /// Fills in this directory's record of its peer.
+    /// Fills in this directory's record of its peer (the standby for the primary, and vice versa).
     fn with_peer(&self, mut content: Superblock) -> Superblock {
         if let (Some(peer), Some(other)) = (&self.peer, &mut content.other) {
             let path = PathText::of(peer.directory()).unwrap_or(other.path);
@@ -584,9 +586,10 @@ impl SuperblockFile {
 }
 
 impl SlotFile {
-    /// Takes into account the sequence number that the peer's superblock records as durable in this
-    /// file. If the newest slot has that number, that slot is not rewritten before the older slot
-    /// matches it: a torn write would leave an older state than the peer has recorded.
+    /// Takes into account the sequence number that the peer directory's superblock records as
+    /// durable in this file. If the newest slot has that number, that slot is not rewritten before
+    /// the older slot matches it: a torn write would leave an older state than the peer has
+    /// recorded.
     fn rely_on(&mut self, known: Option<OtherDirectory>) {
         if let [_, older] = self.pending
             && known.is_some_and(|known| known.sequence == self.content.sequence)
