@@ -361,7 +361,7 @@ fn data_loss() -> Vec<Met> {
         ),
         met(
             Member::new(1, &[1], &[]).start(NodeConfig::new(1).restored_from_backup()).unwrap_err(),
-            "group 7: invalid node configuration: restored_from_backup needs another voter that has not lost data, but this node is the only voter; start it without",
+            "group 7: invalid node configuration: restored_from_backup needs another voter that has not lost data, but this node is the only voter; start it without that option",
         ),
     ]
 }

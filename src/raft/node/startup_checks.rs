@@ -25,8 +25,7 @@ pub(super) fn check_others_can_vote(config: &NodeConfig, members: &ConfState, gr
         return Ok(());
     }
     let what = "restored_from_backup needs another voter that has not lost data, but this node is the \
-         only voter; \
-                start it without"
+                only voter; start it without that option"
         .to_owned();
     Err(NodeError::InvalidConfig { group, what })
 }

@@ -38,7 +38,7 @@ use crate::util::sync::thread::Builder;
 use crate::wal::reentrancy::ThreadRole;
 
 /// The watchdog thread's name, as operators see it.
-const WATCHDOG: &str = "seawall-deputy";
+const WATCHDOG: &str = "seawall-watchdog";
 
 impl Pipeline {
     /// Moves the block in flight, and the blocks staged after it in the same segment, to a new

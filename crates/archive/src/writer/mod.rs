@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  one run:  check the archive ── capture the log ── check and upload parts ── commit a manifest
-//!                 (session)          (holds)                (upload)             (link, session)
+//!             (timeline_writer)     (pinned_data)           (upload)          (timeline_writer)
 //! ```
 //!
 //! Parts (the objects with file data) go first and the manifest last, so a restore point appears
