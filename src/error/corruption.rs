@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::shell::quoted;
+use super::shell_quoting::quoted;
 use crate::lsn::{Lsn, SegmentId, StreamRange};
 
 /// Corruption of data that is proven to have been durable, as opposed to a torn tail.

@@ -4,7 +4,7 @@ mod corruption;
 mod hint;
 mod os_error_codes;
 mod repair_problem;
-mod shell;
+mod shell_quoting;
 mod standby_problem;
 
 use std::fmt;
@@ -21,7 +21,7 @@ pub use corruption::{Corruption, CorruptionReason, Witness, WitnessSource};
 pub(crate) use hint::{CREATE_DIRECTORY, FIND_LOG, OPEN_DIRECTORY, SYNC_NAMES, SYNC_PATH};
 pub use repair_problem::RepairProblem;
 #[doc(hidden)]
-pub use shell::quoted;
+pub use shell_quoting::quoted;
 pub use standby_problem::StandbyProblem;
 
 /// The result type of this crate.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::shell::quoted;
+use super::shell_quoting::quoted;
 
 /// Why a repair or an undo is not possible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -136,8 +136,8 @@ pub(super) const fn is_labelled(form: u8) -> bool {
 pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let plain = records.first_chunk::<PLAIN_HEADER>()?;
     let (payload, labelled) = (LE::read_u32(&plain[4..8]), is_labelled(plain[12]));
-    let (record, rest) =
-        records.split_at_checked(crate::util::size::in_memory(record_len(payload.into(), labelled)))?;
+    let (record, rest) = records
+        .split_at_checked(crate::util::size_conversions::in_memory(record_len(payload.into(), labelled)))?;
     let (header, after) = record.split_at_checked(header_len(labelled))?;
     Some((header, after.split_at_checked(payload as usize)?.0, rest))
 }

@@ -47,7 +47,7 @@ use byteorder::{ByteOrder as _, LittleEndian as LE};
 use super::{Invalid, PAGE, VERSION, check_page, checksum, is_zero};
 use crate::error::LogUuid;
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::size::in_header;
+use crate::util::size_conversions::in_header;
 
 /// The superblock's file name.
 pub const FILE_NAME: &str = "superblock";

@@ -11,7 +11,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
-use super::index::contents::{Contents, SharedGroup};
+use super::index::in_memory_group::{Contents, SharedGroup};
 use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, Position, State};

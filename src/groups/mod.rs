@@ -73,9 +73,9 @@
 //! | `codec` | the encoding of records |
 //! | `index`, `summary`, `entry_waiters` | groups in memory; segment footers; async readers |
 //! | `replay` | rebuilding the groups at open |
-//! | `inner`, `batch`, `read` | the WAL with its groups; writing; reading |
+//! | `shared_store`, `batch`, `read` | the WAL with its groups; writing; reading |
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
-//! | `shared`, `group`, `find`, `corrupt`, `scrub`, `log`, `submit_async` | the public handles |
+//! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `raft_interface` | crate-private API for the Raft layer |
 
@@ -84,16 +84,14 @@
 
 mod batch;
 mod codec;
-mod corrupt;
+mod corrupt_entries;
 mod entry_waiters;
 mod error;
-mod find;
 #[cfg(feature = "metrics")]
 mod gauges;
 mod group;
 mod id_map;
 mod index;
-mod inner;
 mod log;
 mod options;
 mod purge;
@@ -102,8 +100,10 @@ pub(crate) mod raft_interface;
 mod read;
 pub mod repair;
 mod replay;
+mod retention_lookup;
 mod scrub;
 mod shared;
+mod shared_store;
 mod state;
 pub(crate) mod stream_tag;
 mod submit_async;
@@ -129,9 +129,9 @@ pub use view::GroupView;
 
 // For the streams layer.
 pub(crate) use batch::ReserveUse;
-pub(crate) use find::Cutoff;
-pub(crate) use index::contents::Contents;
+pub(crate) use index::in_memory_group::Contents;
 pub(crate) use purge::space::Sizes;
+pub(crate) use retention_lookup::Cutoff;
 
 #[cfg(test)]
 mod tests {

@@ -7,10 +7,10 @@
 use std::ops::{ControlFlow, Range};
 
 use super::codec::Kind;
-use super::codec::tombstone::Tombstone;
+use super::codec::unreadable_entry_record::Tombstone;
 use super::error::{Error, Result};
-use super::index::contents::{Contents, SharedGroup};
-use super::inner::Store;
+use super::index::in_memory_group::{Contents, SharedGroup};
+use super::shared_store::Store;
 use super::state::EntryKind;
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};

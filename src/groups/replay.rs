@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
-use super::index::contents::{Contents, SharedGroup};
+use super::index::in_memory_group::{Contents, SharedGroup};
 use super::index::table::Groups;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
 use crate::error::Error as LogError;

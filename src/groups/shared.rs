@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
-use super::inner::Store;
 use super::purge::worker::Purger;
 use super::purge::{Purged, purge};
 use super::scrub::ScrubFiles;
 use super::scrub::worker::{Schedule, Scrubber};
+use super::shared_store::Store;
 use super::state::State;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 

@@ -130,7 +130,7 @@ impl Default for State {
 impl State {
     /// A state without fields.
     // Not inlined: Rust before 1.97 can merge two inlined empty values, which causes a double free.
-    // See `Batch::new`.
+    // `Batch::new` has the same workaround.
     #[inline(never)]
     #[must_use]
     pub fn new() -> State {

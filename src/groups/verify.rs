@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::error::{ContentProblem, Error, Result};
 use super::view::GroupView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError};
-use crate::inspect::recheck::{Fault, Location, Outcome, unsettled, until_certain};
+use crate::inspect::read_retry::{Fault, Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
 

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
 use super::error::{ContentProblem, Error, Result};
-use super::index::contents::Contents;
+use super::index::in_memory_group::Contents;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
 use crate::error::Corruption;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Location, Outcome, overtaken, unsettled, until_certain};
+use crate::inspect::read_retry::{Location, Outcome, overtaken, unsettled, until_certain};
 use crate::io::{Access, Dirs, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 use crate::wal::codec::{Codec, Decoder};
 use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::{MAX_DECODED, Options, TailPolicy};

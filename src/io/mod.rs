@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, SYNC_NAMES};
 use crate::util::mutant::mutant;
-use crate::util::size::at_most;
+use crate::util::size_conversions::at_most;
 pub use process::{Opener, Process};
 #[doc(hidden)]
 pub use real::leads_to;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{Allocated, File};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The alignment of offsets, lengths and buffers that direct I/O needs.
 const ALIGN: usize = 4096;

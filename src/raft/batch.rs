@@ -9,7 +9,7 @@ use ::raft::{LightReady, Ready};
 
 use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
-use super::codec::{entry, fields};
+use super::codec::{entry, state_fields};
 use super::error::{Error, Result};
 use super::inner::RaftShared;
 use super::snapshot::Meta;
@@ -139,7 +139,7 @@ impl WriteBatch {
         // overwrites nothing, so the commit index is irrelevant.
         let (mut extent, mut commit) = (self.extent(group, nth)?, 0);
         if nth < known || !extent.ends_before(entries) {
-            commit = self.groups.look(nth, |group| fields::commit_of(group.state()))?;
+            commit = self.groups.look(nth, |group| state_fields::commit_of(group.state()))?;
             extent = self.extent(group, nth)?;
         }
         extent.append(&|index| self.groups.term(nth, index), commit, entries)?;
@@ -191,7 +191,7 @@ impl WriteBatch {
     pub fn set_conf_state(&mut self, group: u64, index: u64, cs: &ConfState) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         view.set_conf(index)?;
-        self.groups.set(group, fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
+        self.groups.set(group, state_fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
         self.store_view(nth, view);
         Ok(())
     }
@@ -205,7 +205,7 @@ impl WriteBatch {
     /// Stages the record of a forced recovery from a lost quorum.
     pub(crate) fn set_forced(&mut self, group: u64, forced: &ForcedConf) -> Result<()> {
         let at = Position { index: forced.index, term: forced.term };
-        Ok(self.groups.set(group, fields::FORCED, at, &encode_forced(forced))?)
+        Ok(self.groups.set(group, state_fields::FORCED, at, &encode_forced(forced))?)
     }
 
     /// Stages the applied index. It may lag the state machine; later entries are then applied again
@@ -218,7 +218,7 @@ impl WriteBatch {
         let (nth, mut view) = self.view(group)?;
         let applied = Position { index, term };
         view.set_applied(&|index| self.groups.term(nth, index), applied)?;
-        self.groups.set(group, fields::APPLIED, applied, &[])?;
+        self.groups.set(group, state_fields::APPLIED, applied, &[])?;
         self.store_view(nth, view);
         Ok(())
     }
@@ -234,9 +234,9 @@ impl WriteBatch {
         let (before, to) = (view.fixed().applied, Position { index, term });
         view.set_durably_applied(&|index| self.groups.term(nth, index), to)?;
         if view.fixed().applied != before {
-            self.groups.set(group, fields::APPLIED, to, &[])?;
+            self.groups.set(group, state_fields::APPLIED, to, &[])?;
         }
-        self.groups.set(group, fields::DURABLE, to, &fields::ON_DEMAND)?;
+        self.groups.set(group, state_fields::DURABLE, to, &state_fields::ON_DEMAND)?;
         self.store_view(nth, view);
         Ok(())
     }
@@ -255,8 +255,8 @@ impl WriteBatch {
         if let Snapshots::Kept(file) = view.fixed().snapshots {
             view.snapshots_on_demand(&|index| self.groups.term(nth, index), to)?;
             if let Some(file) = file {
-                let none = fields::snapshot(SnapshotRef::default());
-                self.groups.set(group, fields::SNAPSHOT, none.at, &none.bytes)?;
+                let none = state_fields::snapshot(SnapshotRef::default());
+                self.groups.set(group, state_fields::SNAPSHOT, none.at, &none.bytes)?;
                 self.superseded.push((group, file));
             }
             self.changes_snapshots = true;
@@ -275,8 +275,8 @@ impl WriteBatch {
         let (nth, mut view) = self.view(group)?;
         view.keep_snapshots()?;
         let none = Position::default();
-        self.groups.set(group, fields::DURABLE, none, &fields::NOT_ON_DEMAND)?;
-        self.groups.set(group, fields::ANNOUNCED, none, &[])?;
+        self.groups.set(group, state_fields::DURABLE, none, &state_fields::NOT_ON_DEMAND)?;
+        self.groups.set(group, state_fields::ANNOUNCED, none, &[])?;
         self.changes_snapshots = true;
         self.store_view(nth, view);
         Ok(())
@@ -297,7 +297,7 @@ impl WriteBatch {
         let (nth, mut view) = self.view(group)?;
         let (at, conf) = position_and_members(metadata);
         view.announce(&|index| self.groups.term(nth, index), at, conf)?;
-        self.groups.set(group, fields::ANNOUNCED, at, &[])?;
+        self.groups.set(group, state_fields::ANNOUNCED, at, &[])?;
         self.store_view(nth, view);
         Ok(())
     }
@@ -343,8 +343,8 @@ impl WriteBatch {
     pub(crate) fn set_forgotten(&mut self, group: u64, forgotten: Option<Forgotten>) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         view.set_forgotten(forgotten);
-        let (at, bytes) = fields::forgotten(forgotten);
-        self.groups.set(group, fields::FORGOTTEN, at, bytes)?;
+        let (at, bytes) = state_fields::forgotten(forgotten);
+        self.groups.set(group, state_fields::FORGOTTEN, at, bytes)?;
         self.store_view(nth, view);
         Ok(())
     }
@@ -371,8 +371,8 @@ impl WriteBatch {
     }
 
     fn stage_hard(&mut self, group: u64, hard: Hard) -> Result<()> {
-        let value = fields::hard(&mutant!(hard, VoteUnsaved => Hard { vote: 0, ..hard }));
-        Ok(self.groups.set(group, fields::HARD, value.at, &value.bytes)?)
+        let value = state_fields::hard(&mutant!(hard, VoteUnsaved => Hard { vote: 0, ..hard }));
+        Ok(self.groups.set(group, state_fields::HARD, value.at, &value.bytes)?)
     }
 
     /// Stages a snapshot installation. This is the only staging step that can fail, so it writes
@@ -406,10 +406,10 @@ impl WriteBatch {
         }
         self.changes_snapshots = true;
         let nth = self.groups.existing(group)?;
-        let mut state = fields::encode(&fixed, conf);
+        let mut state = state_fields::encode(&fixed, conf);
         // The record of a forced recovery survives the snapshot.
-        if let Some((at, bytes)) = self.groups.before(nth)?.state().get(fields::FORCED) {
-            state.set(fields::FORCED, at, bytes);
+        if let Some((at, bytes)) = self.groups.before(nth)?.state().get(state_fields::FORCED) {
+            state.set(state_fields::FORCED, at, bytes);
         }
         Ok(self.groups.reset(group, Some(at), state)?)
     }
@@ -423,7 +423,7 @@ impl WriteBatch {
         }
         // Read the state first: if the group has changed, `look` refreshes the batch's copy of its
         // log bounds, which `extent` reads.
-        let fixed = self.groups.look(nth, |group| fields::fixed_of(group.state()))?;
+        let fixed = self.groups.look(nth, |group| state_fields::fixed_of(group.state()))?;
         let view = View::new(self.extent(group, nth)?, fixed);
         self.store_view(nth, view);
         Ok((nth, view))
@@ -480,7 +480,7 @@ impl WriteBatch {
 
 /// Returns a callback that collects the snapshot files of the states that a batch replaces.
 fn note_snapshots(lost: &mut Vec<(u64, SnapshotRef)>) -> impl FnMut(u64, &groups::State) {
-    |group, state| lost.extend(fields::fixed_of(state).snapshot().map(|file| (group, file)))
+    |group, state| lost.extend(state_fields::fixed_of(state).snapshot().map(|file| (group, file)))
 }
 
 impl Drop for WriteBatch {

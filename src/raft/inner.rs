@@ -8,7 +8,7 @@ use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
 
 use super::async_fetch::Fetcher;
-use super::codec::fields;
+use super::codec::state_fields;
 use super::error::{Error, Result};
 use super::options::RaftOptions;
 use super::snapshot::SnapshotDir;
@@ -183,24 +183,24 @@ impl RaftShared {
         conf: &ConfState,
         file: SnapshotRef,
     ) -> Result<Ticket> {
-        let (id, value) = (group.id(), fields::snapshot(file));
+        let (id, value) = (group.id(), state_fields::snapshot(file));
         let _referring = self.files.references.change();
         loop {
             let mut batch = self.log.batch();
-            batch.set(id, fields::SNAPSHOT, value.at, &value.bytes)?;
+            batch.set(id, state_fields::SNAPSHOT, value.at, &value.bytes)?;
             // A newer snapshot may have been installed or saved while the file was being written.
             // If that happens from here on, the batch is refused and this check is repeated.
             let is_corrupt = group.corrupt_file().is_some();
             let now = group.read()?;
             validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
-            let fixed = fields::fixed_of(now.state());
+            let fixed = state_fields::fixed_of(now.state());
             drop(now);
             let old = fixed.snapshot();
             if old.is_some_and(|old| old.at.index > file.at.index) {
                 // This snapshot replaces a corrupt one at a higher index. Rewrite the applied index
                 // unchanged, to force a conflict with a concurrent compaction that relies on that
                 // higher index.
-                batch.set(id, fields::APPLIED, fixed.applied, &[])?;
+                batch.set(id, state_fields::APPLIED, fixed.applied, &[])?;
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
             let how = SubmitOptions::new().from_reserve(true);
@@ -220,5 +220,5 @@ impl RaftShared {
 
 /// The snapshots that groups refer to.
 pub(crate) fn references(groups: &Groups) -> Vec<(u64, SnapshotRef)> {
-    groups.find(|id, group| Some((id, fields::fixed_of(group.state()).snapshot()?)))
+    groups.find(|id, group| Some((id, state_fields::fixed_of(group.state()).snapshot()?)))
 }

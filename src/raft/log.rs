@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::batch::WriteBatch;
-use super::codec::fields;
+use super::codec::state_fields;
 use super::error::{Error, Result};
 use super::inner::{RaftShared, references};
 use super::migration::in_progress_file;
@@ -112,7 +112,8 @@ impl RaftLog {
     }
 
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
-        let group = self.shared.log().create_group_with(id, Some(after), fields::encode(fixed, conf))?;
+        let group =
+            self.shared.log().create_group_with(id, Some(after), state_fields::encode(fixed, conf))?;
         Ok(GroupStorage::new(self.shared.clone(), group))
     }
 

@@ -62,7 +62,7 @@
 //! | `log`, `options`, `inner` | [`RaftLog`], its options, and the state that handles share |
 //! | `batch`, `validate_batch`, `submit_async` | [`WriteBatch`], its validation, and async submission |
 //! | `storage`, `safe_storage` | [`GroupStorage`], and a wrapper that keeps raft from panicking |
-//! | `reconcile`, `async_fetch` | reconciling log and state machine at start; async entry reads |
+//! | `reconcile_state_machine`, `async_fetch` | reconciling log and state machine at start; async entry reads |
 //! | `scrub_and_replace` | listing and replacing corrupt entries and snapshots |
 //! | `state`, `codec`, `error` | a group's Raft state, its encoding, and errors |
 //! | `snapshot` | snapshot files, streaming, and on-demand snapshots |
@@ -88,7 +88,7 @@ pub mod recover {
     pub use super::lost_quorum::*;
 }
 mod inner;
-mod reconcile;
+mod reconcile_state_machine;
 pub mod repair;
 mod repair_by_copy;
 mod safe_storage;
@@ -116,12 +116,12 @@ pub use node::{
     drive_all, drive_all_async,
 };
 pub use options::RaftOptions;
-pub use reconcile::Start;
+pub use reconcile_state_machine::Start;
 pub use safe_storage::SafeStorage;
 pub use snapshot::SnapshotSource;
 pub use snapshot::provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
 pub use snapshot::receiver::{ReceivedSnapshot, SnapshotReceiver};
-pub use snapshot::sink::SnapshotSink;
+pub use snapshot::streaming_save::SnapshotSink;
 pub use state::{Forgotten, SnapshotPolicy};
 pub use storage::{GroupStorage, Recovered};
 pub use submit_async::Submitting;

@@ -28,7 +28,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::codec::fields;
+use super::codec::state_fields;
 use super::error::Result;
 use super::options::RaftOptions;
 use super::snapshot::{self, SnapshotFiles};
@@ -191,7 +191,7 @@ pub(super) fn lost_snapshots(
     disk: &Arc<dyn Disk>,
     damage: &Damage,
 ) -> Result<BTreeMap<u64, (LostSnapshot, Corruption)>> {
-    let of = |(id, c): (&u64, &Contents)| Some((*id, fields::fixed_of(c.state()).snapshot()?));
+    let of = |(id, c): (&u64, &Contents)| Some((*id, state_fields::fixed_of(c.state()).snapshot()?));
     let referred: Vec<_> = damage.groups.iter().filter_map(of).collect();
     let mut lost = BTreeMap::new();
     if referred.is_empty() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::SnapshotMetadata;
 
-use super::codec::fields;
+use super::codec::state_fields;
 use super::error::{Error, Result};
 use super::log::RaftLog;
 use super::options::RaftOptions;
@@ -90,9 +90,9 @@ impl CopyPlan {
 fn find(plan: &below::CopyPlan, files: &SnapshotFiles, group: u64) -> Result<SnapshotSource, &'static str> {
     let (ours, theirs) = (plan.damage.groups.get(&group), plan.source.1.get(&group));
     let (ours, theirs) = ours.zip(theirs).ok_or("the other log does not have the group")?;
-    let file = fields::decode(theirs.state()).ok().and_then(|fixed| fixed.snapshot());
+    let file = state_fields::decode(theirs.state()).ok().and_then(|fixed| fixed.snapshot());
     let file = file.ok_or("the other log has no snapshot")?;
-    if file.at.index > fields::fixed_of(ours.state()).applied.index {
+    if file.at.index > state_fields::fixed_of(ours.state()).applied.index {
         return Err("the other log's snapshot is beyond the entries that were applied here");
     }
     if ours.term(file.at.index) != Some(file.at.term) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ::raft::eraftpb::{Entry, SnapshotMetadata};
 
-use super::codec::{entry, fields};
+use super::codec::{entry, state_fields};
 use super::error::{Error, Result};
 use super::log::RaftLog;
 use super::state::SnapshotRef;
@@ -101,9 +101,9 @@ pub(super) fn record_snapshot_error(group: &Group, file: SnapshotRef, error: cra
 
 /// Records that a snapshot is corrupt, unless another one has replaced it.
 pub(super) fn mark_snapshot(group: &Group, file: SnapshotRef) {
-    if group.read().is_ok_and(|contents| fields::fixed_of(contents.state()).snapshot() == Some(file)) {
-        let value = fields::snapshot(file);
-        group.mark_corrupt_file(&(fields::SNAPSHOT, value.at, value.bytes.to_vec()));
+    if group.read().is_ok_and(|contents| state_fields::fixed_of(contents.state()).snapshot() == Some(file)) {
+        let value = state_fields::snapshot(file);
+        group.mark_corrupt_file(&(state_fields::SNAPSHOT, value.at, value.bytes.to_vec()));
     }
 }
 
@@ -130,7 +130,7 @@ impl RaftLog {
     fn snapshot_scrubber(&self) -> ScrubFiles {
         let snapshots = Arc::clone(self.shared().snapshots());
         Arc::new(move |group, pace, is_stopped| {
-            let file = fields::fixed_of(group.read().ok()?.state()).snapshot()?;
+            let file = state_fields::fixed_of(group.read().ok()?.state()).snapshot()?;
             let error = snapshots
                 .scrub(group.id(), file, pace)
                 .err()

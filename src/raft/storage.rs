@@ -11,12 +11,12 @@ use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
 use super::async_fetch::{Fetch, FetchRange};
-use super::codec::{entry, fields};
+use super::codec::{entry, state_fields};
 use super::error::{Error, Missing, Result};
 use super::inner::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;
-use super::snapshot::sink::SnapshotSink;
+use super::snapshot::streaming_save::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
 use crate::groups::raft_interface::Contents;
@@ -78,7 +78,7 @@ impl Recovered {
     /// Decodes a group's stored state. The group's fields must have been validated.
     pub(crate) fn of(contents: &Contents) -> Recovered {
         let state = contents.state();
-        let Fixed { hard, applied, conf_index, snapshots, forgotten } = fields::fixed_of(state);
+        let Fixed { hard, applied, conf_index, snapshots, forgotten } = state_fields::fixed_of(state);
         let last = contents.last().unwrap_or_default();
         let pair = |at: Position| (at.index, at.term);
         let (snapshot, durable) = match snapshots {
@@ -94,12 +94,12 @@ impl Recovered {
             first_index: contents.first_index(),
             last_index: last.index,
             last_term: last.term,
-            conf_state: fields::checked_conf_of(state),
+            conf_state: state_fields::checked_conf_of(state),
             conf_state_index: conf_index,
             snapshot: snapshot.map(|file| pair(file.at)),
             durably_applied: durable.map(|durable| pair(durable.applied)),
             announced: durable.and_then(|durable| durable.announced).map(pair),
-            forced_conf: fields::checked_forced_of(state),
+            forced_conf: state_fields::checked_forced_of(state),
             forgotten,
         }
     }
@@ -161,20 +161,20 @@ impl GroupStorage {
     #[must_use]
     pub fn hard_state(&self) -> HardState {
         self.try_read()
-            .map_or_else(HardState::default, |group| fields::fixed_of(group.state()).hard.to_raft())
+            .map_or_else(HardState::default, |group| state_fields::fixed_of(group.state()).hard.to_raft())
     }
 
     /// The members.
     #[must_use]
     pub fn conf_state(&self) -> ConfState {
-        self.try_read().map_or_else(ConfState::default, |group| fields::checked_conf_of(group.state()))
+        self.try_read().map_or_else(ConfState::default, |group| state_fields::checked_conf_of(group.state()))
     }
 
     /// Index and term of the last entry known to be applied.
     #[must_use]
     pub fn applied(&self) -> (u64, u64) {
         let applied =
-            self.try_read().map(|group| fields::fixed_of(group.state()).applied).unwrap_or_default();
+            self.try_read().map(|group| state_fields::fixed_of(group.state()).applied).unwrap_or_default();
         (applied.index, applied.term)
     }
 
@@ -182,7 +182,7 @@ impl GroupStorage {
     /// the group stores snapshot files (`SnapshotPolicy::Kept`).
     #[must_use]
     pub fn durably_applied(&self) -> Option<(u64, u64)> {
-        match fields::fixed_of(self.try_read()?.state()).snapshots {
+        match state_fields::fixed_of(self.try_read()?.state()).snapshots {
             Snapshots::OnDemand(durable) => Some((durable.applied.index, durable.applied.term)),
             Snapshots::Kept(_) => None,
         }
@@ -191,7 +191,7 @@ impl GroupStorage {
     /// The group's snapshot policy.
     #[must_use]
     pub fn snapshot_policy(&self) -> SnapshotPolicy {
-        match self.try_read().map(|group| fields::fixed_of(group.state()).snapshots) {
+        match self.try_read().map(|group| state_fields::fixed_of(group.state()).snapshots) {
             Some(Snapshots::OnDemand(_)) => SnapshotPolicy::OnDemand,
             Some(Snapshots::Kept(_)) | None => SnapshotPolicy::Kept,
         }
@@ -255,7 +255,7 @@ impl GroupStorage {
     /// [`Error::EmptyConfState`], [`Error::Log`].
     pub fn finish_snapshot(&self, metadata: &SnapshotMetadata) -> Result<bool> {
         let group = self.read()?;
-        let Snapshots::OnDemand(durable) = fields::fixed_of(group.state()).snapshots else {
+        let Snapshots::OnDemand(durable) = state_fields::fixed_of(group.state()).snapshots else {
             return Ok(false);
         };
         let at = Position { index: metadata.index, term: metadata.term };
@@ -329,7 +329,7 @@ impl GroupStorage {
 
     /// The snapshot that the group refers to.
     pub(super) fn snapshot_ref(&self) -> Result<Option<SnapshotRef>> {
-        Ok(fields::fixed_of(self.read()?.state()).snapshot())
+        Ok(state_fields::fixed_of(self.read()?.state()).snapshot())
     }
 
     /// Reads the entries in `range`, up to a total of `max_size` bytes, but at least one.
@@ -380,8 +380,8 @@ impl GroupStorage {
 
 /// The HardState and ConfState that raft starts with.
 pub(super) fn initial_state_of(group: &Contents) -> RaftState {
-    let hard = fields::fixed_of(group.state()).hard;
-    RaftState::new(hard.to_raft(), fields::checked_conf_of(group.state()))
+    let hard = state_fields::fixed_of(group.state()).hard;
+    RaftState::new(hard.to_raft(), state_fields::checked_conf_of(group.state()))
 }
 
 /// The last entry, or the last compacted one.

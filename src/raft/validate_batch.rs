@@ -7,7 +7,7 @@
 
 use ::raft::eraftpb::{ConfState, Entry};
 
-use super::codec::fields;
+use super::codec::state_fields;
 use super::error::{ContentProblem, Error, Missing, Result};
 use super::state::{Durable, Fixed, Forgotten, Hard, SnapshotRef, Snapshots};
 use crate::groups::Position;
@@ -107,7 +107,10 @@ impl View {
     }
 
     pub(crate) fn of(group: u64, contents: &Contents) -> View {
-        View::new(Extent::of(group, contents.before(), contents.last()), fields::fixed_of(contents.state()))
+        View::new(
+            Extent::of(group, contents.before(), contents.last()),
+            state_fields::fixed_of(contents.state()),
+        )
     }
 
     /// Sets the position that a replica which lost acknowledged data must reach before it votes
@@ -337,7 +340,7 @@ pub(crate) fn save_snapshot(
     conf: &ConfState,
     is_corrupt: bool,
 ) -> Result<Position> {
-    let Fixed { applied, snapshots, .. } = fields::fixed_of(contents.state());
+    let Fixed { applied, snapshots, .. } = state_fields::fixed_of(contents.state());
     let current = match snapshots {
         Snapshots::Kept(file) => file.map_or(0, |file| file.at.index),
         Snapshots::OnDemand(_) => return Err(Error::SnapshotsOnDemand { group: id }),
@@ -363,7 +366,7 @@ pub(crate) fn verify_complete(group: u64, contents: &Contents) -> Result<()> {
     let missing = |index, what| Err(Error::Incomplete { group, index, what });
     let lsn = contents.state_lsn();
     let content = |problem| Error::Content { group, index: 0, lsn, problem };
-    let fixed = fields::check(contents.state()).map_err(content)?;
+    let fixed = state_fields::check(contents.state()).map_err(content)?;
     let (Some(compacted), Some(last)) = (contents.before(), contents.last()) else {
         return Err(content(ContentProblem::Field("first index")));
     };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::codec::conf_state::decode_conf;
-use super::codec::{entry, fields};
+use super::codec::{entry, state_fields};
 use super::error::{Error, Result};
 use super::snapshot::SnapshotFiles;
 use super::state::SnapshotRef;
@@ -104,8 +104,9 @@ impl RaftView {
 
     /// The snapshots that groups refer to, by ascending group.
     pub(super) fn snapshots(&self) -> Vec<(u64, SnapshotRef)> {
-        let of =
-            |(id, contents): (u64, &Contents)| Some((id, fields::fixed_of(contents.state()).snapshot()?));
+        let of = |(id, contents): (u64, &Contents)| {
+            Some((id, state_fields::fixed_of(contents.state()).snapshot()?))
+        };
         self.groups.contents().filter_map(of).collect()
     }
 
@@ -140,20 +141,20 @@ impl RaftView {
                 let what = if entry::is_change(kind) { ", a change of members" } else { "" };
                 return Some((format!("{about}{what}"), data));
             }
-            Kind::Field(fields::HARD) => {
+            Kind::Field(state_fields::HARD) => {
                 let vote = payload.try_into().map_or(0, u64::from_le_bytes);
                 format!("HardState: term {term}, vote {vote}, commit {index}")
             }
-            Kind::Field(fields::APPLIED) => format!("applied {}", at()),
-            Kind::Field(fields::CONF) => match decode_conf(payload) {
+            Kind::Field(state_fields::APPLIED) => format!("applied {}", at()),
+            Kind::Field(state_fields::CONF) => match decode_conf(payload) {
                 Ok(conf) => format!("members from {index} on: {conf:?}"),
                 Err(_) => about,
             },
-            Kind::Field(fields::SNAPSHOT) => format!("snapshot {}", at()),
-            Kind::Field(fields::ANNOUNCED) => format!("a snapshot is coming {}", at()),
-            Kind::Field(fields::DURABLE) => format!("durably applied {}", at()),
-            Kind::Field(fields::FORGOTTEN) => format!("forgotten {}", at()),
-            Kind::Field(fields::FORCED) => format!("members set by a recovery {}", at()),
+            Kind::Field(state_fields::SNAPSHOT) => format!("snapshot {}", at()),
+            Kind::Field(state_fields::ANNOUNCED) => format!("a snapshot is coming {}", at()),
+            Kind::Field(state_fields::DURABLE) => format!("durably applied {}", at()),
+            Kind::Field(state_fields::FORGOTTEN) => format!("forgotten {}", at()),
+            Kind::Field(state_fields::FORCED) => format!("members set by a recovery {}", at()),
             _ => about,
         };
         Some((said, &[]))

@@ -50,7 +50,7 @@
 
 mod auxiliary_groups;
 mod batch;
-mod bulk_commit;
+mod bulk_submit;
 mod catalog;
 mod error;
 mod retention;

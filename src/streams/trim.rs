@@ -7,7 +7,7 @@
 //! ```
 
 use super::auxiliary_groups::{self, CLOCK_MARKS};
-use super::bulk_commit::submit_in_batches;
+use super::bulk_submit::submit_in_batches;
 use super::catalog::Streams;
 use super::error::Result;
 use super::retention::{Keep, Planner};

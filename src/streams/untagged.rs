@@ -6,7 +6,7 @@
 //! that release did, but the rules for offsets do not apply to it. A confirmed stream gets a tag,
 //! so that the confirmation survives a restart.
 
-use super::bulk_commit::submit_in_batches;
+use super::bulk_submit::submit_in_batches;
 use super::stream::Stream;
 use crate::groups::stream_tag::{MAX_NAME, Role};
 use crate::groups::{GroupLog, ReserveUse, State, WriteBatch};

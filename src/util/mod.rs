@@ -5,7 +5,7 @@ pub(crate) mod counter;
 pub(crate) mod mutant;
 #[cfg(feature = "serde")]
 pub(crate) mod serialize;
-pub(crate) mod size;
+pub(crate) mod size_conversions;
 pub(crate) mod sync;
 pub(crate) mod trace;
 pub(crate) mod yielding;

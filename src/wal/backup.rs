@@ -40,7 +40,7 @@ use crate::io::{
 };
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, SubmitOptions};

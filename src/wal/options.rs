@@ -11,7 +11,7 @@ use crate::format::block::BLOCK_HEADER;
 use crate::format::record::LABELLED_HEADER;
 use crate::format::{DATA_START, PAGE, align_up};
 use crate::util::clock::Clock;
-use crate::util::size::{at_most, in_header, in_memory};
+use crate::util::size_conversions::{at_most, in_header, in_memory};
 use crate::wal::codec::{Codec, Decoder, Encoder};
 use crate::wal::observe::observer::{Observed, Observer};
 

@@ -16,7 +16,7 @@ use crate::format::record::RecordHeader;
 use crate::format::segment::{Generation, Predecessor, SegmentHeader};
 use crate::io::{Access, read_full_at, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::size::{in_header, in_memory};
+use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::Wal;
 use crate::wal::manager::random_salt;
 use crate::wal::recovery::RESTORED;

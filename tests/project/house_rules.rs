@@ -19,7 +19,7 @@ fn unsafe_is_confined_to_two_files() {
 /// The exceptions outside `io` are the futex, the meaning of error numbers, and shell quoting.
 #[test]
 fn platform_specific_code_is_confined() {
-    let places = ["src/io/", "src/util/sync.rs", "src/error/os_error_codes.rs", "src/error/shell.rs"]
+    let places = ["src/io/", "src/util/sync.rs", "src/error/os_error_codes.rs", "src/error/shell_quoting.rs"]
         .map(|place| root().join(place));
     let markers = [
         "target_os",

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};

@@ -33,7 +33,7 @@
 //!
 //! | invariant | enforced in |
 //! |---|---|
-//! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/file_keys.rs` |
+//! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/archived_file_names.rs` |
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
 //! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/timeline_writer.rs` |
@@ -50,16 +50,16 @@ mod catalog;
 mod current_timeline;
 mod error;
 mod layout;
+mod local_archiver_state;
 #[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
 mod mutant;
 mod restorable_times;
 mod restore;
 mod restore_target;
-mod state_files;
 mod status_and_verify;
 mod store;
 mod time;
-mod truncate;
+mod truncate_restored_log;
 mod writer;
 
 pub use current_timeline::promote;

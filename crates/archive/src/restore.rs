@@ -13,17 +13,17 @@ use seawall::{Lsn, Options, UnfinishedBackup};
 
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
 use crate::layout::parts::{Part, Parts};
 use crate::layout::restore_point::{Point, PointId};
+use crate::local_archiver_state;
 use crate::mutant::Mutant;
 use crate::restore_target::{self, Cut, Moment, Target};
-use crate::state_files;
 use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
 use crate::time::at_second;
-use crate::truncate::{self, Truncated};
+use crate::truncate_restored_log::{self, Truncated};
 
 /// Parts are downloaded in parallel, in batches of at most this many parts and about this many
 /// bytes.
@@ -207,7 +207,7 @@ impl<'a> Plan<'a> {
         for directory in directories.values() {
             directory.sync().map_err(Error::io("sync", directory.path()))?;
         }
-        let log = truncate::apply(&*disk, &self.segments, self.target.cut)?;
+        let log = truncate_restored_log::apply(&*disk, &self.segments, self.target.cut)?;
         let ids = || log.segments.iter().chain(&log.split).filter_map(FileRef::segment_id);
         let superblock = Superblock {
             oldest: ids().next().unwrap_or(archived.oldest),
@@ -222,7 +222,10 @@ impl<'a> Plan<'a> {
         if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
             copy.mark_restored()?;
         }
-        state_files::write_origin(&*copy.subdir(state_files::DIRECTORY)?, &self.origin(log, superblock))?;
+        local_archiver_state::write_origin(
+            &*copy.subdir(local_archiver_state::DIRECTORY)?,
+            &self.origin(log, superblock),
+        )?;
         copy.set_superblock(superblock);
         copy.finish()?;
         Ok(restored)

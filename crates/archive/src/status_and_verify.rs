@@ -12,7 +12,7 @@ use seawall::{LogUuid, Lsn};
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;

@@ -15,7 +15,7 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::space_usage::{self, Part, Segment};
-use crate::{open_log_view, streams, style};
+use crate::{open_log_view, stream_display, style};
 
 /// The state of a group.
 pub(crate) enum State {
@@ -96,7 +96,7 @@ impl Row {
         });
         if let (Some(row), Value::Object(of_state)) = (row.as_object_mut(), of_state) {
             row.extend(of_state);
-            row.extend(self.stream.iter().map(|stream| ("stream".to_owned(), streams::json(stream))));
+            row.extend(self.stream.iter().map(|stream| ("stream".to_owned(), stream_display::json(stream))));
         }
         row
     }
@@ -247,9 +247,9 @@ pub(crate) fn line(row: &Row) -> String {
     };
     if let Some(stream) = &row.stream {
         let (id, live, name, offsets) =
-            (row.id, row.total.live, streams::quoted(&stream.name), format!("{:?}", stream.offsets));
+            (row.id, row.total.live, stream_display::quoted(&stream.name), format!("{:?}", stream.offsets));
         let consumer = |(name, offset): (&String, _)| {
-            format!("\n{:10} consumer {} at {offset}", "", streams::quoted(name))
+            format!("\n{:10} consumer {} at {offset}", "", stream_display::quoted(name))
         };
         let consumers: String = stream.positions.iter().map(consumer).collect();
         return format!("{id:>8} {name:<24} {offsets:>24} {live:>11}  {pins}{consumers}");

@@ -34,7 +34,7 @@ mod recover;
 mod repair;
 mod report;
 mod space_usage;
-mod streams;
+mod stream_display;
 mod style;
 mod tail;
 mod time;

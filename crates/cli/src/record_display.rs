@@ -8,7 +8,7 @@ use seawall::{Error, Label, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
 use crate::space_usage::Kind;
-use crate::streams::Entry;
+use crate::stream_display::Entry;
 
 #[derive(clap::Args)]
 pub(crate) struct Filter {

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::{self, say};
 use crate::record_display::{DisplayRecord, Filter};
 use crate::space_usage::{self, Kind};
-use crate::streams::Streams;
+use crate::stream_display::Streams;
 use crate::{dump, open_log_view};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether

@@ -18,11 +18,11 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::admin_request::{Operation, Reply, Request, Responder};
 use crate::error::Error;
+use crate::group_metadata::{Control, StoredAddress};
 use crate::liveness::ACTIVE_TICKS;
-use crate::metadata::{Control, StoredAddress};
-use crate::metadata_changes::{Controller, Group};
 use crate::network::Source;
 use crate::reads::NO_TIMEOUT;
+use crate::reconfiguration::{Controller, Group};
 use crate::settings::Guard;
 use crate::telemetry::event;
 

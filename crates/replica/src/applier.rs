@@ -19,8 +19,8 @@ use seawall::raft::{Apply, IncomingSnapshot, SnapshotSink, SnapshotWriter};
 use tokio::sync::RwLock;
 
 use crate::host_context::Context;
-use crate::mailbox::{Activity, Mailbox};
 use crate::replicated_state::State;
+use crate::shared_group_state::{Activity, Mailbox};
 use crate::state_machine::StateMachine;
 use crate::telemetry::event;
 
@@ -384,8 +384,8 @@ mod tests {
     use super::*;
     use crate::command_encoding::Data as _;
     use crate::dedup::CommandHeader;
+    use crate::driver_wakeups::Wakeup;
     use crate::envelope::Payload;
-    use crate::wakeups::Wakeup;
 
     /// Moves money between two accounts, and panics halfway through a large transfer.
     struct Accounts(u64, u64);

@@ -14,11 +14,11 @@ use seawall::raft::{Driven, drive_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::driver_events::{Event, Route};
+use crate::driver_wakeups::{Wakeup, Wakeups};
 use crate::error::Error;
-use crate::event::{Event, Route};
 use crate::host_context::Context;
-use crate::member::Member;
-use crate::wakeups::{Wakeup, Wakeups};
+use crate::raft_member::Member;
 
 /// The capacity of a driver's inbox. Senders wait when it is full.
 const INBOX: usize = 4096;

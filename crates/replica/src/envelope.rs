@@ -9,7 +9,7 @@ use std::io::{self, Read};
 
 use crate::cursor::{Cursor, put_u32, put_u64};
 use crate::dedup::{CommandHeader, Dedup};
-use crate::metadata::{Control, Metadata, StoredAddress};
+use crate::group_metadata::{Control, Metadata, StoredAddress};
 
 /// The maximum number of bytes that the envelope adds to a command.
 pub(crate) const COMMAND_OVERHEAD: usize = 46;

@@ -13,7 +13,7 @@ use crate::host_context::Context;
 use crate::identity::Identity;
 use crate::network::{self, Link, MAX_TEXT, Source};
 use crate::replica::Replica;
-use crate::runtime::Runtime;
+use crate::running_host::Runtime;
 use crate::settings::{PROTOCOL, Settings};
 use crate::state_machine::StateMachine;
 use crate::transport::{AnyTransport, Tcp, Transport};

@@ -6,7 +6,7 @@ use crate::admission::ByteBudget;
 use crate::identity::Identity;
 use crate::problem_log::Troubles;
 use crate::settings::Settings;
-use crate::tasks::Tasks;
+use crate::task_tracker::Tasks;
 use crate::telemetry::Metrics;
 
 pub(crate) struct Context {

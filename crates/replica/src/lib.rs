@@ -71,48 +71,48 @@ mod admin_queue;
 mod admin_request;
 mod admission;
 mod applier;
-mod clock;
 mod command_encoding;
 mod cursor;
 mod dedup;
 mod digests;
 mod driver;
+mod driver_events;
+mod driver_wakeups;
 mod envelope;
 mod error;
-mod event;
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(test)]
 mod golden;
+mod group_metadata;
 mod host;
 mod host_context;
 mod identity;
 mod in_memory_state_machine;
-mod leader;
 mod leader_and_members;
+mod leader_state;
 mod liveness;
-mod mailbox;
-mod member;
-mod metadata;
-mod metadata_changes;
 mod network;
 mod pending_proposals;
 mod problem_log;
+mod raft_member;
 mod random;
 mod reads;
+mod reconfiguration;
 mod replica;
 mod replicated_state;
-mod runtime;
+mod running_host;
 mod settings;
+mod shared_group_state;
 mod state_machine;
 mod status;
-mod tasks;
+mod suspend_aware_clock;
+mod task_tracker;
 mod telemetry;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
-mod wakeups;
 
 pub use command_encoding::Data;
 #[cfg(feature = "json")]

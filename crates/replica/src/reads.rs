@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use seawall::raft::{Node, ReadId};
 
-use crate::clock::Timestamp;
-use crate::mailbox::{Mailbox, Reader};
+use crate::shared_group_state::{Mailbox, Reader};
+use crate::suspend_aware_clock::Timestamp;
 
 /// The node's timeout for reads and proposals. It is long enough not to matter: the `Replica`
 /// handles enforce the real timeout, on tokio's clock.

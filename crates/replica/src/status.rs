@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use seawall::raft::{Membership, NodeStatus, PeerState};
 
-use crate::event::Report;
-use crate::mailbox::Mailbox;
+use crate::driver_events::Report;
 use crate::network::Network;
+use crate::shared_group_state::Mailbox;
 
 /// A replica's view of its group: the leader or why there is none, lagging members, pending work
 /// and recent problems. `Display` formats it for an operator.

@@ -8,7 +8,7 @@ use crate::format::block::BLOCK_HEADER;
 use crate::format::record::{PLAIN_HEADER, RecordHeader, split_record};
 use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
-use crate::util::size::{in_header, in_memory};
+use crate::util::size_conversions::{in_header, in_memory};
 
 /// The soft and hard size limits of a piece, the unit that is compressed independently. Above the
 /// soft limit, a piece ends where the records' stream id changes, because streams are often read

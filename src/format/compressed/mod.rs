@@ -34,7 +34,7 @@ use super::block::BLOCK_HEADER;
 use super::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, is_labelled, record_len, split_record};
 use super::{Identity, align_up, checksum, crc32};
 use crate::lsn::Lsn;
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The size in bytes of the head of a compressed block's table: the fixed fields before the
 /// entries.

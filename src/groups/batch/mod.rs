@@ -3,9 +3,9 @@
 //! Records are framed while operations are staged, outside any lock. Submitting then only checks
 //! for conflicts, assigns the LSN and updates the groups in memory.
 
-pub(super) mod draft;
-pub(super) mod ops;
-pub(super) mod prefetch;
+pub(super) mod cpu_prefetch;
+pub(super) mod pending_group_state;
+pub(super) mod staged_changes;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result, StreamProblem};
-use super::index::contents::{ConflictSet, Contents, SharedGroup, Touched};
-use super::inner::Store;
+use super::index::in_memory_group::{ConflictSet, Contents, SharedGroup, Touched};
+use super::shared_store::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
 use super::stream_tag::{self, Role, Tag};
 use super::summary::changes::Change;
 use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
-use draft::{Draft, check_start};
-use ops::{InBatch, Replaces, Staged, push_state};
+use pending_group_state::{Draft, check_start};
+use staged_changes::{InBatch, Replaces, Staged, push_state};
 
 /// The largest field value, in bytes, that a batch may set and still use the reserve (the disk
 /// space that the log sets aside so that it can free segments on a full disk).

@@ -22,7 +22,7 @@
 
 pub(super) mod primitives;
 pub(super) mod state_record;
-pub(super) mod tombstone;
+pub(super) mod unreadable_entry_record;
 
 use std::ops::RangeInclusive;
 

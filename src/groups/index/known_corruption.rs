@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::contents::SharedGroup;
+use super::in_memory_group::SharedGroup;
 use super::table::Groups;
 use crate::groups::state::{Field, Position};
 use crate::util::counter::Counter;

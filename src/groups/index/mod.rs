@@ -386,7 +386,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
         .for_each(|run| run.copy_size_from(&array));
 }
 
-pub(super) mod contents;
+pub(super) mod in_memory_group;
 pub(super) mod known_corruption;
 pub(super) mod location;
 pub(super) mod names;

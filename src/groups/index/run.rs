@@ -9,7 +9,7 @@ use std::sync::Arc;
 use byteorder::{ByteOrder as _, LittleEndian};
 use bytes::Bytes;
 
-use crate::util::size::{in_header, in_memory};
+use crate::util::size_conversions::{in_header, in_memory};
 use crate::util::yielding::yielding;
 use crate::{Lsn, SegmentId};
 

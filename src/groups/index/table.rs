@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use super::contents::{Contents, SharedGroup};
+use super::in_memory_group::{Contents, SharedGroup};
 use super::known_corruption::KnownCorruption;
 use super::names::Names;
 use crate::error::{Corruption, CorruptionReason};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Positions;
 use crate::Lsn;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::unreadable_entry_record::Tombstone;
 
 /// The LSN and body of tombstones by index, live or not.
 #[derive(Clone, Debug, Default)]

@@ -10,8 +10,8 @@ use crate::format::PAGE;
 use crate::groups::error::Result;
 use crate::groups::id_map::ById;
 use crate::groups::index::Accuracy;
-use crate::groups::index::contents::SharedGroup;
-use crate::groups::inner::Store;
+use crate::groups::index::in_memory_group::SharedGroup;
+use crate::groups::shared_store::Store;
 
 /// Whether the last attempt to create a segment found the disk full.
 pub(super) fn is_full(store: &Store) -> bool {

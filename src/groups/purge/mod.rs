@@ -39,7 +39,7 @@
 pub(super) mod disk_full;
 pub(super) mod recount;
 pub(super) mod relocate;
-pub(super) mod replace;
+pub(super) mod replace_corrupt_entry;
 mod salvage;
 pub(super) mod space;
 pub(super) mod worker;
@@ -49,8 +49,8 @@ use std::sync::atomic::Ordering;
 
 use super::error::{Error, Result};
 use super::index::Accuracy;
-use super::index::contents::SharedGroup;
-use super::inner::Store;
+use super::index::in_memory_group::SharedGroup;
+use super::shared_store::Store;
 use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};

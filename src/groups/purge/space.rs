@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use crate::groups::codec::state_record::encode_root;
 use crate::groups::error::Result;
-use crate::groups::index::contents::{Contents, SharedGroup};
+use crate::groups::index::in_memory_group::{Contents, SharedGroup};
 use crate::groups::index::{Accuracy, Counted};
 use crate::groups::read::is_unreadable;
 use crate::util::yielding::yielding;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::error::Error as LogError;
 use crate::groups::codec::Kind;
 use crate::groups::error::{Error, Result};
-use crate::groups::index::contents::Contents;
+use crate::groups::index::in_memory_group::Contents;
 use crate::groups::replay::of_segments;
 use crate::{LogView, Lsn, SegmentReader, StoredRecord};
 

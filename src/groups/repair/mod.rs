@@ -28,7 +28,7 @@
 //! relocation reads only live records. An interrupted repair can be run again, and
 //! [`undo`](crate::repair::undo) restores every byte.
 
-mod attribute;
+mod affected_groups;
 mod copy;
 mod losses;
 
@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use super::codec::{Kind, label};
 use super::error::Result;
-use super::index::contents::Contents;
+use super::index::in_memory_group::Contents;
 use super::index::table::{GroupSummarizer, Groups};
 use super::state::Position;
 use super::view::tombstones;
@@ -159,7 +159,7 @@ impl Damage {
             return Err(LogError::from(c.clone()).into());
         }
         let view = LogView::open_damaged_on(disk).map(|view| view.with_codecs_of(options));
-        let (view, damaged) = attribute::damaged_segments(disk, view, &problems)?;
+        let (view, damaged) = affected_groups::damaged_segments(disk, view, &problems)?;
         let groups = losses::groups_of(&view)?;
         let tombstones: Vec<Corruption> =
             groups.iter().flat_map(|(id, contents)| tombstones(&view, *id, contents)).collect();

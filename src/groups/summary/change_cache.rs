@@ -75,7 +75,7 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use crate::groups::inner::Store;
+    use crate::groups::shared_store::Store;
     use crate::groups::state::{EntryKind, Field, Position, State};
     use crate::groups::summary::changes::Change;
     use crate::io::sim::SimDisk;

@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::groups::codec::StateKind;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::unreadable_entry_record::Tombstone;
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Field, Position, Root};
 use crate::{Lsn, Placement};

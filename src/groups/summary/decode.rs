@@ -13,7 +13,7 @@ use super::{
 };
 use crate::groups::codec::primitives::Cursor;
 use crate::groups::codec::state_record::decode_root;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::unreadable_entry_record::Tombstone;
 use crate::groups::error::ContentProblem;
 use crate::groups::index::location::Stored;
 use crate::groups::index::{SegmentPositions, Slice, Width};

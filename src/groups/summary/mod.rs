@@ -46,7 +46,7 @@ use std::sync::Arc;
 
 use super::codec::primitives::Put;
 use super::codec::state_record::encode_root;
-use super::codec::tombstone::Tombstone;
+use super::codec::unreadable_entry_record::Tombstone;
 use super::index::location::Stored;
 use super::index::{SegmentPositions, Slice, Width};
 use super::state::{Position, Root, State};

@@ -7,7 +7,7 @@ use super::report::{SegmentCheck, VerifyReport};
 use crate::error::{CorruptionReason, Error, Result, Witness};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Fault as _, Location, overtaken};
+use crate::inspect::read_retry::{Fault as _, Location, overtaken};
 use crate::io::{Access, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::observe::recovery_report::Cut;

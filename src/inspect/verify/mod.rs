@@ -6,7 +6,7 @@
 //! a log that opens, which a later read would have hit.
 //!
 //! It does not stop at the first corruption. `check` finds all faults in one pass, and further
-//! passes tell whether a concurrent writer caused them ([`crate::inspect::recheck`]).
+//! passes tell whether a concurrent writer caused them ([`crate::inspect::read_retry`]).
 
 mod check;
 mod progress;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::error::{Corruption, Result};
 use crate::format::superblock::Superblock;
-use crate::inspect::recheck::{Location, Outcome, unsettled, until_certain};
+use crate::inspect::read_retry::{Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::wal::observe::recovery_report::Cut;
 use crate::wal::recovery::open_log;

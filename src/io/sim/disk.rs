@@ -15,7 +15,7 @@ use super::space_accounting::sectors;
 use super::trace::{Event, With};
 use super::{DirectoryId, NameChange, SECTOR, SimDisk, World};
 use crate::io::{Access, Allocated, Disk, File, Lock};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 impl World {
     /// Records a call, and fails it if the fault plan says so. Returns a fault that the caller must

@@ -13,12 +13,12 @@
 //!
 //! The column "set" says which concurrent changes conflict with a write of the field: appends and
 //! fields 0 to 3 (`log`), compactions and fields 4 to 7 (`purging`), or only fields 8 to 11
-//! (`itself`). Fields 1, 3 and 7 are described in `fields`. The bytes are the same for both
+//! (`itself`). Fields 1, 3 and 7 are described in `state_fields`. The bytes are the same for both
 //! protobuf libraries of the raft crate. The data of an entry of kind 1 or 2 is in raft's own
 //! encoding; see `conf_change`.
 
 pub(crate) mod conf_change;
 pub(crate) mod conf_state;
 pub(crate) mod entry;
-pub(crate) mod fields;
 pub(crate) mod forced_recovery;
+pub(crate) mod state_fields;

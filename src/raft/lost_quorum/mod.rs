@@ -49,9 +49,9 @@
 //! ```
 
 mod error;
-mod members;
+mod membership_changes;
 mod recovery;
-mod replica;
+mod replica_state;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,9 +70,9 @@ use crate::repair::{OfflineLog, Repaired};
 
 pub use super::state::ForcedConf;
 pub use error::{RecoverError, RecoverResult};
-pub use members::NewMembers;
+pub use membership_changes::NewMembers;
 pub use recovery::Recovery;
-pub use replica::Replica;
+pub use replica_state::Replica;
 
 /// A read-only scan of all replicas in one directory. Creating it takes no lock.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ::raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType};
 
 use super::error::{RecoverError, RecoverResult};
-use super::members::{Members, NewMembers, all, sorted, steps};
-use super::replica::Replica;
+use super::membership_changes::{Members, NewMembers, all, sorted, steps};
+use super::replica_state::Replica;
 use crate::format::crc32;
 use crate::groups;
 use crate::raft::codec::conf_change::encode_change;

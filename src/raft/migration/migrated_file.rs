@@ -16,7 +16,7 @@ use std::path::Path;
 
 use crate::error::{Error, LogUuid, Result};
 use crate::io::{Access, Disk, read_exact_at, sync_names, write_all_at};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 const VERSION: u32 = 1;
 const TEMPORARY: &str = "seawall-migrated.tmp";

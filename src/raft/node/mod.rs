@@ -88,7 +88,7 @@ use self::apply::{Applying, Configurations};
 use self::data_loss::DataLoss;
 use self::disk_stall::DiskStall;
 use self::healing::Healing;
-use self::healing::read::GuardedReads;
+use self::healing::read_with_corruption::GuardedReads;
 use self::pending_writes::Persists;
 use self::proposal::Proposals;
 use self::raw_node::Raw;
@@ -189,7 +189,7 @@ impl Node {
         let recovered = storage.recovered();
         let (index, term) = config.applied.unwrap_or((recovered.applied, recovered.applied_term));
         let start = match config.repairs {
-            true => healing::start::start_from(&storage, config.id, index, term)?,
+            true => healing::start_with_corruption::start_from(&storage, config.id, index, term)?,
             false => storage.start_from(index, term)?,
         };
         let reads = config

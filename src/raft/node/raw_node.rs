@@ -59,13 +59,13 @@ use ::raft::{
 };
 
 use super::error::{NodeError, NodeResult};
-use super::healing::read::{self, GuardedReads};
+use super::healing::read_with_corruption::{self, GuardedReads};
 use super::pending_writes::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
 use crate::groups::Position;
 use crate::groups::raft_interface::{Terms, Versions};
-use crate::raft::reconcile::check_members;
+use crate::raft::reconcile_state_machine::check_members;
 use crate::raft::storage::{initial_state_of, last};
 use crate::raft::validate_batch::compacted;
 use crate::raft::{Error, GroupStorage, SafeStorage};
@@ -427,7 +427,11 @@ impl Storage for NodeLog {
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
         match self.guarded {
-            Some(_) => self.group.answer_snapshot(read::snapshot(self.group.group(), request_index, to)),
+            Some(_) => self.group.answer_snapshot(read_with_corruption::snapshot(
+                self.group.group(),
+                request_index,
+                to,
+            )),
             None => self.group.snapshot(request_index, to),
         }
     }

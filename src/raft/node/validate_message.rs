@@ -11,7 +11,7 @@ use ::raft::eraftpb::{Message, MessageType};
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use crate::raft::reconcile::check_conf_state;
+use crate::raft::reconcile_state_machine::check_conf_state;
 
 /// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
 /// cannot overflow.

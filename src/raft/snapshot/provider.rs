@@ -26,7 +26,7 @@ use parking_lot::{Mutex, RwLock};
 use super::SnapshotSource;
 use crate::groups::Position;
 use crate::groups::raft_interface::Contents;
-use crate::raft::codec::fields;
+use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};
 use crate::raft::storage::GroupStorage;
@@ -273,7 +273,7 @@ impl GroupStorage {
     /// A snapshot at or above `request_index`. `None` if there is none yet; raft asks again.
     pub(in crate::raft) fn snapshot_for(&self, request_index: u64, to: u64) -> Result<Option<Snapshot>> {
         let group = self.read()?;
-        let snapshots = fields::fixed_of(group.state()).snapshots;
+        let snapshots = state_fields::fixed_of(group.state()).snapshots;
         match snapshots {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
@@ -315,14 +315,14 @@ impl GroupStorage {
     }
 
     fn request(&self, group: &Contents, durable: Durable, request_index: u64, to: u64) -> SnapshotRequest {
-        let conf_index = fields::fixed_of(group.state()).conf_index;
+        let conf_index = state_fields::fixed_of(group.state()).conf_index;
         SnapshotRequest {
             group: self.id(),
             to,
             // The stored ConfState is valid from its own index up to the applied index.
             at_least: request_index.max(conf_index).max(compacted(group).index).max(1),
             at_most: durable.applied.index,
-            conf_state: fields::checked_conf_of(group.state()),
+            conf_state: state_fields::checked_conf_of(group.state()),
         }
     }
 

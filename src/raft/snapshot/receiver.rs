@@ -13,7 +13,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::{FileWriter, Meta, SnapshotSource};
 use crate::groups::{Group, Position};
-use crate::raft::codec::fields;
+use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 use crate::raft::state::{SnapshotRef, Snapshots};
@@ -44,7 +44,7 @@ impl SnapshotReceiver {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, metadata: &SnapshotMetadata) -> Result<Self> {
         let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
         let contents = group.read()?;
-        if let Snapshots::OnDemand(_) = fields::fixed_of(contents.state()).snapshots {
+        if let Snapshots::OnDemand(_) = state_fields::fixed_of(contents.state()).snapshots {
             return Err(Error::SnapshotsOnDemand { group: group.id() });
         }
         View::of(group.id(), &contents).install(&|index| contents.term(index), at, conf)?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::error::{Error, Result};
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
 use crate::lsn::{Label, Lsn, SegmentId};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 use crate::wal::codec::Encoder;
 use crate::wal::segment::StoredRecord;
 

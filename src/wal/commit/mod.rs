@@ -59,6 +59,7 @@
 //! User callbacks (wakers, observers, completion callbacks, codecs) never run under the commit
 //! lock.
 
+mod async_backpressure;
 mod batch;
 mod buffer;
 mod committer;
@@ -73,14 +74,13 @@ mod pipeline;
 mod poison;
 mod state;
 mod submit;
-mod submitter;
 mod ticket;
 mod unsynced;
 mod waiter;
 
+pub use async_backpressure::Submitter;
 pub use batch::{Batch, Placement, RecordOffset};
 pub(crate) use pipeline::{Pipeline, PipelineParts};
 pub(crate) use state::{Subscriber, Subscribers};
 pub use submit::{Flush, SubmitOptions, Submitting, TrySubmitError, Wait};
-pub use submitter::Submitter;
 pub use ticket::Ticket;

@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use super::async_backpressure::Submitter;
 use super::batch::{Batch, Placement};
 use super::pipeline::{Blocked, Pipeline, Staged};
 use super::state::State;
-use super::submitter::Submitter;
 use super::ticket::Ticket;
 use crate::error::{Error, Result};
 use crate::util::sync::MutexGuard;

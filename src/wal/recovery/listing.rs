@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::failover_block::overlay;
-use super::own_files::{First, is_foreign, is_log_name, is_temporary, open_named};
+use super::file_classification::{First, is_foreign, is_log_name, is_temporary, open_named};
+use super::restore_failover_block::overlay;
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name, quarantined_by};
 use crate::format::superblock::Superblock;

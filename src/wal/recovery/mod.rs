@@ -24,9 +24,9 @@
 //!   open. The copy is removed when the log is refused.
 //! * It created a superblock in a directory that had no log (`find_superblock`).
 //! * With `Options::give_up_standby`, it copied the standby's segments to the primary directory
-//!   (see `standby`).
+//!   (see `open_standby`).
 //! * It wrote a block that a failover had saved on the standby back to its segment
-//!   (`failover_block`).
+//!   (`restore_failover_block`).
 //! * If the disk was too full for the copy of the tail, it removed files that hold no records, and
 //!   their entries in the superblock (`Tail::copy`).
 //!
@@ -34,16 +34,16 @@
 //! last valid block, and new blocks go to another file.
 
 mod broken_chain;
-mod failover_block;
+mod file_classification;
 mod find_corruption;
 mod intact_prefix;
 mod listing;
-mod own_files;
+mod open_standby;
 mod rebuild_superblock;
+mod restore_failover_block;
 mod rewrite_tail;
 mod scan;
 mod segment_chain;
-mod standby;
 mod tail;
 mod tail_verdict;
 
@@ -65,18 +65,18 @@ use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
 
 pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
-pub(crate) use failover_block::restore_blocks;
+pub(crate) use file_classification::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
 pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
-pub(crate) use own_files::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
+use open_standby::Evacuated;
+pub(crate) use open_standby::{clear_standby, take_lock, with_standby};
+pub use open_standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
+pub(crate) use restore_failover_block::restore_blocks;
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
 pub(crate) use segment_chain::{Catalog, ChainSegment};
-use standby::Evacuated;
-pub(crate) use standby::{clear_standby, take_lock, with_standby};
-pub use standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 use tail::Tail;
 pub(crate) use tail::{ScanOptions, scan_sealed, scan_tail};
 
@@ -204,8 +204,8 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let _span = span!(INFO, "recovery");
     let since = Instant::now();
     let disk = dirs.disk();
-    own_files::check_reserve(disk)?;
-    let evacuated = if options.detach_standby { standby::evacuate(disk)? } else { Evacuated::default() };
+    file_classification::check_reserve(disk)?;
+    let evacuated = if options.detach_standby { open_standby::evacuate(disk)? } else { Evacuated::default() };
     let (superblock, created) = find_superblock(dirs, options, random)?;
     let sb = *superblock.content();
     options.check_owner(disk.path(), sb.owner)?;

@@ -20,7 +20,7 @@ use crate::io::{
     Access, Disk, File, create_in_place, read_exact_at, reuse_in_place, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 use crate::wal::segment::{
     RESERVE_FILE, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block, size_of,
 };

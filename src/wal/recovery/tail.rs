@@ -12,7 +12,7 @@ use crate::format::segment::{Predecessor, SegmentHeader};
 use crate::format::superblock::{self, Superblock};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
-use crate::util::size::at_most;
+use crate::util::size_conversions::at_most;
 use crate::wal::observe::recovery_report::{Cut, Recovery};
 use crate::wal::options::TailPolicy;
 use crate::wal::parallel::Cores;
@@ -191,8 +191,9 @@ fn awaits_records(sb: &Superblock) -> bool {
     sb.ready.is_some_and(|(id, _)| Some(id) > sb.newest)
 }
 
-/// Decides where the newest segment ends. Returns `true` if it is dropped and the previous segment
-/// must be examined instead.
+/// Decides where the newest segment ends. Returns `true` only if the segment is dropped and the
+/// previous one has a block at its recorded end, as after a failover. The caller must then examine
+/// the previous segment.
 fn check_newest_segment(
     catalog: &Catalog,
     newest: &ChainSegment,

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use std::ops::Range;
 
-use super::locate::{Located, MAX_UNREADABLE};
+use super::block_lookup::{Located, MAX_UNREADABLE};
 use super::{Segment, SegmentReader, StoredRecord};
 use crate::error::Result;
 use crate::format::WITH_TIMES;

@@ -1,12 +1,12 @@
 //! Examines a record that cannot be read, to find the parts of it that survive.
 
-use super::locate::Located;
-use super::{Segment, SegmentReader, StoredRecord, blocks};
+use super::block_lookup::Located;
+use super::{Segment, SegmentReader, StoredRecord, verify_blocks};
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::record::{DATE, LABELLED_HEADER, RECORD_ALIGN, RecordHeader};
 use crate::io::read_full_at;
 use crate::lsn::{Label, Lsn};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The size of the reads that test a segment file for I/O errors.
 const CHUNK: usize = 1 << 20;
@@ -101,7 +101,7 @@ impl Segment {
 
     #[cold]
     pub(super) fn tombstone_error(&self, lsn: Lsn, label: Option<Label>) -> Corruption {
-        let hit = label.map(blocks::stream_of).into_iter().collect();
+        let hit = label.map(verify_blocks::stream_of).into_iter().collect();
         self.damage(lsn, lsn, CorruptionReason::Tombstone).hitting(hit)
     }
 }

@@ -13,7 +13,7 @@ use crate::format::{align_up, crc32};
 use crate::io::mapping::Mapping;
 use crate::io::{File, read_full_at, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 use crate::wal::stall_detector::CallTracker;
 
 /// The content of a footer besides the summary.

@@ -24,21 +24,21 @@
 //! `read_mapped`, the fast path for nearly all records, is fully inlined. Passing its intermediate
 //! results through memory would cost a quarter of the time of reading entries.
 
+mod block_lookup;
 mod block_times;
-mod blocks;
 mod commit_progress;
 mod compressed;
 mod corrupt_record;
 mod footer_io;
-mod locate;
 mod manager_interface;
 mod preallocate;
 mod read_unmapped;
 mod reader;
 mod record_types;
-mod reserve;
+mod reserve_file;
 mod salvage;
 mod superblock;
+mod verify_blocks;
 mod zero_fill;
 
 use std::num::NonZeroU16;
@@ -57,16 +57,12 @@ use crate::format::{DATA_START, Identity, Invalid, crc32};
 use crate::io::mapping::{Mapping, UseCount, Watch};
 use crate::io::{File, read_full_at};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::size::{at_most, in_header, in_memory};
+use crate::util::size_conversions::{at_most, in_header, in_memory};
 use crate::util::trace::event;
 use crate::wal::codec::{Decoder, Refused};
-use locate::SpanCache;
+use block_lookup::SpanCache;
 
 pub(crate) use block_times::LastBlock;
-pub(crate) use blocks::{
-    BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
-    examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
-};
 pub(crate) use commit_progress::Progress;
 pub(crate) use corrupt_record::Remains;
 pub(crate) use footer_io::{SealInput, clear_footer, load_footer, seal};
@@ -77,10 +73,14 @@ pub use reader::{SegmentReader, Summarizer};
 pub(crate) use record_types::TOMBSTONE;
 use record_types::is_intact;
 pub use record_types::{Record, RecordHead, StoredRecord};
-pub(crate) use reserve::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
+pub(crate) use reserve_file::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
+pub(crate) use verify_blocks::{
+    BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
+    examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
+};
 
 /// The end of the log after the last flushed block.
 #[derive(Clone, Copy, Debug)]
@@ -457,7 +457,7 @@ impl Segment {
         }
         let payload = self.fetch(start, len)?;
         if payload.len() != len || !is_intact(&payload, header) {
-            let hit = header.label.map(blocks::stream_of).into_iter().collect();
+            let hit = header.label.map(verify_blocks::stream_of).into_iter().collect();
             let end = lsn.plus(header.padded_len());
             return Err(self.damage(start, end, CorruptionReason::Payload).hitting(hit).into());
         }

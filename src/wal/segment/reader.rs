@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::locate::Located;
+use super::block_lookup::Located;
 use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;

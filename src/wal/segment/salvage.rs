@@ -3,7 +3,7 @@
 //! The next valid block after a corrupt one can be found by searching, because each block header
 //! has its own checksum, masked with its LSN.
 
-use super::blocks::{Landmark, search_from};
+use super::verify_blocks::{Landmark, search_from};
 use super::{RecordHead, Segment};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};

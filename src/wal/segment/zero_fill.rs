@@ -1,8 +1,9 @@
 //! Zero-filling of a new segment file, throttled so that commits continue.
 //!
 //! Once every byte of a file has been written, a commit's sync has no metadata to write. Until
-//! files are recycled, this doubles the bytes written to the device. It therefore pays off for
-//! small blocks, and for larger ones only on a fast device:
+//! files are recycled, this doubles the bytes written to the device. Zero-filling thus saves a
+//! fixed time per sync and costs time per byte, so it pays off for small commits, and for large
+//! ones only on a fast device:
 //! `cargo bench -p seawall-benches --bench filling` shows the break-even point.
 //!
 //! ```text
@@ -22,7 +23,7 @@ use super::commit_progress::Progress;
 use crate::error::Result;
 use crate::format::segment::Generation;
 use crate::io::{File, write_all_at};
-use crate::util::size::at_most;
+use crate::util::size_conversions::at_most;
 use crate::util::yielding::yielding;
 use crate::wal::stall_detector::CallTracker;
 

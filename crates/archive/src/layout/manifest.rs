@@ -10,8 +10,8 @@ use seawall::format::segment::{Generation, Predecessor, SegmentHeader};
 use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
+use super::archived_file_names::FileRef;
 use super::envelope::{self, LAYOUT, Lines};
-use super::file_keys::FileRef;
 use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;

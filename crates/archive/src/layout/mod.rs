@@ -1,8 +1,8 @@
 //! The names and encodings of an archive's objects. `docs/FORMAT.md` specifies them.
 
+pub(crate) mod archived_file_names;
 pub(crate) mod compression;
 pub(crate) mod envelope;
-pub(crate) mod file_keys;
 pub(crate) mod identity_and_claims;
 pub(crate) mod legacy;
 pub(crate) mod manifest;

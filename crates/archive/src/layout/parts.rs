@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use seawall::format::crc32;
 
+use super::archived_file_names::{FileRef, SEGMENTS, SIDE_FILES};
 use super::compression::{compress, decompress};
-use super::file_keys::{FileRef, SEGMENTS, SIDE_FILES};
 use crate::error::{CORRUPT, Error, Result};
 use crate::store::Client;
 

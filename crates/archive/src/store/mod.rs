@@ -2,15 +2,15 @@
 
 #[cfg(feature = "object-store")]
 mod bucket;
-mod client;
 mod directory;
+mod retrying_client;
 
 use std::io;
 
 #[cfg(feature = "object-store")]
 pub use bucket::Bucket;
-pub(crate) use client::Client;
 pub use directory::Directory;
+pub(crate) use retrying_client::Client;
 
 /// A store of named objects, such as a bucket. Names look like relative paths.
 ///

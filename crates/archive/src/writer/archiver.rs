@@ -15,10 +15,10 @@ use super::timeline_writer::{Draft, Session};
 use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::Contents;
+use crate::local_archiver_state::State;
 use crate::mutant::Mutant;
-use crate::state_files::State;
 use crate::store::{Client, Store};
 use crate::time::{millis, seconds};
 

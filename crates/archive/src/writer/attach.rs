@@ -15,8 +15,8 @@ use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
+use crate::local_archiver_state::{Outage, Record, State, hash_location};
 use crate::mutant::Mutant;
-use crate::state_files::{Outage, Record, State, hash_location};
 
 /// The archiver's expectations of the store, from its own earlier runs and its configuration.
 #[derive(Clone, Copy, Debug, Default)]

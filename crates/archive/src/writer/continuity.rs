@@ -4,7 +4,7 @@
 use seawall::{Capture, CapturedBlock, Lsn};
 
 use crate::error::Result;
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
 use crate::mutant::Mutant;

@@ -13,12 +13,12 @@ use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::file_keys::{SEGMENTS, file_name};
+use crate::layout::archived_file_names::{SEGMENTS, file_name};
 use crate::layout::identity_and_claims::Claim;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::{Point, PointId};
+use crate::local_archiver_state::{Outage, Record, State};
 use crate::restorable_times::points_of;
-use crate::state_files::{Outage, Record, State};
 use crate::store::Client;
 use crate::time::seconds;
 

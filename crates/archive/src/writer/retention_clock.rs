@@ -5,9 +5,9 @@
 //! worst keeps restore points for one more retention period.
 
 use crate::layout::restore_point::Point;
+use crate::local_archiver_state::Outage;
 use crate::mutant::Mutant;
 use crate::restorable_times::{LONGEST_INTERVAL, usual_interval};
-use crate::state_files::Outage;
 
 /// Automatic expiry always counts a clock step of up to this many seconds as elapsed time.
 pub(super) const AUTOMATIC: u64 = 3600;

@@ -13,7 +13,7 @@ use seawall::io::read_exact_at;
 
 use super::pinned_data::Holds;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Encoding, MAX_PART, Part, Parts};
 use crate::mutant::Mutant;
 use crate::store::Client;

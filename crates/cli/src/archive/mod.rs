@@ -4,8 +4,8 @@
 mod cloud;
 mod location;
 mod print;
-mod replicas;
 pub(crate) mod restore;
+mod restored_member_check;
 mod status;
 mod verify;
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::location::Location;
 use super::print::{failed, point, point_json, with_progress};
-use super::replicas::{Replicas, prepare};
+use super::restored_member_check::{Replicas, prepare};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::NewLog;

@@ -8,17 +8,17 @@
 //!
 //! raft-engine stores a group's entries, and arbitrary values under keys that the application
 //! chooses. The user therefore specifies where the HardState, the members and the term of the last
-//! compacted entry are (`args`). These are decoded strictly (`decode`), and inconsistencies are
-//! rejected (`plan`).
+//! compacted entry are (`args`). These are decoded strictly (`decode_raft_state`), and
+//! inconsistencies are rejected (`plan`).
 
 mod args;
 mod catch_panic;
-mod decode;
+mod decode_raft_state;
 mod plan;
 mod print;
 mod read_only_files;
-mod reason;
-mod scan;
+mod rejection_reasons;
+mod scan_entries;
 mod source;
 
 use std::path::Path;
@@ -27,8 +27,8 @@ pub(crate) use args::Args;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::new_log::groups;
-use crate::new_log::migration::{Migration, warn_if_converted};
+use crate::new_log::migrate_once::{Migration, warn_if_converted};
+use crate::new_log::write_and_verify_groups;
 use crate::output::say;
 use plan::Plan;
 use source::Source;
@@ -72,9 +72,9 @@ fn import(args: &Args, into: &Path, as_json: bool) -> Result<Health, Failure> {
     let target = Migration::begin(into, &args.dir, ".importing", args.again)?;
     let plan = Plan::of(&source, args)?;
     check_complete(args, &plan)?;
-    let options = groups::options(args.node_id, plan.largest);
-    groups::write(target.at(), &options, &source, &plan.groups)?;
-    groups::compare(target.at(), &options, &source, &plan.groups)?;
+    let options = write_and_verify_groups::options(args.node_id, plan.largest);
+    write_and_verify_groups::write(target.at(), &options, &source, &plan.groups)?;
+    write_and_verify_groups::compare(target.at(), &options, &source, &plan.groups)?;
     let recorded = target.finish(&plan.groups)?;
     if as_json {
         say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(into), recorded));

@@ -16,12 +16,12 @@
 use raft::eraftpb::{ConfState, HardState};
 
 use super::args::{Args, Given, Key, given};
-use super::decode::{self, Stored};
-use super::reason::Reason;
-use super::scan::{Log, Stop};
+use super::decode_raft_state::{self, Stored};
+use super::rejection_reasons::Reason;
+use super::scan_entries::{Log, Stop};
 use super::source::Source;
 use crate::failure::Failure;
-use crate::new_log::groups::{Boundary, NewGroup};
+use crate::new_log::write_and_verify_groups::{Boundary, NewGroup};
 use crate::style;
 
 /// The groups to import, and those that cannot be.
@@ -95,11 +95,11 @@ fn plan_group(source: &Source, args: &Args, id: u64) -> Result<(NewGroup, usize)
 
 fn plan_from(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason> {
     let Some(hard) = &found.hard else { return Err(Reason::NoHardState) };
-    let stored = decode::hard_state(args.hard_state_format, hard)
+    let stored = decode_raft_state::hard_state(args.hard_state_format, hard)
         .map_err(|why| Reason::Value { what: "HardState", why })?;
     let (boundary, members_there) = match &found.truncated {
         Some(bytes) => {
-            let (boundary, members) = decode::truncated_state(args.truncated_state_format, bytes)
+            let (boundary, members) = decode_raft_state::truncated_state(args.truncated_state_format, bytes)
                 .map_err(|why| Reason::Value { what: "truncated state", why })?;
             (Some(boundary), members)
         }
@@ -193,7 +193,8 @@ fn members(
     begins: Boundary,
 ) -> Result<(Option<ConfState>, Option<u64>), Reason> {
     if let Some(bytes) = &found.members {
-        let members = decode::conf_state(bytes).map_err(|why| Reason::Value { what: "ConfState", why })?;
+        let members =
+            decode_raft_state::conf_state(bytes).map_err(|why| Reason::Value { what: "ConfState", why })?;
         return Ok((Some(members), None));
     }
     if at_boundary.is_some() {

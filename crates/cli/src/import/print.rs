@@ -5,11 +5,11 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::plan::Plan;
-use super::reason::Reason;
+use super::rejection_reasons::Reason;
 use super::source::{Key, Lost, Source};
 use crate::failure::Failure;
-use crate::new_log::groups::{LARGEST, NewGroup, sizes};
 use crate::new_log::print::{self as new_log, outline};
+use crate::new_log::write_and_verify_groups::{LARGEST, NewGroup, sizes};
 use crate::output::say;
 use crate::style;
 

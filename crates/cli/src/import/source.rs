@@ -18,7 +18,7 @@ use raft_engine::{Config, Engine, MessageExt, RecoveryMode};
 use super::catch_panic::catch_panic;
 use super::read_only_files::{Cut, ReadOnlyFiles};
 use crate::failure::Failure;
-use crate::new_log::groups::{GroupSource, PIECE};
+use crate::new_log::write_and_verify_groups::{GroupSource, PIECE};
 
 /// Maximum number of entries per read. Reads are also limited in bytes.
 const ENTRIES: u64 = 4096;

@@ -11,11 +11,11 @@
 //! have changed. Each run holds the source's lock, so two runs never write the same log.
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-pub(crate) mod groups;
-#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-pub(crate) mod migration;
+pub(crate) mod migrate_once;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod print;
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+pub(crate) mod write_and_verify_groups;
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirEntry};

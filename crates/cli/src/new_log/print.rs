@@ -3,7 +3,7 @@
 use raft::eraftpb::ConfState;
 use serde_json::{Value, json};
 
-use super::groups::NewGroup;
+use super::write_and_verify_groups::NewGroup;
 
 pub(crate) fn outline(group: &NewGroup) -> String {
     let hard = &group.hard;

@@ -6,9 +6,9 @@ use seawall::raft::lost_quorum::{Recovery, Survey};
 use seawall::repair::Repaired;
 
 use super::args::Args;
-use super::decision::{Decision, Outcome};
+use super::choose_replica::{Decision, Outcome};
 use crate::failure::Failure;
-use crate::repair::directories::{complete_copies, undo_disk};
+use crate::repair::log_and_undo_dirs::{complete_copies, undo_disk};
 use crate::repair::undo;
 
 pub(super) const NEVER_AGAIN: &str = "THE NODES THAT LEAVE MUST NEVER BE STARTED AGAIN ON THEIR OLD DIRECTORIES: a majority of them would continue as the old group. \

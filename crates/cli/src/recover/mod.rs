@@ -2,7 +2,7 @@
 
 mod apply;
 mod args;
-mod decision;
+mod choose_replica;
 mod print;
 
 use std::collections::BTreeSet;
@@ -12,12 +12,12 @@ use seawall::raft::lost_quorum::Survey;
 
 use self::apply::apply;
 pub(crate) use self::args::Args;
-use self::decision::Decision;
+use self::choose_replica::Decision;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
 use crate::output::say;
-use crate::repair::directories::open;
+use crate::repair::log_and_undo_dirs::open;
 use crate::space_usage::{self, Kind};
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::apply::{Done, NEVER_AGAIN};
 use super::args::Args;
-use super::decision::{Decision, Outcome};
+use super::choose_replica::{Decision, Outcome};
 use crate::output::say;
 use crate::repair::undo;
 use crate::style;

@@ -11,7 +11,7 @@ use seawall::repair::Repaired;
 use serde_json::{Value, json};
 
 use super::args::Args;
-use super::directories::{open, undo_dir};
+use super::log_and_undo_dirs::{open, undo_dir};
 use super::print::{print_done, print_problems};
 use super::undo::with_undo_hint;
 use crate::failure::Failure;

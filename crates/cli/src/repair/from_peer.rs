@@ -9,7 +9,7 @@ use seawall::repair::Repaired;
 use serde_json::{Value, json};
 
 use super::args::Args;
-use super::directories::{open, undo_dir};
+use super::log_and_undo_dirs::{open, undo_dir};
 use super::print::print_done;
 use super::undo::with_undo_hint;
 use crate::exit_status::Health;

@@ -1,12 +1,12 @@
 //! `seawall repair`: plans and applies the repair of a corrupt log.
 
 mod args;
-pub(crate) mod directories;
+mod detach_standby;
 mod drop_groups;
 mod from_peer;
+pub(crate) mod log_and_undo_dirs;
 mod print;
 mod remaining_groups;
-mod standby;
 pub(crate) mod undo;
 
 use seawall::SegmentId;
@@ -14,8 +14,8 @@ use seawall::error::Corruption;
 use seawall::repair::{Choice, Layer, Plan, Repaired};
 
 pub(crate) use self::args::Args;
-use self::directories::{open_both, undo_dir};
 pub(crate) use self::drop_groups::{Cost, cost};
+use self::log_and_undo_dirs::{open_both, undo_dir};
 use self::print::{document, print_end, print_plan, print_problems};
 use self::remaining_groups::RemainingGroups;
 use self::undo::{undo, with_undo_hint};
@@ -26,7 +26,7 @@ use crate::space_usage;
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.give_up_standby {
-        return standby::detach(args, as_json);
+        return detach_standby::detach(args, as_json);
     }
     let disk = open_both(args)?;
     if args.undo {

@@ -9,7 +9,7 @@ use seawall::repair::{UNDO_DIR_PREFIX, Undone};
 use serde_json::json;
 
 use super::args::Args;
-use super::directories::{complete_copies, last_undo_dir, open};
+use super::log_and_undo_dirs::{complete_copies, last_undo_dir, open};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;

@@ -174,7 +174,7 @@ fn groups(dir: &Path, rows: &[Row]) -> Markup {
                     td { @if let Some((segment, _)) = row.pins.first() { (segment) } @else { "-" } }
                     (state(&row.state))
                     @if let Some(stream) = &row.stream {
-                        td.text { (crate::streams::quoted(&stream.name)) } td { (format!("{:?}", stream.offsets)) }
+                        td.text { (crate::stream_display::quoted(&stream.name)) } td { (format!("{:?}", stream.offsets)) }
                     }
                 }
             }

@@ -9,12 +9,12 @@
 //! The whole old log is read and checked before anything is written. It is locked, and its
 //! directory only gains the migration record.
 
-mod copy;
-mod groups;
+mod copy_segments;
 mod legacy_disk;
+mod legacy_raft_records;
+mod legacy_snapshot;
 mod print;
-mod records;
-mod snapshot;
+mod replay_legacy_groups;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use seawall::io::Disk;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::new_log::groups::{compare, write};
-use crate::new_log::migration::{Migration, warn_if_converted};
+use crate::new_log::migrate_once::{Migration, warn_if_converted};
+use crate::new_log::write_and_verify_groups::{compare, write};
 use crate::open_log_view::decoding;
 use crate::style;
-use groups::{Groups, Plan};
 use legacy_disk::LegacyDisk;
+use replay_legacy_groups::{Groups, Plan};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let recorded = if let Some(new) = new {
         match (&groups, &plan) {
             (Some(groups), Some(plan)) => rewrite_groups(new.at(), log.owner(), groups, plan)?,
-            _ => copy::segments(&log, &disk, new.at())?,
+            _ => copy_segments::segments(&log, &disk, new.at())?,
         }
         new.finish(planned.unwrap_or_default())?
     } else {

@@ -6,8 +6,8 @@ use seawall::LogView;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::new_log::groups::NewGroup;
 use crate::new_log::print::{self as new_log, outline};
+use crate::new_log::write_and_verify_groups::NewGroup;
 use crate::output::say;
 
 /// Prints the contents of the old log, and the location of the new one.

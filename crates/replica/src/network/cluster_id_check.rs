@@ -10,7 +10,7 @@ use super::frame::Frame;
 use super::handshake::Caller;
 use super::peer::Source;
 use super::router::Network;
-use crate::event::Route;
+use crate::driver_events::Route;
 use crate::settings::Guard;
 
 /// Returns the route of the frame's group, `None` if the group does not run here, or why the frame

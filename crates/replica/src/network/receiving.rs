@@ -14,7 +14,7 @@ use super::handshake::{self, Caller, Incoming};
 use super::handshake_codec::{Introduction, Purpose};
 use super::router::Network;
 use super::snapshots;
-use crate::event::EventKind;
+use crate::driver_events::EventKind;
 use crate::transport::Connection;
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but

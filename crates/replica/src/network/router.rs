@@ -15,7 +15,7 @@ use super::frame::{Body, Frame};
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
 use crate::admin_request::{Reply, Request};
 use crate::dedup::CommandHeader;
-use crate::event::{EventKind, Route};
+use crate::driver_events::{EventKind, Route};
 use crate::host_context::Context;
 use crate::random::random_id;
 use crate::transport::AnyTransport;

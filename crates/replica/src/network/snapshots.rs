@@ -13,8 +13,8 @@ use super::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write
 use super::handshake::{Caller, connect};
 use super::handshake_codec::Purpose;
 use super::router::Network;
+use crate::driver_events::{EventKind, Route};
 use crate::envelope::check_snapshot;
-use crate::event::{EventKind, Route};
 use crate::transport::Connection;
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver

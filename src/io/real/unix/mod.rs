@@ -5,13 +5,13 @@
 //! over the path redirects a call. If a name that the log uses is not a regular file (a symbolic
 //! link, a FIFO, a socket), opening it fails without following it or blocking.
 //!
-//! Files never get a standard descriptor (`descriptor`), files created by root get the owner of the
-//! existing files (`owner`), and removing a lock file does not release the lock (`lock`).
+//! Files never get a standard descriptor (`avoid_stdio_fds`), files created by root get the owner
+//! of the existing files (`owner`), and removing a lock file does not release the lock (`lock`).
 //!
 //! Calls are retried on `EINTR`. A handle belongs to the process that opened it, and refuses
 //! modifications in a forked child.
 
-mod descriptor;
+mod avoid_stdio_fds;
 mod ext4;
 mod lock;
 mod owner;
@@ -24,7 +24,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use descriptor::{entries_of, open_again, open_at};
+use avoid_stdio_fds::{entries_of, open_again, open_at};
 use ext4::Ext4File;
 use lock::DirectoryLock;
 use owner::FilesOwner;

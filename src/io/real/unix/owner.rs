@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use rustix::fs::{AtFlags, FileType, Gid, Mode, RawMode, Stat, Uid, fchmod, fchown, fstat, statat};
 use rustix::io::Errno;
 
-use super::descriptor::entries_of;
+use super::avoid_stdio_fds::entries_of;
 
 /// The owner of the files in a directory.
 #[derive(Debug)]

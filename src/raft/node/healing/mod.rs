@@ -33,8 +33,8 @@
 //!    to be in the stored configuration counts as an unapplied change, which bars campaigning.
 
 mod message;
-pub(super) mod read;
-pub(super) mod start;
+pub(super) mod read_with_corruption;
+pub(super) mod start_with_corruption;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -316,7 +316,8 @@ impl Node {
             };
             let candidates: Vec<u64> = self.peers().into_iter().filter(is_candidate).collect();
             let turn = (self.healing.ticks / period).checked_rem(candidates.len() as u64);
-            let to = turn.and_then(|turn| candidates.get(crate::util::size::in_memory(turn)).copied());
+            let to =
+                turn.and_then(|turn| candidates.get(crate::util::size_conversions::in_memory(turn)).copied());
             if let Some(to) = to.filter(|_| self.healing.ticks.is_multiple_of(period)) {
                 self.with_raft(|raft| raft.transfer_leader(to))?;
             }
@@ -368,7 +369,7 @@ impl Node {
     /// Whether corruption keeps this node from campaigning. It still votes.
     pub(super) fn abstains(&self) -> bool {
         let log = &self.raft.raft_log;
-        let unknown = || log.applied.max(read::configured_through(&self.storage));
+        let unknown = || log.applied.max(read_with_corruption::configured_through(&self.storage));
         let may_be_change =
             || self.healing.wanted.range(unknown() + 1..).any(|(index, _)| *index <= log.committed);
         !self.healing.wanted.is_empty() && (self.lacks_uncommitted_entry() || may_be_change())

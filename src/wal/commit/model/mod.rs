@@ -335,9 +335,9 @@ fn explore(scenario: impl Fn() + Send + Sync + 'static) {
     Runner::new(PctScheduler::new(3, each), config).run(move || scenario());
 }
 
-mod awaiting;
 mod device;
 mod failover;
+mod nonblocking_api;
 mod unsynced;
 
 type Part = Box<dyn FnOnce(&Log) + Send>;

@@ -8,7 +8,7 @@ use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::partial_block::Trailer;
 use crate::format::record::{RecordHeader, remask};
 use crate::lsn::Lsn;
-use crate::util::size::{in_header, in_memory};
+use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::commit::batch::Batch;
 use crate::wal::commit::buffer::Buffer;
 use crate::wal::commit::waiter::Waiters;

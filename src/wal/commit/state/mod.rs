@@ -14,6 +14,7 @@
 //! | [`Subscribers`] | tasks that wait for an LSN to become durable |
 //! | [`Status`] | poisoned, closed |
 
+mod backpressure_queue;
 mod block;
 mod idle_marker;
 mod leader;
@@ -21,7 +22,6 @@ mod rotation;
 mod staging;
 mod status;
 mod subscribers;
-mod wait_queue;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -35,6 +35,8 @@ use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::wal::segment::{Segment, SegmentSource, SpacePool, Tip};
 
+pub(super) use backpressure_queue::Position;
+use backpressure_queue::{Budget, WaitQueue};
 pub(super) use block::{BlockSeq, StagedBlock};
 use idle_marker::IdleMarker;
 use leader::Leader;
@@ -45,8 +47,6 @@ pub(super) use staging::Staging;
 use status::Status;
 use subscribers::Wakeups;
 pub(crate) use subscribers::{Subscriber, Subscribers};
-pub(super) use wait_queue::Position;
-use wait_queue::{Budget, WaitQueue};
 
 /// The state protected by the commit lock.
 #[derive(Debug)]

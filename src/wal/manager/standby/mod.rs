@@ -16,9 +16,9 @@
 
 mod attach;
 mod failover;
-mod last_block;
 mod prefetch_with_timeout;
 mod probe;
+mod save_last_durable_block;
 mod state;
 
 pub(super) use failover::Retry;

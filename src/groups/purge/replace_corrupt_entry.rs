@@ -22,11 +22,11 @@ use bytes::Bytes;
 
 use super::relocate::{Relocation, earlier_times};
 use crate::format::record::{DATE, RecordHeader};
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::unreadable_entry_record::Tombstone;
 use crate::groups::error::{Error, Result};
-use crate::groups::index::contents::{Contents, SharedGroup};
-use crate::groups::inner::Store;
+use crate::groups::index::in_memory_group::{Contents, SharedGroup};
 use crate::groups::read::{entry_kind, read_original};
+use crate::groups::shared_store::Store;
 use crate::groups::state::{EntryKind, Position};
 use crate::util::clock::seconds;
 use crate::util::mutant::mutant;

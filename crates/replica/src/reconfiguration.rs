@@ -7,12 +7,12 @@ use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV
 use seawall::raft::{Node, NodeResult};
 
 use crate::envelope::Payload;
+use crate::group_metadata::{Control, Metadata, StoredAddress};
 use crate::liveness::Liveness;
-use crate::mailbox::Mailbox;
-use crate::metadata::{Control, Metadata, StoredAddress};
 use crate::network::{Network, Source};
 use crate::random::random_id;
 use crate::reads::NO_TIMEOUT;
+use crate::shared_group_state::Mailbox;
 
 /// A group as its leader sees it during one turn of the driver.
 pub(crate) struct Group<'a> {

@@ -20,19 +20,19 @@ use seawall::raft::raft::eraftpb::Entry;
 use tokio::sync::{oneshot, watch};
 
 use crate::admission::{Admission, Backlog, Load};
-use crate::clock::Timestamp;
 use crate::dedup::CommandHeader;
+use crate::driver_wakeups::Wakeup;
 use crate::envelope::SystemState;
 use crate::error::Error;
+use crate::group_metadata::Metadata;
 use crate::host_context::Context;
 use crate::leader_and_members::View;
-use crate::metadata::Metadata;
 use crate::pending_proposals::{Command, Outcome, Pause, Session};
 use crate::problem_log::Troubles;
 use crate::replicated_state::Effects;
 use crate::settings::Guard;
+use crate::suspend_aware_clock::Timestamp;
 use crate::telemetry::{ProposalOutcome, event};
-use crate::wakeups::Wakeup;
 
 /// The memory of a pending command besides its bytes.
 const COMMAND_OVERHEAD: u64 = 256;

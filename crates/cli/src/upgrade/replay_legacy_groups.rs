@@ -11,10 +11,10 @@ use seawall::io::Disk;
 use seawall::raft::RaftOptions;
 use seawall::{Label, LogView, Lsn, Record, Ticket};
 
-use super::records::{Change, SavedSnapshot, State, change, entry, has_payload};
-use super::snapshot::LegacySnapshot;
+use super::legacy_raft_records::{Change, SavedSnapshot, State, change, entry, has_payload};
+use super::legacy_snapshot::LegacySnapshot;
 use crate::failure::Failure;
-use crate::new_log::groups::{GroupSource, NewGroup, PIECE, in_group, options};
+use crate::new_log::write_and_verify_groups::{GroupSource, NewGroup, PIECE, in_group, options};
 use crate::style;
 
 /// The groups of an old log.

@@ -19,7 +19,7 @@ use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::{DATA_START, PAGE};
 use crate::io::read_full_at;
 use crate::lsn::Lsn;
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The result of a block lookup.
 #[derive(Clone, Copy, Debug)]

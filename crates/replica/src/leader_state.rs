@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use crate::admin_queue::AdminQueue;
 use crate::admin_request::{Request, Responder};
-use crate::metadata_changes::{Controller, Group};
 use crate::reads::NO_TIMEOUT;
+use crate::reconfiguration::{Controller, Group};
 use crate::telemetry::Metrics;
 
 /// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits

@@ -11,13 +11,13 @@
 
 use std::sync::Arc;
 
-use super::draft::Draft;
-use super::prefetch::{GroupAddresses, Prefetcher};
+use super::cpu_prefetch::{GroupAddresses, Prefetcher};
+use super::pending_group_state::Draft;
 use crate::groups::codec::state_record::encode_header;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::id_map::ById;
-use crate::groups::index::contents::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
+use crate::groups::index::in_memory_group::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::stream_tag::Role;

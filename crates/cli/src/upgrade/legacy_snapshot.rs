@@ -18,7 +18,7 @@ use seawall::error::LogUuid;
 use seawall::format::crc32;
 use seawall::io::{Access, Disk, File, read_exact_at};
 
-use super::records::{SavedSnapshot, members};
+use super::legacy_raft_records::{SavedSnapshot, members};
 use crate::failure::Failure;
 
 const HEADER: usize = 80;

@@ -12,9 +12,9 @@ use ::raft::GetEntriesContext;
 use ::raft::eraftpb::{Entry, EntryType, Snapshot};
 
 use crate::groups::raft_interface::is_unreadable;
-use crate::raft::codec::fields;
+use crate::raft::codec::state_fields;
 use crate::raft::{Error, GroupStorage, Result};
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The state of raft's reads on a node that repairs from its peers.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,7 +95,7 @@ fn unapplied(storage: &GroupStorage, range: Range<u64>) -> Result<Vec<Entry>> {
 /// The log index up to which all configuration changes are included in the stored ConfState, and
 /// therefore in raft's configuration.
 pub(super) fn configured_through(storage: &GroupStorage) -> u64 {
-    let fixed = storage.read().map(|contents| fields::fixed_of(contents.state()));
+    let fixed = storage.read().map(|contents| state_fields::fixed_of(contents.state()));
     fixed.map_or(0, |fixed| fixed.applied.index.max(fixed.conf_index))
 }
 

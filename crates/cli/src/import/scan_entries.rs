@@ -2,8 +2,8 @@
 
 use raft::eraftpb::{Entry, EntryType};
 
-use super::decode::known;
-use super::reason::Reason;
+use super::decode_raft_state::known;
+use super::rejection_reasons::Reason;
 use super::source::{Source, Unread};
 use crate::failure::Failure;
 

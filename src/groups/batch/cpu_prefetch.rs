@@ -14,7 +14,7 @@
 //! **Addresses are only hints.** They are never dereferenced, so a stale one costs only a useless
 //! prefetch.
 
-use crate::groups::index::contents::SharedGroup;
+use crate::groups::index::in_memory_group::SharedGroup;
 
 /// Prefetch distance: processing this many groups takes longer than a cache miss.
 const AHEAD: usize = 3;

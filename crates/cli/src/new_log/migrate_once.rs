@@ -17,7 +17,7 @@ use seawall::io::{Disk, open_directory, sync_names};
 use seawall::raft::migration::{Progress, Record};
 
 use super::NewLog;
-use super::groups::NewGroup;
+use super::write_and_verify_groups::NewGroup;
 use crate::failure::Failure;
 use crate::output;
 

@@ -12,14 +12,14 @@ use tokio::time::interval;
 
 use crate::applier::{AnyApplier, Applier};
 use crate::driver::DriverHandle;
+use crate::driver_events::{EventKind, Route};
 use crate::envelope::COMMAND_OVERHEAD;
 use crate::error::Error;
-use crate::event::{EventKind, Route};
 use crate::host_context::Context;
-use crate::mailbox::Mailbox;
-use crate::member::{Member, Parts};
 use crate::network::Network;
+use crate::raft_member::{Member, Parts};
 use crate::replicated_state::State;
+use crate::shared_group_state::Mailbox;
 use crate::state_machine::StateMachine;
 
 /// The log is purged at this interval if it has grown by this many bytes, or has corruption.

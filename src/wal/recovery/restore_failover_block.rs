@@ -20,7 +20,7 @@ use crate::format::superblock::Superblock;
 use crate::format::{DATA_START, failover_block};
 use crate::io::{Access, Allocated, Disk, File, names, read_full_at, write_all_at};
 use crate::lsn::SegmentId;
-use crate::util::size::in_memory;
+use crate::util::size_conversions::in_memory;
 
 /// The bytes of a saved block, and their offset in the segment file that they belong to.
 #[derive(Debug)]

@@ -29,7 +29,7 @@
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use seawall::Label;
 
-use crate::new_log::groups::Boundary;
+use crate::new_log::write_and_verify_groups::Boundary;
 
 /// A group's state, without its entries.
 #[derive(Clone, Debug, Default, PartialEq)]

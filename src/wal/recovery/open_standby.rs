@@ -15,8 +15,8 @@ use crate::io::{
 use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
-use super::failover_block::restore_blocks;
-use super::own_files::{LOCK, is_log_name, not_locked};
+use super::file_classification::{LOCK, is_log_name, not_locked};
+use super::restore_failover_block::restore_blocks;
 
 /// Opens the directory of a log for reading, together with its standby if it has one.
 ///

@@ -6,7 +6,7 @@ use protobuf::{CodedInputStream, Message};
 use raft::eraftpb::{ConfState, HardState, SnapshotMetadata};
 
 use super::args::{HardStateFormat, TruncatedStateFormat};
-use crate::new_log::groups::Boundary;
+use crate::new_log::write_and_verify_groups::Boundary;
 
 /// A HardState, and the last index stored with it, if any.
 #[derive(Clone, Debug, PartialEq)]

@@ -24,7 +24,7 @@ use crate::error::{Result, SYNC_NAMES};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
 use crate::util::mutant::mutant;
-use crate::util::size::at_most;
+use crate::util::size_conversions::at_most;
 use crate::wal::stall_detector::CallTracker;
 
 /// The disk space that a segment is created from, or that a batch may use.

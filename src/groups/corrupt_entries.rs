@@ -6,7 +6,7 @@ use super::error::{Error, Result};
 use super::group::Group;
 use super::index::known_corruption::{FileReference, KnownCorruption};
 use super::log::GroupLog;
-use super::purge::replace::{Rewrite, rewrite};
+use super::purge::replace_corrupt_entry::{Rewrite, rewrite};
 use super::read::is_unreadable;
 use super::state::{EntryKind, Position};
 use crate::Batch;

@@ -3,13 +3,13 @@
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
 
 use super::error::RecoverResult;
-use super::members::{Members, all, is_quorum, sorted};
+use super::membership_changes::{Members, all, is_quorum, sorted};
 use crate::error::LogUuid;
 use crate::groups::EntryKind;
 use crate::groups::raft_interface::{Contents, Kind};
 use crate::raft::codec::entry;
 use crate::raft::error::{Error, Missing};
-use crate::raft::reconcile::check_conf_state;
+use crate::raft::reconcile_state_machine::check_conf_state;
 use crate::raft::storage::Recovered;
 use crate::{LogView, Lsn, SegmentReader};
 

@@ -1,6 +1,6 @@
 //! Starts a node although its snapshot, or an entry that is read at startup, is corrupt.
 
-use super::read::configured_through;
+use super::read_with_corruption::configured_through;
 use crate::groups::raft_interface::is_unreadable;
 use crate::raft::{Error, GroupStorage, Result, Start};
 

@@ -15,7 +15,7 @@ use crate::format::segment::Generation;
 use crate::format::{DATA_START, Identity, Invalid, align_up, crc32, is_zero, trim_zeros};
 use crate::io::{File, read_full_at};
 use crate::lsn::{Label, Lsn, StreamRange};
-use crate::util::size::{at_most, in_memory};
+use crate::util::size_conversions::{at_most, in_memory};
 
 /// A sliding view of a file, filled by large reads.
 pub(crate) struct Window<'a> {

@@ -13,17 +13,17 @@ use crate::admin_request::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;
+use crate::driver_events::{EventKind, Report, Route};
 use crate::error::Error;
-use crate::event::{EventKind, Report, Route};
+use crate::group_metadata::Metadata;
 use crate::host_context::Context;
-use crate::leader::{Leader, Rejection};
+use crate::leader_state::{Leader, Rejection};
 use crate::liveness::{ACTIVE_TICKS, Liveness};
-use crate::mailbox::{Activity, FailOnDrop, Mailbox};
-use crate::metadata::Metadata;
-use crate::metadata_changes::Group;
 use crate::network::{Body, Frame, Interest, Network, Source, send_snapshot};
 use crate::pending_proposals::Pause;
 use crate::reads::Reads;
+use crate::reconfiguration::Group;
+use crate::shared_group_state::{Activity, FailOnDrop, Mailbox};
 use crate::telemetry::{GroupMetrics, GroupSample, event};
 
 /// Ticks that a stopping member waits for another member to take over leadership and for its

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::LABEL_KINDS;
-use super::batch::ops::Staged;
+use super::batch::staged_changes::Staged;
 use super::error::{Error, Result};
 use super::index::table::{GroupSummarizer, Groups};
 use super::options::PurgeLimits;

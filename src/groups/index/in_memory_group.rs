@@ -14,7 +14,7 @@ use super::location::Stored;
 use super::terms::Terms;
 use super::tombstones::Tombstones;
 use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::unreadable_entry_record::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::entry_waiters::EntryWaiters;
 use crate::groups::error::{Error, Missing, Result};

@@ -10,7 +10,7 @@ use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, SplitBlock};
 
 use crate::error::{Error, Result};
-use crate::layout::file_keys::FileRef;
+use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::predecessor_in;
 use crate::mutant::Mutant;
 use crate::restore_target::Cut;
