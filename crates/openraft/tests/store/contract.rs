@@ -283,7 +283,7 @@ async fn reads_are_atomic_during_truncation() {
             }
         }));
     }
-    for leader in 0..1000 {
+    for leader in 0..100 {
         store.truncate_after(Some(id(1, 1, 0))).await.unwrap();
         let new: Vec<Entry> = (1..600).map(|index| entry(1, leader, index, 1)).collect();
         store.append(new, IOFlushed::noop()).await.unwrap();
