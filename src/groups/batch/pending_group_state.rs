@@ -13,8 +13,8 @@ use crate::groups::state::{Position, Start};
 use crate::groups::stream_tag::end_offset;
 use crate::util::mutant::mutant;
 
-/// The subset of [`Contents`](crate::groups::index::in_memory_group::Contents) that validation needs.
-/// Copying the whole group would cost time proportional to its length.
+/// The subset of [`Contents`](crate::groups::index::in_memory_group::Contents) that validation
+/// needs. Copying the whole group would cost time proportional to its length.
 #[derive(Debug)]
 pub(in crate::groups) struct Draft {
     pub(in crate::groups) group: Arc<SharedGroup>,
