@@ -75,8 +75,8 @@ impl Tombstone {
         (self.flags & QUARANTINED != 0).then_some((self.segment, self.lsn))
     }
 
-    /// The unreadable original record's header with this label, and its append time. If the header
-    /// was lost, the error is an upper bound of the stored length.
+    /// Rebuilds the header of the unreadable record from `label`, and returns it with the append
+    /// time. If the header was lost, returns `Err` with an upper bound of the payload's length.
     pub(in crate::groups) fn header(&self, label: Option<crate::Label>) -> Result<(RecordHeader, u32), u64> {
         let (codec, dated) = (NonZeroU16::new(self.codec), self.flags & DATED != 0);
         let header = RecordHeader { label, codec, dated, payload_len: self.len, payload_crc: self.checksum };

@@ -79,7 +79,8 @@ impl Segment {
             None => self.header_at(known.start).ok().flatten(),
         };
         let (locate, start, end) = match header {
-            // A partial block extends to the end of the written data.
+            // A partial block (written, not yet synced) may have grown since its header was
+            // written, so assume that it contains `lsn`.
             Some(header) if header.kind == BlockKind::Partial => {
                 (Located::Block(header), header.lsn, lsn.plus(1))
             }

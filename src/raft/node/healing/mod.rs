@@ -342,8 +342,9 @@ impl Node {
     }
 
     /// Returns the message if raft may see it, given a pending request for a snapshot.
-    pub(super) fn filter_while_healing(&mut self, m: Message) -> NodeResult<Option<Message>> {
-        let m = mutant!(m, DropWithoutQuorum => {
+    pub(super) fn filter_while_healing(&mut self, received: Message) -> NodeResult<Option<Message>> {
+        let m = mutant!(received, DropWithoutQuorum => {
+            let m = received;
             let is_vote = matches!(m.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
             if is_vote && self.lacks_uncommitted_entry() { Message { log_term: m.term, ..m } } else { m }
         });
