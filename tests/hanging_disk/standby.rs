@@ -361,7 +361,7 @@ fn standby_is_replaced_while_running() {
     append(&wal, 0..20);
     wal.remove_standby().unwrap();
     wal.remove_standby().unwrap();
-    assert_eq!(names(&disks.second()), ["lock"]);
+    assert_cleared(&disks.second());
     append(&wal, 20..40);
     assert_eq!(LogView::open(disks.first()).unwrap().standby(), None);
     // Another log can now use the directory.
@@ -389,7 +389,7 @@ fn standby_change_during_lock_wait() {
     drop(wal);
     let wal = Disks::options().open_on(found_before).unwrap();
     assert_eq!(numbers(wal.iter()), (0..10).collect::<Vec<_>>());
-    assert_eq!(names(&disks.second()), ["lock"]);
+    assert_cleared(&disks.second());
 }
 
 /// A copied log still records the original's standby.
@@ -653,6 +653,11 @@ fn eventually(done: impl Fn() -> bool) -> bool {
     done()
 }
 
+/// A probe that was running when the standby was removed deletes its file a moment later.
+fn assert_cleared(standby: &Path) {
+    assert!(eventually(|| names(standby) == ["lock"]), "{:?}", names(standby));
+}
+
 /// The segment manager fails over first. Before its new segment is ready, a commit preallocates one
 /// on the standby too.
 ///
@@ -760,7 +765,7 @@ fn standby_in_use_cannot_be_removed() {
         let newest = wal.iter().last().unwrap().unwrap().lsn();
         wal.release(newest).unwrap();
     }
-    assert_eq!(names(&disks.second()), ["lock"]);
+    assert_cleared(&disks.second());
     // Without a standby, the log waits for a stalled call.
     disks.gate.close_all();
     std::thread::scope(|scope| {
