@@ -6,8 +6,8 @@ groups:
         expr: seawall_poisoned > 0
         labels: { severity: critical }
         annotations:
-          summary: "The log on {{ $labels.instance }} acknowledges nothing any more"
-          description: "A write or sync failed. What was acknowledged is safe: find the cause in the system log, then restart the program."
+          summary: "The log on {{ $labels.instance }} is poisoned and accepts no writes"
+          description: "A write or sync failed. Acknowledged data is safe. Find the cause in the system log, then restart the application."
 
       - alert: SeawallStuck
         expr: seawall_oldest_write_seconds > 5
@@ -15,7 +15,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Writes on {{ $labels.instance }} have waited for more than 5 seconds"
-          description: "The device does not answer, or is far behind. Check the system log and other writers on it."
+          description: "The device has stalled or is overloaded. Check the system log and other writers on it."
 
       - alert: SeawallFull
         expr: seawall_full > 0
@@ -23,23 +23,23 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of the log on {{ $labels.instance }} is full"
-          description: "Free space, or compact the groups that hold most and purge. `seawall report DIR` names them."
+          description: "Free space, or compact the largest groups and purge. `seawall report DIR` names them."
 
       - alert: SeawallOnStandby
         expr: seawall_on_standby > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The log on {{ $labels.instance }} has gone on in its standby directory for five minutes"
-          description: "Its own disk hangs, fails or is full. Writes go on; until it is well, nothing takes over from the second disk."
+          summary: "The log on {{ $labels.instance }} has been running on its standby for five minutes"
+          description: "The primary disk has stalled, failed or is full. Writes continue, but no further failover is possible until it is healthy."
 
       - alert: SeawallStandbyFailed
         expr: seawall_standby_failed > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The standby of the log on {{ $labels.instance }} would not take over"
-          description: "Its disk hangs, fails or is full. Writes go on, on one disk."
+          summary: "The standby of the log on {{ $labels.instance }} is not ready for a failover"
+          description: "The standby disk has stalled, failed or is full. Writes continue on the primary."
 
       - alert: SeawallCallHangs
         expr: seawall_stalls_total - seawall_stalls_ended_total > 0
@@ -53,13 +53,13 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One of a hundred syncs on {{ $labels.instance }} takes more than 100 ms"
+          summary: "The p99 of sync latency on {{ $labels.instance }} exceeds 100 ms"
 
       - alert: SeawallBackgroundErrors
         expr: increase(seawall_background_errors_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Work off the commit path fails on {{ $labels.instance }}"
+          summary: "Background work of the log fails on {{ $labels.instance }}"
           description: "Nothing acknowledged is at risk, but opening takes longer or space is not freed. `Wal::background_error` says why."
 
       # The log keeps its files within twice the live bytes and three segments, if it is purged.
@@ -69,7 +69,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The log on {{ $labels.instance }} takes more than twice what its groups need"
-          description: "Is it purged? Does something hold segments, such as a backup?"
+          description: "Check that the application calls purge, and that no backup or hold pins segments."
 
   # For services on `seawall-replica` with its feature `metrics`.
   - name: seawall-replica
