@@ -76,6 +76,13 @@ fn bit_rot_is_repaired_or_waited_for() {
     assert!(total.bits_flipped >= 5 && total.entries_repaired >= 1, "{total:?}");
 }
 
+/// In this episode, a read with a size limit ends directly before a corrupt entry.
+#[test]
+fn a_corrupt_entry_just_past_a_size_limit_fails_no_node() {
+    let report = episode_with_bit_rot(57_259, 10_000, Checks::ALL);
+    assert!(report.finding.is_none(), "{}", report.finding.unwrap());
+}
+
 /// A crash between installing a snapshot in the state machine and in the log is rare, so try seeds
 /// until one occurs.
 #[test]

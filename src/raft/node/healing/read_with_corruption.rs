@@ -67,7 +67,15 @@ fn intact_prefix(
     match storage.entries_for(prefix, max_size, context) {
         Err(Error::Log(e)) if is_unreadable(&e) => {
             group.scan(range.clone(), max_size.unwrap_or(u64::MAX))?;
-            storage.collect(intact(), max_size).map(Some)
+            let prefix = intact();
+            match storage.collect(prefix.clone(), max_size) {
+                // `collect` reads one entry past the size limit, so it can fail on an entry that
+                // the scan did not reach. The first entry was scanned, and is enough for progress.
+                Err(Error::Log(e)) if is_unreadable(&e) && max_size.is_some() => {
+                    storage.collect(prefix.start..prefix.start + 1, max_size).map(Some)
+                }
+                found => found.map(Some),
+            }
         }
         found => found,
     }
