@@ -116,15 +116,28 @@ impl Oracle {
         }
         let same = same.max(first - 1);
         if same < last {
-            let new = storage
-                .entries(same + 1, last + 1, None, GetEntriesContext::empty(false))
-                .map_err(unreadable)?;
-            facts.add(node, storage.term(same).map_err(unreadable)?, &new)?;
+            // An entry that a purge has replaced with a tombstone is unreadable for the oracle too.
+            // Only the entries after it are examined, and the state machines check its replacement.
+            for from in same + 1..=last {
+                match storage.entries(from, last + 1, None, GetEntriesContext::empty(false)) {
+                    Err(e) if e.to_string().contains("a tombstone for") => {}
+                    new => {
+                        facts.add(
+                            node,
+                            storage.term(from - 1).map_err(unreadable)?,
+                            &new.map_err(unreadable)?,
+                        )?;
+                        break;
+                    }
+                }
+            }
             if same > mirror.last() || same < mirror.base {
                 *mirror = Mirror { base: same, terms: VecDeque::new() };
             }
             mirror.terms.truncate((same - mirror.base) as usize);
-            mirror.terms.extend(new.iter().map(|e| e.term));
+            for index in same + 1..=last {
+                mirror.terms.push_back(storage.term(index).map_err(unreadable)?);
+            }
         } else if same < mirror.base || same > mirror.last() {
             *mirror = Mirror { base: same, terms: VecDeque::new() };
         } else {
