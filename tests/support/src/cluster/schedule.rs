@@ -391,6 +391,12 @@ impl Cluster {
             }
             // A leader's snapshot was installed meanwhile.
             Err(NodeError::Storage(seawall::raft::Error::SnapshotNotNewer { .. })) => Ok(()),
+            // A repairing node has compacted a corrupt entry after this index meanwhile.
+            Err(NodeError::Storage(seawall::raft::Error::BelowFirst { first, .. }))
+                if index + 1 < first && self.processes[&id].setup.repairs =>
+            {
+                Ok(())
+            }
             Err(e) => self.failed(id, &e),
         }
     }
