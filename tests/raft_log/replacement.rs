@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raft::eraftpb::{Entry, EntryType, SnapshotMetadata};
 use raft::{GetEntriesContext, Storage as _};
+use seawall::error::CorruptionReason;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SECTOR, SimDisk};
 use seawall::raft::{Error, RaftLog, RaftOptions};
@@ -113,6 +114,41 @@ fn corruption_in_the_active_segment_is_refused() {
     let group = log.group(GROUP).unwrap();
     for refused in [group.find_corrupt_entries().map(drop), group.replace_entry(&entry(2, 2)).map(drop)] {
         assert!(matches!(refused, Err(Error::Log(seawall::Error::Corruption(_)))), "{refused:?}");
+    }
+}
+
+#[test]
+fn a_replacement_that_no_record_can_hold_is_refused_as_too_large() {
+    let (disk, mut large) = (SimDisk::new(), entry(1, 1));
+    large.data = [&large.data[..], &[7; 50 << 10]].concat().into();
+    let log = open(&disk, 1, options().segment_size(128 << 10));
+    create(&log, &[1], &[], 0);
+    let mut batch = log.batch();
+    batch.append(GROUP, std::slice::from_ref(&large)).unwrap();
+    log.commit(batch).unwrap();
+    seal(&log);
+    drop(log);
+    corrupt(&disk, &entry(1, 1).data);
+    // The log now has smaller segments.
+    let log = open(&disk, 1, options());
+    let refused = log.group(GROUP).unwrap().replace_entry(&large);
+    assert!(matches!(refused, Err(Error::Log(seawall::Error::RecordTooLarge { .. }))), "{refused:?}");
+}
+
+#[test]
+fn a_snapshot_file_of_the_wrong_length_is_called_short_only_if_it_is() {
+    for (change, expected) in [(-1, CorruptionReason::ShortFile), (1, CorruptionReason::Content)] {
+        let (disk, log) = sealed_log(options());
+        snapshot(&log, 3, b"the state", 2);
+        let (file, _) = find(&disk, b"the state");
+        let mut bytes = disk.take(&file).unwrap();
+        bytes.resize(bytes.len().saturating_add_signed(change), 0);
+        disk.put(&file, bytes);
+        let read = log.group(GROUP).unwrap().snapshot_data();
+        assert!(
+            matches!(&read, Err(Error::Log(seawall::Error::Corruption(c))) if c.reason == expected),
+            "{read:?}"
+        );
     }
 }
 

@@ -369,7 +369,10 @@ impl<'a> Relocation<'a> {
             return self.write(rest, other_states);
         }
         let smaller = match pieces.pop() {
-            Some(Piece { content: Content::Decoded(record), group, index, term, kind, from, date }) => {
+            // A replacement from another member has no stored form in this log.
+            Some(Piece { content: Content::Decoded(record), group, index, term, kind, from, date })
+                if record.lsn() != Lsn::MAX =>
+            {
                 let content = Content::Stored(self.stored(record.lsn())?);
                 Piece { group, index, term, kind, from, date, content }
             }

@@ -351,8 +351,9 @@ fn read_header(disk: &dyn Disk, identity: &Identity, file: &dyn File) -> Result<
     read_exact_at(file, &mut conf, FIXED as u64).map_err(failed)?;
     let header =
         Header::decode(identity, &fixed, &conf).map_err(|_| corrupt(0, CorruptionReason::Content))?;
-    match header.file_len() == Some(len) {
-        true => Ok(header),
-        false => Err(corrupt(len, CorruptionReason::ShortFile)),
+    match header.file_len() {
+        Some(expected) if expected == len => Ok(header),
+        Some(expected) if expected < len => Err(corrupt(expected, CorruptionReason::Content)),
+        _ => Err(corrupt(len, CorruptionReason::ShortFile)),
     }
 }
