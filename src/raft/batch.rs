@@ -323,6 +323,24 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Makes a peer's snapshot of an applied prefix of the log the group's snapshot, unless the
+    /// group has an intact one that is at least as new.
+    pub(crate) fn refer_to_snapshot(&mut self, group: u64, received: &ReceivedSnapshot) -> Result<()> {
+        let (nth, mut view) = self.view(group)?;
+        let (old, file) = (view.fixed().snapshot(), received.file());
+        let is_corrupt = self.shared.log().group(group).is_some_and(|group| group.corrupt_file().is_some());
+        if is_corrupt || old.is_none_or(|old| old.at.index < file.at.index) {
+            let value = state_fields::snapshot(file);
+            self.groups.set(group, state_fields::SNAPSHOT, value.at, &value.bytes)?;
+            self.superseded.extend(old.map(|old| (group, old)));
+            self.received.push(received.clone());
+            self.changes_snapshots = true;
+            view.installed(file);
+            self.store_view(nth, view);
+        }
+        Ok(())
+    }
+
     /// Stages the removal of the entries up to and including `index`. Removing what is already gone
     /// does nothing.
     ///

@@ -89,9 +89,17 @@ impl GroupStorage {
     }
 }
 
+/// Whether an error from reading a snapshot means that its file is corrupt. A failure to open the
+/// file, a lack of memory or a timeout says nothing about the stored bytes.
+pub(super) fn shows_corrupt_snapshot(error: &crate::Error) -> bool {
+    use io::ErrorKind::{Interrupted, OutOfMemory, TimedOut, WouldBlock};
+    let is_transient = matches!(error.io_kind(), Some(Interrupted | OutOfMemory | TimedOut | WouldBlock));
+    is_unreadable(error) && !is_transient && !matches!(error, crate::Error::Io { op, .. } if *op != "read")
+}
+
 /// Records that a snapshot is corrupt if `error` says so, and otherwise returns the error.
 pub(super) fn record_snapshot_error(group: &Group, file: SnapshotRef, error: crate::Error) -> Result<()> {
-    if !is_unreadable(&error) || matches!(error, crate::Error::Io { op, .. } if op != "read") {
+    if !shows_corrupt_snapshot(&error) {
         return Err(error.into());
     }
     event!(warn, target: "seawall::raft", group = group.id(), error = error.to_string(), "found a corrupt snapshot");

@@ -1,13 +1,14 @@
 //! Corrupt entries and snapshots are repaired from the other members, and never guessed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use seawall::groups::{EntryKind, GroupOptions};
-use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{Apply, Node, NodeConfig, NodeError, RaftLog, RepairMessage};
+use seawall::io::sim::{CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
+use seawall::raft::{Apply, Node, NodeConfig, NodeError, RaftLog, RepairMessage, SnapshotPolicy};
 use seawall_test_support::bit_rot::*;
 use seawall_test_support::node::{decode, encode};
 
@@ -66,7 +67,10 @@ impl Member {
             for entry in apply.commands() {
                 assert_eq!(self.commands.insert(entry.index, entry.data.to_vec()), None, "applied twice");
             }
-            self.node.report_applied(apply.last().0).unwrap();
+            match self.node.storage().snapshot_policy() {
+                SnapshotPolicy::OnDemand => self.node.report_durably_applied(apply.last().0).unwrap(),
+                _ => self.node.report_applied(apply.last().0).unwrap(),
+            }
         }
         if out.wanted_snapshot.is_some() {
             self.node.save_snapshot(self.node.status().applied, encode(&self.commands)).ok();
@@ -286,7 +290,7 @@ fn a_snapshot_replaces_what_the_peers_have_compacted() {
         assert_eq!(cluster.node(victim).status().awaits_snapshot, loses_snapshot);
         assert!(cluster.node(victim).snapshot_writer(3).is_err(), "the state machine is empty");
         cluster.run(70);
-        assert!(cluster.snapshots_sent > 0 && cluster.leader() != Some(victim));
+        assert_eq!(cluster.snapshots_sent, 1);
         cluster.check_recovered(commands(&TERMS)).unwrap();
         assert!(cluster.node(victim).storage().log().wal().health().is_healthy());
     }
@@ -338,5 +342,160 @@ fn a_crash_at_any_call_of_a_repair_loses_nothing() {
         ]);
         cluster.run(40);
         cluster.check_recovered(commands(&TERMS)).unwrap();
+    }
+}
+
+/// What member 1 of [`without_a_possible_leader`] cannot read.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    /// Its snapshot. Member 2 has none, and knows that the entries up to `commit` are committed.
+    Snapshot { commit: u64 },
+    /// The membership change, which member 2 has compacted.
+    Change(SnapshotPolicy),
+}
+
+/// The commands of [`without_a_possible_leader`], with the one that only member 1 has.
+fn commands_around_the_change() -> Commands {
+    let mut expected = commands(&[1, 1, 2, 3, 3]);
+    expected.remove(&4);
+    expected
+}
+
+/// Entry 4 removes member 3. Only member 1 has entry 5, so member 2 cannot win an election, and
+/// member 1 cannot campaign before it has applied entry 4.
+fn without_a_possible_leader(loss: Loss) -> [SimDisk; 3] {
+    let mut removal = entry(4, 3);
+    removal.set_entry_type(EntryType::EntryConfChangeV2);
+    // A `ConfChangeV2` with `RemoveNode` 3, and a context by which its record is found.
+    removal.data = b"\x12\x04\x08\x01\x10\x03\x1a\x18<the removal of member3>"[..].into();
+    let member = |id, more: &[Entry], commit, prepare: &dyn Fn(&RaftLog)| {
+        let disk = SimDisk::new();
+        let log = open(&disk, id, options());
+        create(&log, &[1, 2, 3], &TERMS[..3], 0);
+        let (mut batch, mut hard) = (log.batch(), log.group(GROUP).unwrap().hard_state());
+        (hard.term, hard.commit) = (3, commit);
+        batch.append(GROUP, &[std::slice::from_ref(&removal), more].concat()).unwrap();
+        batch.set_hard_state(GROUP, &hard).unwrap();
+        log.commit(batch).unwrap();
+        prepare(&log);
+        seal(&log);
+        disk
+    };
+    let state = encode(&commands(&TERMS[..3]));
+    let victim = member(1, &[entry(5, 3)], 4, &|log| match loss {
+        Loss::Snapshot { .. } => snapshot(log, 3, &state, 3),
+        Loss::Change(SnapshotPolicy::Kept) => {}
+        Loss::Change(_) => {
+            let mut batch = log.batch();
+            batch.snapshots_on_demand(GROUP, 0, 0).unwrap();
+            log.commit(batch).unwrap();
+        }
+    });
+    let peer = match loss {
+        Loss::Snapshot { commit } => member(2, &[], commit, &|_| {}),
+        Loss::Change(_) => member(2, &[], 4, &|log| {
+            let mut batch = log.batch();
+            batch.set_conf_state(GROUP, 4, &ConfState::from((vec![1, 2], vec![]))).unwrap();
+            log.commit(batch).unwrap();
+            snapshot(log, 4, &state, 4);
+        }),
+    };
+    corrupt(&victim, if matches!(loss, Loss::Snapshot { .. }) { &state } else { &removal.data });
+    [victim, peer, disk(3, &[], 0, |_| {})]
+}
+
+fn check_member_1_leads_with_everything(mut cluster: Cluster) {
+    cluster.cut = [3].into();
+    cluster.run(60);
+    cluster.check_recovered(commands_around_the_change()).unwrap();
+    for id in [1, 2] {
+        let stored = cluster.node(id).storage().conf_state().voters;
+        assert_eq!(BTreeSet::from_iter(stored), [1, 2].into());
+    }
+    assert!(cluster.node(1).storage().corrupt_snapshot().is_none());
+}
+
+#[test]
+fn a_follower_supplies_a_snapshot_when_no_leader_can_be_elected() {
+    use {Loss::*, SnapshotPolicy::*};
+    for loss in [Snapshot { commit: 4 }, Snapshot { commit: 1 }, Change(Kept), Change(OnDemand)] {
+        println!("{loss:?}");
+        check_member_1_leads_with_everything(Cluster::start(&without_a_possible_leader(loss)));
+    }
+}
+
+#[test]
+fn a_state_machine_that_is_ahead_of_the_snapshot_takes_only_its_configuration() {
+    for policy in [SnapshotPolicy::Kept, SnapshotPolicy::OnDemand] {
+        let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Change(policy)));
+        let storage = cluster.members.remove(&1).unwrap().node.storage().clone();
+        let node = Node::new(config(1).applied(5, 3), storage).unwrap();
+        cluster.members.insert(1, Member { node, commands: commands_around_the_change() });
+        check_member_1_leads_with_everything(cluster);
+    }
+}
+
+#[test]
+fn a_crash_at_any_call_while_a_peers_snapshot_is_adopted_loses_nothing() {
+    for loss in [Loss::Snapshot { commit: 4 }, Loss::Change(SnapshotPolicy::Kept)] {
+        let disks = without_a_possible_leader(loss);
+        let others = [1, 2].map(|n| disks[n].crash(CrashStyle::KeepAll));
+        disks[0].keep_history();
+        let mut cluster = Cluster::start(&disks);
+        cluster.cut = [3].into();
+        assert!((0..60).any(|_| {
+            cluster.run(1);
+            cluster.snapshots_sent > 0
+        }));
+        for call in disks[0].history() {
+            let [two, three] = others.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
+            let crashed = disks[0].before(call).unwrap().crash(CrashStyle::Chaos(call));
+            check_member_1_leads_with_everything(Cluster::start(&[crashed, two, three]));
+        }
+    }
+}
+
+#[test]
+fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
+    let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
+    let offer = |to, index, term| {
+        let mut message = Message { from: 3, to, log_term: 9, request_snapshot: 1, ..Message::default() };
+        message.set_msg_type(MessageType::MsgSnapshot);
+        let meta = message.mut_snapshot().mut_metadata();
+        (meta.index, meta.term) = (index, term);
+        meta.set_conf_state(ConfState::from((vec![1, 2], vec![])));
+        message
+    };
+    // Below the compaction point, of another term, beyond the log, and for an intact member.
+    for message in [offer(1, 2, 1), offer(1, 5, 4), offer(1, 6, 3), offer(2, 4, 3)] {
+        let node = cluster.node(message.to);
+        let before = node.storage().recovered();
+        assert!(matches!(node.receive_snapshot(message.clone()), Err(NodeError::NotNow { .. })));
+        assert!(matches!(node.step(message), Err(NodeError::NotNow { .. })));
+        assert!(node.wait_durable().unwrap().apply.iter().all(|work| matches!(work, Apply::Entries(_))));
+        assert_eq!((node.storage().recovered(), node.leader()), (before, None));
+    }
+}
+
+#[test]
+fn a_transient_read_error_does_not_mark_an_outgoing_snapshot_as_corrupt() {
+    for (kind, is_corrupt) in [(ErrorKind::OutOfMemory, false), (ErrorKind::Other, true)] {
+        let state = encode(&commands(&TERMS));
+        let disks = [disk(1, &TERMS, 4, |log| snapshot(log, 4, &state, 4)), disk(2, &[], 0, |_| {})];
+        let mut cluster = Cluster::start(&disks);
+        let (mut outgoing, mut messages) = (Vec::new(), Vec::<Message>::new());
+        cluster.node(1).campaign().unwrap();
+        for _ in 0..20 {
+            for id in [1, 2] {
+                messages.extract_if(.., |m| m.to == id).for_each(|m| cluster.node(id).step(m).unwrap());
+                let out = cluster.node(id).wait_durable().unwrap();
+                messages.extend(out.messages);
+                outgoing.extend(out.snapshots);
+            }
+        }
+        disks[0].plan(FaultPlan::none().with(Trigger::At(0), Fault::Error(kind)));
+        assert_eq!(outgoing.pop().unwrap().into_message().unwrap_err().kind(), kind);
+        cluster.node(1).tick().unwrap();
+        assert_eq!(cluster.node(1).storage().corrupt_snapshot().is_some(), is_corrupt, "{kind}");
     }
 }

@@ -99,7 +99,8 @@ impl Runtime {
         let repairs = context.settings.max_protocol >= 2;
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
         // replace is verified in full before it is loaded.
-        let can_fetch = repairs && storage.conf_state().voters.iter().any(|id| *id != context.id);
+        let conf = storage.conf_state();
+        let can_fetch = repairs && conf.voters.iter().chain(&conf.learners).any(|id| *id != context.id);
         let snapshot = |applied| match storage.recovered().snapshot {
             Some((index, _)) if index <= applied => Ok(None),
             _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),

@@ -161,7 +161,7 @@ impl fmt::Display for Status {
             self.node.last, self.uncommitted, self.unapplied
         )?;
         if self.node.awaits_snapshot {
-            f.write_str("\n  its snapshot is corrupt: it waits for the leader's")?;
+            f.write_str("\n  its snapshot is corrupt: it waits for a peer's")?;
         }
         for entry in &self.node.corrupt {
             let state = if entry.is_lost { "LOST: no member has it" } else { "being repaired" };

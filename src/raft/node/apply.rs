@@ -102,6 +102,13 @@ impl Applying {
         self.sizes.push_back((last, bytes));
     }
 
+    /// Counts the entries up to `index` as applied, because the state machine had them at startup.
+    pub(super) fn skip_to(&mut self, index: u64) {
+        self.handed_out = index;
+        self.durable = self.durable.map(|durable| durable.max(index));
+        self.report(index);
+    }
+
     pub(super) fn unapplied_bytes(&self) -> u64 {
         self.unapplied_bytes
     }

@@ -159,7 +159,7 @@ impl NodeConfig {
     /// If [`GroupStorage::find_corrupt_snapshot`](crate::raft::GroupStorage::find_corrupt_snapshot)
     /// finds a corrupt snapshot at startup, pass the position of the state machine without that
     /// snapshot to [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from
-    /// the leader.
+    /// a peer, which need not be the leader.
     pub fn repair_from_peers(mut self, on: bool) -> Self {
         self.repairs = on;
         self

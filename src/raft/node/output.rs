@@ -20,7 +20,8 @@ pub struct Output {
     /// Messages to send, each to the node in its `to` field. All state that they assert is durable.
     pub messages: Vec<Message>,
     /// Snapshots to stream, each to one member; small ones can be turned into messages
-    /// ([`OutgoingSnapshot::into_message`]).
+    /// ([`OutgoingSnapshot::into_message`]). A follower sends one only to a peer that is repairing
+    /// corruption.
     pub snapshots: Vec<OutgoingSnapshot>,
     /// Work to apply in this order and report with
     /// [`Node::report_applied`](super::Node::report_applied).

@@ -126,7 +126,6 @@ of_raw_node! {
     apply_conf_change(change: &ConfChangeV2) -> ::raft::Result<ConfState>;
     transfer_leader(to: u64) -> ();
     read_index(context: Vec<u8>) -> ();
-    request_snapshot() -> ::raft::Result<()>;
     report_unreachable(peer: u64) -> ();
     report_snapshot(peer: u64, status: SnapshotStatus) -> ();
     on_entries_fetched(context: GetEntriesContext) -> ();
@@ -234,8 +233,8 @@ impl Raw {
         self.enter(|node| node.raft.become_follower(term, INVALID_ID))
     }
 
-    /// Whether the state machine could not be restored, so that nothing can be applied until a
-    /// leader's snapshot is installed.
+    /// Whether the state machine could not be restored, or is about to be replaced, so that nothing
+    /// can be applied until a snapshot is installed.
     pub(super) fn lacks_state(&self) -> bool {
         self.node.store().guarded.is_some_and(|reads| reads.lacks_state)
     }
@@ -251,8 +250,34 @@ impl Raw {
         })
     }
 
-    pub(super) fn cancel_snapshot_request(&mut self) -> NodeResult<()> {
-        self.enter(|node| node.raft.pending_request_snapshot = ::raft::INVALID_INDEX)
+    /// Withholds committed entries from Readys, and allows a compaction up to `index`, while a
+    /// peer's snapshot at that index is installed.
+    pub(super) fn pause_applying(&mut self, index: u64) {
+        let log = self.node.mut_store();
+        log.restored = log.restored.max(index);
+        log.guarded = log.guarded.map(|reads| GuardedReads { lacks_state: true, ..reads });
+    }
+
+    pub(super) fn resume_applying(&mut self) -> NodeResult<()> {
+        self.enter(|node| node.mut_store().guarded = node.store().guarded.map(|_| GuardedReads::default()))
+    }
+
+    /// Raises a follower's commit index to an entry of its log.
+    pub(super) fn commit_to(&mut self, index: u64) -> NodeResult<()> {
+        self.enter(|node| node.raft.raft_log.commit_to(index))
+    }
+
+    /// Replaces a follower's configuration by a valid `conf`. Raft builds a configuration from a
+    /// ConfState only when it starts or discards its log, so a temporary instance builds it.
+    pub(super) fn set_configuration(&mut self, config: &Config, conf: &ConfState) -> NodeResult<()> {
+        let group = self.node.store().group.group().id();
+        let storage = ::raft::storage::MemStorage::new_with_conf_state(conf.clone());
+        let mut built =
+            Raft::new(config, storage, &trace::logger(group)).map_err(|e| NodeError::of_raft(group, &e))?;
+        self.enter(|RawNode { raft, .. }| {
+            std::mem::swap(raft.mut_prs(), built.mut_prs());
+            raft.post_conf_change();
+        })
     }
 
     /// Ticks a node that must not campaign. It still forgets a silent leader, because it would

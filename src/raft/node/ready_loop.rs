@@ -24,7 +24,7 @@ const BATCH_TARGET: u64 = 16 << 20;
 /// Maximum number of attempts to build and submit a batch. An attempt is repeated only if another
 /// thread wrote to one of the batch's groups between those two steps (for example, saved a
 /// snapshot).
-const CONFLICT_ATTEMPTS: usize = 64;
+pub(super) const CONFLICT_ATTEMPTS: usize = 64;
 
 /// The result of driving many nodes.
 #[derive(Debug, Default)]

@@ -183,7 +183,7 @@ pub struct NodeStatus {
     /// [`NodeConfig::repair_from_peers`](super::NodeConfig::repair_from_peers).
     pub corrupt: Vec<CorruptEntry>,
     /// Whether the node's snapshot was corrupt at startup, so that the node applies nothing until
-    /// it receives a snapshot from a leader.
+    /// it receives a snapshot from a peer.
     pub awaits_snapshot: bool,
     /// Corrupt entries that the node has replaced since it started.
     pub repaired: u64,
@@ -229,7 +229,7 @@ impl fmt::Display for NodeStatus {
             write!(f, " | DIVERGED from the leader at committed index {index}")?;
         }
         if self.awaits_snapshot {
-            f.write_str(" | its snapshot is corrupt: waits for the leader's")?;
+            f.write_str(" | its snapshot is corrupt: waits for a peer's")?;
         }
         for (n, CorruptEntry { index, term, is_lost }) in self.corrupt.iter().enumerate() {
             let (lead, lost) =
@@ -303,7 +303,7 @@ impl Node {
             peers,
             diverged: self.diverged,
             corrupt: self.corrupt_entries(),
-            awaits_snapshot: raft.lacks_state(),
+            awaits_snapshot: raft.lacks_state() && !self.is_adopting(),
             repaired: self.healing.repaired,
         }
     }

@@ -11,17 +11,21 @@ use ::raft::eraftpb::{Message, MessageType};
 
 use super::Node;
 use super::error::{NodeError, NodeResult};
+use super::healing::exchange_snapshots::is_peer_snapshot;
 use crate::raft::reconcile_state_machine::check_conf_state;
 
 /// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
 /// cannot overflow.
-const MAX_INDEX_OR_TERM: u64 = 1 << 62;
+pub(super) const MAX_INDEX_OR_TERM: u64 = 1 << 62;
 
 impl Node {
     /// Returns an error if the message must not be passed to raft.
     pub(super) fn check_message(&self, m: &Message) -> NodeResult<()> {
         self.check_content(m)?;
-        if m.get_msg_type() == MessageType::MsgSnapshot && self.is_installing() {
+        if is_peer_snapshot(m) {
+            return self.check_adoptable(m.get_snapshot().get_metadata());
+        }
+        if m.get_msg_type() == MessageType::MsgSnapshot && (self.is_installing() || self.is_adopting()) {
             return Err(NodeError::NotNow {
                 group: self.group,
                 why: "the state machine is installing another snapshot; report when it has done so",
@@ -89,6 +93,7 @@ impl Node {
                 self.refuse(m, "a read index request must not have a term")
             }
             MessageType::MsgReadIndex => Ok(()),
+            MessageType::MsgSnapshot if is_peer_snapshot(m) => Ok(()),
             // Raft treats a message with term 0 as local and skips the term check.
             _ if m.term == 0 => self.refuse(m, "it has no term"),
             _ => Ok(()),
@@ -151,7 +156,8 @@ impl Node {
     /// Guards `Raft::restore` and `RawNode::ready`.
     fn check_snapshot(&self, m: &Message) -> NodeResult<()> {
         let meta = m.get_snapshot().get_metadata();
-        if meta.index == 0 || meta.term == 0 || meta.index > MAX_INDEX_OR_TERM || meta.term > m.term {
+        let senders_term = if is_peer_snapshot(m) { m.log_term } else { m.term };
+        if meta.index == 0 || meta.term == 0 || meta.index > MAX_INDEX_OR_TERM || meta.term > senders_term {
             return self.refuse(m, "the snapshot's index or term is out of range");
         }
         let log = &self.raft.raft_log;

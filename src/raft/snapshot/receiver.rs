@@ -12,11 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::{FileWriter, Meta, SnapshotSource};
+use crate::groups::raft_interface::Contents;
 use crate::groups::{Group, Position};
 use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::inner::RaftShared;
 use crate::raft::state::{SnapshotRef, Snapshots};
+use crate::raft::storage::GroupStorage;
 use crate::raft::validate_batch::View;
 
 /// Receives a leader's snapshot of any size, buffering at most one chunk.
@@ -44,13 +46,30 @@ impl SnapshotReceiver {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, metadata: &SnapshotMetadata) -> Result<Self> {
         let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
         let contents = group.read()?;
-        if let Snapshots::OnDemand(_) = state_fields::fixed_of(contents.state()).snapshots {
-            return Err(Error::SnapshotsOnDemand { group: group.id() });
-        }
+        check_kept(group.id(), &contents)?;
         View::of(group.id(), &contents).install(&|index| contents.term(index), at, conf)?;
         drop(contents);
+        Self::create(shared, group, at, conf)
+    }
+
+    /// Begins to receive a snapshot that replaces only a prefix of the log, and so may lie below
+    /// the commit index.
+    pub(in crate::raft) fn begin_for_prefix(
+        storage: &GroupStorage,
+        metadata: &SnapshotMetadata,
+    ) -> Result<Self> {
+        check_kept(storage.id(), &*storage.read()?)?;
+        let at = Position { index: metadata.index, term: metadata.term };
+        Self::create(storage.shared(), storage.as_group(), at, metadata.get_conf_state())
+    }
+
+    fn create(shared: &RaftShared, group: &Group, at: Position, conf: &ConfState) -> Result<Self> {
         let writer = FileWriter::create(shared.snapshots(), &Meta { group: group.id(), at, conf })?;
         Ok(SnapshotReceiver { writer, group: group.clone(), conf: conf.clone(), shared: shared.clone() })
+    }
+
+    pub(in crate::raft) fn take_all(&mut self, bytes: &[u8]) -> Result<()> {
+        Ok(self.writer.take_all(bytes)?)
     }
 
     /// Bytes of data received so far.
@@ -68,6 +87,13 @@ impl SnapshotReceiver {
         let file = writer.finish()?;
         let installing = AtomicBool::new(false);
         Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
+    }
+}
+
+fn check_kept(group: u64, contents: &Contents) -> Result<()> {
+    match state_fields::fixed_of(contents.state()).snapshots {
+        Snapshots::Kept(_) => Ok(()),
+        Snapshots::OnDemand(_) => Err(Error::SnapshotsOnDemand { group }),
     }
 }
 

@@ -2,14 +2,16 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use seawall::Verdict;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftOptions, verify_on};
 use seawall_replica::HostOptions;
+use tokio::time::sleep;
 
-use crate::cluster::{Cluster, How, Note, once, status_says, status_when};
+use crate::cluster::{Cluster, How, Note, once, others, status_says, status_when};
 
 const FIRST: u64 = 0x5eaa_0000_1111_0000;
 const COMMANDS: Range<u64> = FIRST..FIRST + 30;
@@ -87,4 +89,51 @@ async fn members_with_corrupt_snapshots_get_the_one_that_is_intact() {
         })
         .await;
     }
+}
+
+/// Corrupts the snapshot of a member that has compacted its log, and starts the member again.
+async fn restart_without_snapshot(cluster: &mut Cluster, id: u64) {
+    status_when(cluster.replica(id), |status| status.node.first > 1).await;
+    let disk = cluster.kill(id, CrashStyle::KeepAll);
+    corrupt(&disk, ".snap", FIRST);
+    cluster.start(id, disk, How::Open).await;
+    assert!(cluster.replica(id).status().await.unwrap().node.awaits_snapshot);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_electable_member_gets_a_snapshot_from_a_follower() {
+    let mut cluster = restarted(|_| HostOptions::new().snapshot_every(10), |_, _| {}).await;
+    let leader = cluster.settle().await;
+    let (follower, removed) = others(leader);
+    // The leader cannot campaign again before it has applied this change.
+    cluster.replica(leader).remove(removed).await.unwrap();
+    cluster.kill(removed, CrashStyle::KeepAll);
+    cluster.journal().await;
+    // The follower cannot win, because it lacks the leader's last entry.
+    let disk = cluster.kill(follower, CrashStyle::KeepAll);
+    let pending = cluster.replica(leader).submit(Note(2, 0)).unwrap();
+    status_when(cluster.replica(leader), |status| status.node.last > status.node.commit).await;
+    sleep(Duration::from_millis(50)).await;
+    // The proposal would keep its host running.
+    drop(pending);
+    restart_without_snapshot(&mut cluster, leader).await;
+    cluster.start(follower, disk, How::Open).await;
+    assert_eq!(cluster.settle().await, leader);
+    cluster.replica(follower).read(|_| ()).await.unwrap();
+    assert_eq!(cluster.journal().await, COMMANDS.chain([2]).collect::<Vec<_>>());
+    assert_eq!(cluster.replica(leader).status().await.unwrap().snapshots_received, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_voter_gets_a_snapshot_from_a_learner() {
+    let mut cluster = Cluster::new(5, |_| HostOptions::new().snapshot_every(10));
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.replica(1).add_learner(2).await.unwrap();
+    for command in COMMANDS {
+        once(cluster.replica(1).clone(), command).await.unwrap();
+    }
+    cluster.journal().await;
+    restart_without_snapshot(&mut cluster, 1).await;
+    check_nothing_is_lost(&cluster).await;
 }

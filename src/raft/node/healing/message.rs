@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! message  version u8 = 1 | from u64 | to u64 | items ... | CRC-32 u32 of all before it
-//! item     index u64 | term u64 | what u8: 0 wanted, 1 lacking, 2 compacted, 3 copy
+//! item     index u64 | term u64 | what u8: 0 wanted, 1 lacking, 2 compacted, 3 copy, 4 snapshot
 //! copy     continues: entry kind u8 | length u32 | payload, as the log stores it before its codec
+//! snapshot continues: the sender's term u64 if it knows that the entry is committed, else 0
 //! ```
 
 use bytes::Bytes;
@@ -12,13 +13,14 @@ use crate::format::crc32;
 use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, EntryKind, Position};
 use crate::raft::codec::entry::data_of_payload;
+use crate::raft::node::validate_message::MAX_INDEX_OR_TERM;
 
 const VERSION: u8 = 1;
 
 /// The most entries that one message asks for or answers.
 pub(super) const MAX_ITEMS: usize = 256;
 
-/// A request for copies of corrupt entries, or the reply: see
+/// A request for a snapshot or for copies of corrupt entries, or the reply to the latter: see
 /// [`NodeConfig::repair_from_peers`](crate::raft::NodeConfig::repair_from_peers). It may be lost,
 /// delayed or duplicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,11 @@ pub(super) enum Item {
     /// The sender's snapshot covers the entry's index.
     Compacted,
     Copy(EntryKind, Bytes),
+    /// The sender asks for a snapshot that covers the entry. `committed_in` is the sender's term if
+    /// it knows that the entry is committed, and otherwise 0.
+    SnapshotWanted {
+        committed_in: u64,
+    },
 }
 
 impl RepairMessage {
@@ -80,6 +87,10 @@ impl RepairMessage {
                     out.put_u32(u32::try_from(payload.len()).unwrap_or(u32::MAX));
                     out.put(payload);
                 }
+                Item::SnapshotWanted { committed_in } => {
+                    out.push(4);
+                    out.put_u64(*committed_in);
+                }
             }
         }
         out.put_u32(crc32(&out));
@@ -113,6 +124,10 @@ impl RepairMessage {
                     data_of_payload(kind, payload)?;
                     Item::Copy(kind, Bytes::copy_from_slice(payload))
                 }
+                4 => match cursor.u64()? {
+                    committed_in @ ..=MAX_INDEX_OR_TERM => Item::SnapshotWanted { committed_in },
+                    _ => return Err(ContentProblem::Field("term")),
+                },
                 _ => return Err(ContentProblem::Field("item")),
             };
             items.push((at, item));
@@ -127,8 +142,13 @@ mod tests {
 
     #[test]
     fn any_changed_byte_is_refused_or_round_trips() {
-        let items =
-            [Item::Wanted, Item::Lacking, Item::Compacted, Item::Copy(EntryKind::ZERO, "data".into())];
+        let items = [
+            Item::Wanted,
+            Item::Lacking,
+            Item::Compacted,
+            Item::Copy(EntryKind::ZERO, "data".into()),
+            Item::SnapshotWanted { committed_in: 3 },
+        ];
         let items = items.map(|item| (Position { index: 5, term: 2 }, item)).to_vec();
         let message = RepairMessage { from: 1, to: 2, items };
         let bytes = message.encode();

@@ -7,9 +7,11 @@
 //!        └──> ask all members ──> one has a copy ──────────────────────────────> replaced
 //!                  └─ none within an election timeout:
 //!                       applied here ──────> save a snapshot, compact ─────────> not needed
-//!                       a peer compacted it ──> hand over, request a snapshot ─> not needed
+//!                       a peer compacted it ──> adopt that peer's snapshot ────> not needed
 //!                       not known to be committed ──> stop campaigning ──> another leader overwrites it
 //!                       otherwise ──> wait, keep asking, and name it in the status
+//!  corrupt snapshot ──> the state machine is running ──> save it again
+//!        └──> adopt any peer's snapshot
 //! ```
 //!
 //! # Why this is safe
@@ -27,25 +29,25 @@
 //!    quorum: by 1, a member whose copy is corrupt refuses its vote like one whose copy is intact.
 //!    "Lacking" replies only feed the status, and "compacted" replies only choose between waiting
 //!    and asking for a snapshot, so stale ones cannot lose data.
-//! 4. *A requested snapshot covers the whole log.* Raft discards the log when it installs one, so
-//!    the node accepts it only at or beyond its last index.
+//! 4. *A peer's snapshot replaces only a committed prefix of the log:* see [`adopt_snapshot`].
 //! 5. *No election uses an outdated configuration.* A committed entry that is corrupt and not known
 //!    to be in the stored configuration counts as an unapplied change, which bars campaigning.
 
+mod adopt_snapshot;
+pub(super) mod exchange_snapshots;
 mod message;
 pub(super) mod read_with_corruption;
 pub(super) mod start_with_corruption;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::raft::eraftpb::{Entry, Message, MessageType};
-use ::raft::{INVALID_INDEX, StateRole};
+use ::raft::eraftpb::{Entry, Message};
 
+use self::exchange_snapshots::{SnapshotRequests, is_peer_snapshot};
 pub use self::message::RepairMessage;
 use self::message::{Item, MAX_ITEMS};
 use super::apply::Apply;
 use super::error::{NodeError, NodeResult};
-use super::raw_node::Raw;
 use super::status::CorruptEntry;
 use super::{Node, trace};
 use crate::groups::raft_interface::Rewrite;
@@ -67,7 +69,10 @@ const LOOK_AHEAD: u64 = 256 << 10;
 /// The most corrupt entries that the status lists.
 const MAX_LISTED: usize = 100;
 
-/// The progress of repairs. It stays empty on a node that does not repair.
+/// The most senders that a node remembers as possible members.
+const MAX_HEARD: usize = 32;
+
+/// The progress of repairs. A node that does not repair only serves its peers' requests.
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     /// The corrupt entries by index.
@@ -79,6 +84,11 @@ pub(super) struct Healing {
     /// [`start`]); entries up to it are not given to the state machine again.
     pub(super) already_applied: u64,
     pub(super) repaired: u64,
+    /// The nodes that have sent a Raft message while this one had corruption.
+    heard: BTreeSet<u64>,
+    snapshots: SnapshotRequests,
+    /// The index of the peer's snapshot that is being installed.
+    adopting: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +139,9 @@ impl Node {
                     reply
                         .items
                         .extend((is_first || bytes <= self.config.max_message_size).then_some((at, answer)));
+                }
+                (Item::SnapshotWanted { committed_in }, _) => {
+                    self.note_snapshot_request(from, at, committed_in)?;
                 }
                 (Item::Wanted, _) | (_, None) => {}
                 (Item::Copy(kind, payload), Some(_)) => {
@@ -186,11 +199,12 @@ impl Node {
 
     /// Advances the repairs by one tick.
     pub(super) fn tick_healing(&mut self) -> NodeResult<()> {
+        self.healing.ticks += 1;
+        self.serve_snapshot_requests();
         if !self.config.repairs {
             return Ok(());
         }
-        self.healing.ticks += 1;
-        if let Some(index) = self.outgoing.unreadable.take()
+        if let Some(index) = self.outgoing.take_corrupt()
             && let Ok(Some(file)) = self.storage.snapshot_ref()
             && file.at.index == index
         {
@@ -250,7 +264,7 @@ impl Node {
         }
         asked.retain(|at| self.healing.wanted.contains_key(&at.index));
         let items: Vec<_> = asked.into_iter().map(|at| (at, Item::Wanted)).collect();
-        for to in self.peers().into_iter().filter(|_| !items.is_empty()) {
+        for to in self.sources().into_iter().filter(|_| !items.is_empty()) {
             self.out.repairs.push(RepairMessage { from: self.config.id, to, items: items.clone() });
         }
     }
@@ -258,6 +272,12 @@ impl Node {
     /// The other members, ascending.
     fn peers(&self) -> BTreeSet<u64> {
         self.raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id).collect()
+    }
+
+    /// The nodes to ask for copies and snapshots. A node that cannot apply may have an outdated
+    /// configuration, so it also asks those that it has heard from.
+    fn sources(&self) -> BTreeSet<u64> {
+        &self.peers() | &self.healing.heard
     }
 
     /// The corrupt entries, for the status.
@@ -300,64 +320,22 @@ impl Node {
         }
     }
 
-    /// Gets a leader's snapshot if nothing else can bring the state machine forward.
-    fn seek_snapshot(&mut self) -> NodeResult<()> {
-        let overdue = self.healing.overdue(self.applying.handed_out);
-        let holders: BTreeSet<u64> =
-            overdue.flat_map(|(_, wanted)| wanted.compacted_by.iter().copied()).collect();
-        let (raft, is_requested) = (&self.raft, self.raft.pending_request_snapshot != INVALID_INDEX);
-        if holders.is_empty() && !raft.lacks_state() {
-            return if is_requested { self.with_raft(Raw::cancel_snapshot_request) } else { Ok(()) };
+    /// Returns a validated message if it is for raft, and consumes a peer's snapshot.
+    pub(super) fn filter_while_healing(&mut self, m: Message) -> NodeResult<Option<Message>> {
+        if is_peer_snapshot(&m) {
+            return self.adopt_snapshot(&m, None).map(|()| None);
         }
-        let (log, period) = (&raft.raft_log, 2 * self.config.election_ticks());
-        if raft.state == StateRole::Leader {
-            let is_candidate = |id: &u64| {
-                raft.prs().conf().voters().contains(*id) && (holders.is_empty() || holders.contains(id))
-            };
-            let candidates: Vec<u64> = self.peers().into_iter().filter(is_candidate).collect();
-            let turn = (self.healing.ticks / period).checked_rem(candidates.len() as u64);
-            let to =
-                turn.and_then(|turn| candidates.get(crate::util::size_conversions::in_memory(turn)).copied());
-            if let Some(to) = to.filter(|_| self.healing.ticks.is_multiple_of(period)) {
-                self.with_raft(|raft| raft.transfer_leader(to))?;
+        if (self.raft.lacks_state() || !self.healing.wanted.is_empty()) && m.from != self.config.id {
+            if self.healing.heard.len() >= MAX_HEARD {
+                self.healing.heard.clear();
             }
-        } else if is_requested
-            && log.committed < log.last_index()
-            && !self.log_unsettled()
-            && raft.leader_id != 0
-        {
-            // The leader's snapshot must reach the last index, which may not commit without this
-            // acknowledgement. While a snapshot is requested, raft rejects every append, so it
-            // would not repeat a lost acknowledgement.
-            let mut ack =
-                Message { to: raft.leader_id, from: raft.id, term: raft.term, ..Message::default() };
-            ack.set_msg_type(MessageType::MsgAppendResponse);
-            ack.index = log.last_index();
-            self.out.messages.extend((log.last_term() == raft.term).then_some(ack));
-        } else if !is_requested && self.lost.known().is_none() && !self.persists.any_snapshot() {
-            // Raft refuses the request until the log ends with an entry of the current leader.
-            drop(self.with_raft(Raw::request_snapshot)?);
+            self.healing.heard.insert(m.from);
         }
-        Ok(())
-    }
-
-    /// Returns the message if raft may see it, given a pending request for a snapshot.
-    pub(super) fn filter_while_healing(&mut self, received: Message) -> NodeResult<Option<Message>> {
-        let m = mutant!(received, DropWithoutQuorum => {
-            let m = received;
-            let is_vote = matches!(m.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+        Ok(Some(mutant!(m, DropWithoutQuorum => {
+            use ::raft::eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote};
+            let is_vote = matches!(m.get_msg_type(), MsgRequestVote | MsgRequestPreVote);
             if is_vote && self.lacks_uncommitted_entry() { Message { log_term: m.term, ..m } } else { m }
-        });
-        if self.raft.pending_request_snapshot == INVALID_INDEX {
-            return Ok(Some(m));
-        }
-        if m.term > self.raft.term {
-            // The next leader's log may never reach the requested index.
-            return self.with_raft(Raw::cancel_snapshot_request).map(|()| Some(m));
-        }
-        let is_snapshot = m.get_msg_type() == MessageType::MsgSnapshot;
-        let covers_log = m.get_snapshot().get_metadata().index >= self.raft.raft_log.last_index();
-        Ok((!is_snapshot || covers_log).then_some(m))
+        })))
     }
 
     /// Whether this node has a corrupt entry that may be uncommitted and that no member supplies.
@@ -377,7 +355,7 @@ impl Node {
     }
 
     /// Whether the next committed entry cannot be given to the state machine yet, because the entry
-    /// is corrupt or the state machine is waiting for a leader's snapshot.
+    /// is corrupt or the state machine is waiting for a snapshot.
     pub(super) fn is_apply_blocked(&self) -> bool {
         let is_corrupt = || {
             let next = self.raft.raft_log.first_index().max(self.applying.handed_out + 1);

@@ -19,8 +19,8 @@ use crate::util::size_conversions::in_memory;
 /// The state of raft's reads on a node that repairs from its peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::raft::node) struct GuardedReads {
-    /// The state machine could not be restored, so nothing can be applied until a leader's snapshot
-    /// is installed.
+    /// The state machine could not be restored, or is about to be replaced, so nothing can be
+    /// applied until a snapshot is installed.
     pub(in crate::raft::node) lacks_state: bool,
     /// A read in the background has failed, and is repeated on the node's thread to find the
     /// corrupt entry.

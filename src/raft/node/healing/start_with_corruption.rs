@@ -7,7 +7,7 @@ use crate::raft::{Error, GroupStorage, Result, Start};
 /// Like [`GroupStorage::start_from`] for a state machine at `index`, but raft may start elsewhere:
 ///
 /// * **Above it,** at the compaction point, if the state machine is too far behind because the
-///   snapshot is corrupt. Nothing is applied until a leader has sent a snapshot.
+///   snapshot is corrupt. Nothing is applied until a peer has sent a snapshot.
 /// * **Below it,** if an entry that the state machine already has is corrupt and may be a
 ///   configuration change that the log has not recorded. The node reads those entries again,
 ///   without handing them out.
@@ -21,7 +21,9 @@ pub(in crate::raft::node) fn start_from(
         let term = storage.read()?.term(index).unwrap_or(0);
         storage.start_from(index, term)
     };
-    let has_peers = || storage.conf_state().get_voters().iter().any(|voter| *voter != id);
+    let conf = storage.conf_state();
+    let has_peers =
+        || conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing).any(|peer| *peer != id);
     let lost_snapshot =
         || storage.corrupt_snapshot().is_some() || matches!(storage.find_corrupt_snapshot(), Ok(Some(_)));
     match storage.start_from(index, term) {

@@ -107,11 +107,16 @@ impl Node {
             Err(why) => self.proposals.rejected((entry.index, entry.term), &why),
         }
         self.step_down_if_removed()?;
+        self.note_removal(was_member);
+        Ok(())
+    }
+
+    /// Reports the node's removal, if its new configuration is the first without it.
+    pub(super) fn note_removal(&mut self, was_member: bool) {
         if was_member && self.membership() == Membership::None {
             self.out.removed = true;
             self.reads.removed(self.group, &mut self.out.failed_reads);
         }
-        Ok(())
     }
 
     /// This node's membership under the configuration currently in effect on it.

@@ -13,12 +13,14 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
 use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
 use crate::raft::node::error::{NodeError, NodeResult};
+use crate::raft::node::healing::exchange_snapshots::is_peer_snapshot;
 use crate::raft::node::{Node, trace};
 use crate::raft::{ReceivedSnapshot, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource};
 
@@ -124,6 +126,8 @@ struct Inbox {
 #[derive(Default)]
 pub(in crate::raft::node) struct Incoming {
     inbox: Arc<Mutex<Inbox>>,
+    /// Counts the transfers begun and their writes. Each open transfer holds a reference.
+    progress: Arc<AtomicU64>,
     /// The data of the snapshot that raft is restoring; `None` if it is inline in the message.
     restoring: Option<Restoring>,
     /// The index of the newest snapshot that was discarded during joining because it did not
@@ -140,7 +144,14 @@ struct Restoring {
 
 impl Incoming {
     fn receiving(&self, message: Message, to: Destination) -> SnapshotReceiving {
-        SnapshotReceiving { message, to, written: 0, inbox: Arc::clone(&self.inbox) }
+        self.progress.fetch_add(1, Ordering::Relaxed);
+        let (inbox, progress) = (Arc::clone(&self.inbox), Arc::clone(&self.progress));
+        SnapshotReceiving { message, to, written: 0, inbox, progress }
+    }
+
+    /// A number that grows while data arrives; `None` if no snapshot is being received.
+    pub(in crate::raft::node) fn progress(&self) -> Option<u64> {
+        (Arc::strong_count(&self.progress) > 1).then(|| self.progress.load(Ordering::Relaxed))
     }
 
     pub(in crate::raft::node) fn set_waker(&self, waker: &Waker) {
@@ -188,6 +199,7 @@ pub struct SnapshotReceiving {
     to: Destination,
     written: u64,
     inbox: Arc<Mutex<Inbox>>,
+    progress: Arc<AtomicU64>,
 }
 
 enum Destination {
@@ -246,6 +258,7 @@ impl Write for SnapshotReceiving {
             Destination::Application(writer) => writer.write(buf)?,
         };
         self.written += n as u64;
+        self.progress.fetch_add(1, Ordering::Relaxed);
         Ok(n)
     }
 
@@ -268,7 +281,11 @@ impl Node {
     /// durable state machine: use [`Node::receive_snapshot_into`].
     pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
         self.check_incoming(&message)?;
-        let receiver = self.storage.snapshot_receiver(message.get_snapshot().get_metadata())?;
+        let metadata = message.get_snapshot().get_metadata();
+        let receiver = match is_peer_snapshot(&message) {
+            true => SnapshotReceiver::begin_for_prefix(&self.storage, metadata)?,
+            false => self.storage.snapshot_receiver(metadata)?,
+        };
         Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
     }
 
@@ -309,6 +326,21 @@ impl Node {
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
         for Complete { message, received, content } in complete {
             let (from, at) = (message.from, position(message.get_snapshot()));
+            if is_peer_snapshot(&message) {
+                let checked = self.check_message(&message);
+                if let Err(e) =
+                    checked.and_then(|()| self.adopt_snapshot(&message, Some((received, content))))
+                {
+                    trace::event!(
+                        warn,
+                        group = self.group,
+                        index = at.0,
+                        error = e.to_string(),
+                        "repair failed"
+                    );
+                }
+                continue;
+            }
             let stepped = self.step(message);
             let restoring = self.raft.raft_log.unstable_snapshot().as_ref().map(position);
             let accepted = restoring == Some(at);

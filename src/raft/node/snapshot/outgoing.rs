@@ -23,7 +23,8 @@ use ::raft::{INVALID_INDEX, ProgressState, ProgressTracker, SnapshotStatus, Stat
 use crate::raft::node::config::SnapshotLimits;
 use crate::raft::node::error::NodeResult;
 use crate::raft::node::{Node, trace};
-use crate::raft::{SnapshotData, SnapshotPolicy};
+use crate::raft::scrub_and_replace::shows_corrupt_snapshot;
+use crate::raft::{Error, SnapshotData, SnapshotPolicy};
 
 /// A snapshot to be streamed to a member: raft's message, without the data, and the data.
 ///
@@ -38,6 +39,8 @@ pub struct OutgoingSnapshot {
     message: Message,
     data: SnapshotData,
     progress: Arc<Progress>,
+    /// See [`Outgoing::corrupt`].
+    corrupt: Arc<AtomicU64>,
 }
 
 /// The progress of a snapshot, as far as the sender can see.
@@ -111,6 +114,10 @@ impl Read for OutgoingSnapshot {
         let n = self.data.read(buf).inspect_err(|e| {
             let is_lasting = e.kind() != io::ErrorKind::Interrupted;
             self.progress.is_unreadable.fetch_or(is_lasting, Ordering::Relaxed);
+            let cause = e.get_ref().and_then(|cause| cause.downcast_ref());
+            if matches!(cause, Some(Error::Log(cause)) if shows_corrupt_snapshot(cause)) {
+                self.corrupt.store(self.message.get_snapshot().get_metadata().index, Ordering::Relaxed);
+            }
         })?;
         self.progress.bytes.fetch_add(n as u64, Ordering::Relaxed);
         Ok(n)
@@ -134,7 +141,9 @@ pub(in crate::raft::node) struct Outgoing {
     /// satisfies all of them.
     pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
-    pub(in crate::raft::node) unreadable: Option<u64>,
+    unreadable: Option<u64>,
+    /// The index of a snapshot that a transfer has found to be corrupt, or 0.
+    corrupt: Arc<AtomicU64>,
     /// Ticks of this node so far.
     ticks: u64,
     /// Bytes of entries written by this node so far.
@@ -154,17 +163,27 @@ struct Transfer {
 impl Outgoing {
     /// Registers a new transfer.
     pub(in crate::raft::node) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
-        let progress = Arc::new(Progress::default());
+        let snapshot = self.untracked(message, data);
         self.transfers.insert(
-            message.to,
+            snapshot.to(),
             Transfer {
-                index: message.get_snapshot().get_metadata().index,
-                progress: Arc::clone(&progress),
+                index: snapshot.index(),
+                progress: Arc::clone(&snapshot.progress),
                 seen: (0, self.ticks),
                 since: (self.ticks, self.bytes),
             },
         );
-        OutgoingSnapshot { message, data, progress }
+        snapshot
+    }
+
+    /// A transfer that raft does not wait for.
+    pub(in crate::raft::node) fn untracked(&self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
+        OutgoingSnapshot { message, data, progress: Arc::default(), corrupt: Arc::clone(&self.corrupt) }
+    }
+
+    /// The index of a snapshot that a transfer has found to be corrupt since the last call.
+    pub(in crate::raft::node) fn take_corrupt(&self) -> Option<u64> {
+        Some(self.corrupt.swap(0, Ordering::Relaxed)).filter(|index| *index != 0)
     }
 
     /// Counts bytes of entries written. Compaction retains the entries that follow an outgoing

@@ -4,10 +4,13 @@
 //! half of the episodes only committed entries of one process rot, and the nodes must repair them.
 //! In the others every copy may rot, so only safety is checked until the bytes return at the end.
 
+use raft::Storage as _;
 use raft::eraftpb::{Message, MessageType};
-use seawall::raft::{NodeError, RepairMessage};
+use seawall::io::sim::CrashStyle;
+use seawall::raft::{Node, NodeError, RepairMessage};
 
 use super::events::{Checked, Event, Kind, Violation};
+use super::faults::End;
 use super::nodes::Cluster;
 use super::read_faults::places_of_entry;
 
@@ -49,13 +52,16 @@ impl Cluster {
                     .filter(|name| name.starts_with(&format!("{group:016x}-{index:016x}")))
                     .map(|name| (name, 20 + rng.below(110))),
             );
+            self.promises.entry((id, group)).or_default().lost_snapshot();
         } else {
             let last = if is_committed_only { status.commit } else { status.last };
             let index = status.first + rng.below((last + 1).saturating_sub(status.first).max(1));
             let has_footer = |name: &str| {
                 let mut readers =
                     log.wal().segments().into_iter().filter_map(|s| log.wal().segment_reader(s.id).ok());
+                // A footer that a killed process has left in the page cache may still be lost.
                 readers.any(|segment| segment.file_name() == name && segment.summary().is_some())
+                    && process.disk.crash(CrashStyle::LoseAll).contents(name) == process.disk.contents(name)
             };
             // In the payload, or in the header before it.
             let back = [0, 0, 40][rng.below(3) as usize];
@@ -90,14 +96,32 @@ impl Cluster {
     }
 
     /// Restores the flipped bits, unless the nodes must cope with them. Membership changes can
-    /// leave the victim with the only copy of an entry, which it must then report as lost.
-    pub(super) fn end_rot(&mut self) {
-        let mut replicas =
-            self.processes.values().filter_map(|p| p.running.as_ref()).flat_map(|r| r.replicas.values());
-        if self.rot == Rot::Everywhere
-            || replicas.any(|r| r.node.status().corrupt.iter().any(|entry| entry.is_lost))
-        {
+    /// leave the victim with the only copy of an entry, which it must then report as lost, or with
+    /// the only copy of a snapshot, which it reads again at its next start.
+    pub(super) fn end_rot(&mut self) -> Checked {
+        let nodes = || {
+            let running = self.processes.values().filter_map(|p| p.running.as_ref());
+            running.flat_map(|r| r.replicas.values()).map(|r| &r.node)
+        };
+        let has_lost_entry = nodes().any(|node| node.status().corrupt.iter().any(|entry| entry.is_lost));
+        let stranded = nodes()
+            .find(|node| node.status().awaits_snapshot && !nodes().any(|peer| can_supply(peer, node)))
+            .map(Node::id);
+        if self.rot == Rot::Everywhere || has_lost_entry || stranded.is_some() {
             self.processes.values().for_each(|process| process.read_faults.rot.lock().clear());
         }
+        stranded.map_or(Ok(()), |id| {
+            self.down(id, End::Kill);
+            self.up(id)
+        })
     }
+}
+
+/// Whether `peer` is another member that has everything which `node` has compacted.
+fn can_supply(peer: &Node, node: &Node) -> bool {
+    let (conf, compacted) = (node.conf_state(), node.status().first - 1);
+    let is_member = [conf.voters, conf.learners, conf.voters_outgoing].concat().contains(&peer.id());
+    let has_entry =
+        peer.status().first > compacted || peer.storage().term(compacted) == node.storage().term(compacted);
+    peer.group() == node.group() && peer.id() != node.id() && is_member && has_entry
 }

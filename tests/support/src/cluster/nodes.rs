@@ -394,7 +394,7 @@ impl Cluster {
             NodeError::Busy { .. } => "busy",
             NodeError::UnknownPeer { .. } => "unknown peer",
             NodeError::Refused { why: why @ "it answers a request that has not been sent", .. } => why,
-            NodeError::Failed { .. } => return self.failed(to, &e),
+            NodeError::Failed { .. } | NodeError::Storage(_) => return self.failed(to, &e),
             _ if !self.checks.by_nodes => "refused",
             _ => return Err(Violation::new(Kind::Unexplained, format!("node {to} refused a message: {e}"))),
         };

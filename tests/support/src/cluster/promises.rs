@@ -86,6 +86,11 @@ impl Promises {
         self.snapshot = self.snapshot.max(index);
     }
 
+    /// A peer's snapshot may replace a corrupt one at a higher index.
+    pub fn lost_snapshot(&mut self) {
+        self.snapshot = 0;
+    }
+
     /// Checks that a log holds everything promised. The error describes the missing data.
     pub fn kept_by(&self, found: &GroupStorage) -> Result<(), String> {
         let r = found.recovered();

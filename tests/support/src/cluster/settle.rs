@@ -13,7 +13,7 @@ impl Cluster {
         self.weights.faults = false;
         self.hangs.end();
         self.network.calm_down();
-        self.end_rot();
+        self.end_rot()?;
         for id in self.ids() {
             // A process with planned faults would still fail.
             self.down(id, End::Kill);
@@ -28,7 +28,7 @@ impl Cluster {
             }
             self.quiet()?;
             if tick % 50 == 49 {
-                self.end_rot();
+                self.end_rot()?;
                 // A member added since the last snapshot cannot use it.
                 self.save_everywhere(&groups)?;
             }

@@ -1,0 +1,159 @@
+//! Asks a peer for a snapshot when no copy of an entry can bring the state machine forward, and
+//! answers such requests. [`adopt_snapshot`](super::adopt_snapshot) installs the result.
+//!
+//! ```text
+//!   a node that lacks committed state              a peer, in any role
+//!     ├── SnapshotWanted, from index n on ───────────>│ has one, or asks its application for one
+//!     │<── MsgSnapshot without a term, and the data ──┤
+//! ```
+//!
+//! No leader takes part, because there may be none: the node that lacks the state can be the only
+//! one whose log wins an election, and be barred from campaigning by a configuration change that it
+//! cannot apply. One peer is asked at a time, so that a large snapshot is sent only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ::raft::eraftpb::{Message, MessageType};
+
+use super::RepairMessage;
+use super::message::Item;
+use super::read_with_corruption;
+use crate::groups::Position;
+use crate::raft::SnapshotPolicy;
+use crate::raft::node::error::NodeResult;
+use crate::raft::node::{Node, trace};
+use crate::util::size_conversions::in_memory;
+
+/// The requests for snapshots that this node makes and serves.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotRequests {
+    /// The number of requests sent, which selects the next peer.
+    sent: u64,
+    /// The earliest tick of the next request.
+    next_at: u64,
+    /// The last seen value of `Incoming::progress`, and the tick at which it changed.
+    progress: (u64, u64),
+    /// The unanswered requests by peer: the lowest acceptable index, and the tick of expiry.
+    open: BTreeMap<u64, (u64, u64)>,
+}
+
+/// Whether a message answers a request for a snapshot, instead of coming from a leader. It has no
+/// term, so a node that does not expect it refuses it, and never takes its sender for the leader.
+/// The sender's term is in `log_term`.
+pub(in crate::raft::node) fn is_peer_snapshot(m: &Message) -> bool {
+    m.get_msg_type() == MessageType::MsgSnapshot && m.term == 0 && m.request_snapshot != 0
+}
+
+/// The element of `ids` whose turn it is.
+fn in_turn(ids: impl IntoIterator<Item = u64>, turn: u64) -> Option<u64> {
+    let ids: Vec<u64> = ids.into_iter().collect();
+    ids.get(in_memory(turn.checked_rem(ids.len() as u64)?)).copied()
+}
+
+impl Node {
+    /// The entry that a snapshot must cover to unblock the state machine, and the peers that may
+    /// have one.
+    fn needed_snapshot(&self) -> Option<(Position, BTreeSet<u64>)> {
+        let log = &self.raft.raft_log;
+        if self.is_adopting() || self.pending_snapshot_index().is_some() {
+            return None;
+        }
+        if self.raft.lacks_state() {
+            let index = log.first_index() - 1;
+            return Some((Position { index, term: log.term(index).ok()? }, self.sources()));
+        }
+        let mut overdue = self.healing.overdue(self.applying.handed_out);
+        let (index, wanted) = overdue.find(|(_, wanted)| !wanted.compacted_by.is_empty())?;
+        Some((Position { index: *index, term: wanted.term }, wanted.compacted_by.clone()))
+    }
+
+    /// Asks the next peer for a snapshot if one is needed, once per election timeout.
+    pub(super) fn seek_snapshot(&mut self) -> NodeResult<()> {
+        let Some((at, holders)) = self.needed_snapshot() else { return Ok(()) };
+        let (now, period) = (self.healing.ticks, self.config.election_ticks());
+        // A leader serves no client until the snapshot is installed, which may take long.
+        if self.is_leader() && now.is_multiple_of(2 * period) {
+            let voters = self.raft.prs().conf().voters();
+            let successors = holders.iter().copied().filter(|id| voters.contains(*id));
+            if let Some(to) = in_turn(successors, now / (2 * period)) {
+                self.with_raft(|raft| raft.transfer_leader(to))?;
+            }
+        }
+        let requests = &mut self.healing.snapshots;
+        if let Some(progress) = self.incoming.progress() {
+            if progress != requests.progress.0 {
+                requests.progress = (progress, now);
+            }
+            if now - requests.progress.1 <= self.config.snapshots.deadline {
+                requests.next_at = now + period;
+            }
+        }
+        if let Some(to) = in_turn(holders, requests.sent).filter(|_| now >= requests.next_at) {
+            (requests.sent, requests.next_at) = (requests.sent + 1, now + period);
+            let committed_in = if at.index <= self.raft.raft_log.committed { self.raft.term } else { 0 };
+            let items = vec![(at, Item::SnapshotWanted { committed_in })];
+            self.out.repairs.push(RepairMessage { from: self.config.id, to, items });
+        }
+        Ok(())
+    }
+
+    /// Accepts a peer's request for a snapshot that covers the entry `at`.
+    pub(super) fn note_snapshot_request(
+        &mut self,
+        from: u64,
+        at: Position,
+        committed_in: u64,
+    ) -> NodeResult<()> {
+        // Without a leader, this node might never learn otherwise that it may apply that far.
+        if committed_in != 0 {
+            self.learn_commit(at, committed_in)?;
+        }
+        let expires_at = self.healing.ticks + self.config.election_ticks();
+        self.healing.snapshots.open.insert(from, (at.index, expires_at));
+        self.serve_snapshot_requests();
+        Ok(())
+    }
+
+    /// Sends the snapshots that are ready, and asks the application for the others.
+    pub(super) fn serve_snapshot_requests(&mut self) {
+        for (to, (at_least, expires_at)) in std::mem::take(&mut self.healing.snapshots.open) {
+            if self.healing.ticks > expires_at || self.raft.lacks_state() || self.send_snapshot(to, at_least)
+            {
+                continue;
+            }
+            self.healing.snapshots.open.insert(to, (at_least, expires_at));
+            if at_least <= self.applying.applied {
+                match self.storage.snapshot_policy() {
+                    SnapshotPolicy::Kept => {
+                        self.out.wanted_snapshot = self.out.wanted_snapshot.max(Some(at_least))
+                    }
+                    SnapshotPolicy::OnDemand => {
+                        self.outgoing.awaited = self.outgoing.awaited.max(Some(at_least))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Outputs a snapshot at or above `at_least` for a peer. Returns `false` if there is none yet.
+    fn send_snapshot(&mut self, to: u64, at_least: u64) -> bool {
+        let found = read_with_corruption::snapshot(&self.storage, at_least, to).unwrap_or_else(|e| {
+            trace::event!(
+                warn,
+                group = self.group,
+                to = to,
+                error = e.to_string(),
+                "a snapshot cannot be sent yet"
+            );
+            None
+        });
+        let Some(snapshot) = found else { return false };
+        let Some(data) = self.storage.take_snapshot(to, snapshot.get_metadata()) else { return false };
+        let mut message = Message { from: self.config.id, to, ..Message::default() };
+        message.set_msg_type(MessageType::MsgSnapshot);
+        (message.log_term, message.request_snapshot) = (self.raft.term, at_least.max(1));
+        message.set_snapshot(snapshot);
+        self.out.snapshots.push(self.outgoing.untracked(message, data));
+        true
+    }
+}
