@@ -6,9 +6,9 @@
 
 use std::io::{self, Read, Write};
 
-use redb::{Database, ReadableTable as _, TableDefinition, WriteTransaction};
+use redb::{Database, ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 use seawall::raft::RaftOptions;
-use seawall_replica::{Durable, Host, StateMachine};
+use seawall_replica::{Durable, Host, SnapshotView, StateMachine};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -56,15 +56,6 @@ impl Accounts {
         Ok(balances.get(of)?.map_or(AT_FIRST, |balance| balance.value()))
     }
 
-    fn lines(&self) -> Result<String, Failure> {
-        let (balances, mut lines) = (self.database.begin_read()?.open_table(BALANCES)?, String::new());
-        for row in balances.iter()? {
-            let (who, has) = row?;
-            lines += &format!("{} {}\n", who.value(), has.value());
-        }
-        Ok(lines)
-    }
-
     fn replace(&self, lines: &str) -> Result<(), Failure> {
         let mut balances = self.transaction()?.open_table(BALANCES)?;
         balances.retain(|_, _| false)?;
@@ -73,6 +64,15 @@ impl Accounts {
         }
         Ok(())
     }
+}
+
+/// Writes one line for each account.
+fn write_balances(transaction: &ReadTransaction, to: &mut dyn Write) -> Result<(), Failure> {
+    for row in transaction.open_table(BALANCES)?.iter()? {
+        let (who, has) = row?;
+        writeln!(to, "{} {}", who.value(), has.value())?;
+    }
+    Ok(())
 }
 
 impl StateMachine for Accounts {
@@ -89,7 +89,13 @@ impl StateMachine for Accounts {
     }
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
-        to.write_all(self.lines().map_err(io::Error::other)?.as_bytes())
+        write_balances(&self.database.begin_read().map_err(io::Error::other)?, to).map_err(io::Error::other)
+    }
+
+    /// A read transaction does not see later payments, so they need not wait for the snapshot.
+    fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
+        let transaction = self.database.begin_read().map_err(io::Error::other)?;
+        Ok(Some(SnapshotView::new(move |to| write_balances(&transaction, to).map_err(io::Error::other))))
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {

@@ -6,8 +6,12 @@
 //! * in the driver, if there are few entries and nobody is reading the state;
 //! * otherwise in a task, which exists only while there is work;
 //! * on the blocking pool, if the state machine is durable or has been slow.
+//!
+//! A snapshot is begun between two slices, so that its state belongs to its index. A second task
+//! writes the state machine's view, if it has one, and syncs the file, while entries are applied.
 
 use std::collections::VecDeque;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -15,12 +19,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::Entry;
-use seawall::raft::{Apply, IncomingSnapshot, SnapshotSink, SnapshotWriter};
+use seawall::raft::{Apply, Error as StoreError, IncomingSnapshot, NodeError, SnapshotSink, SnapshotWriter};
 use tokio::sync::RwLock;
 
 use crate::host_context::Context;
 use crate::replicated_state::State;
 use crate::shared_group_state::{Activity, Mailbox};
+use crate::snapshot_view::SnapshotView;
 use crate::state_machine::StateMachine;
 use crate::telemetry::event;
 
@@ -50,6 +55,7 @@ const SNAPSHOT_AFTER: u64 = 4 << 20;
 const ENTRY_OVERHEAD: u64 = 64;
 
 const ENDED: &str = "the replica has ended";
+const OBSOLETE: &str = "the snapshot is no longer needed: the replica has ended, or has a newer one";
 
 /// An [`Applier`] without its state machine's type, for the driver and the host.
 pub(crate) trait AnyApplier: Send + Sync {
@@ -57,8 +63,10 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// otherwise a task wakes the driver later.
     fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64>;
 
-    /// Saves a snapshot soon, because a follower needs one.
-    fn request_snapshot(self: Arc<Self>, activity: &Arc<Activity>);
+    /// Saves a snapshot soon, because the node needs one at or above `at_least`, or because the
+    /// newest one `is_corrupt`. The node repeats its request at each tick until it has the
+    /// snapshot.
+    fn request_snapshot(self: Arc<Self>, at_least: u64, is_corrupt: bool, activity: &Arc<Activity>);
 
     /// Drops the state machine, and with it any open transaction that would block other groups.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
@@ -75,6 +83,8 @@ pub(crate) struct Applier<M> {
     inline_backoff: AtomicU32,
     /// Whether the last time slice of applying entries took at least [`SHORT_SLICE`].
     is_slow: AtomicBool,
+    /// Whether a received snapshot has superseded the one that is being saved.
+    is_save_superseded: AtomicBool,
 }
 
 #[derive(Default)]
@@ -86,6 +96,8 @@ struct Queue {
     /// The number and the bytes of the entries applied since the last snapshot.
     entries: u64,
     bytes: u64,
+    /// The index of the last snapshot saved, and the length of the last one saved or received.
+    last_saved: u64,
     last_snapshot_length: u64,
     snapshots_received: u64,
 }
@@ -94,6 +106,28 @@ enum Work {
     Entries(VecDeque<Entry>),
     Install(IncomingSnapshot),
     Save,
+}
+
+/// A snapshot whose content no longer depends on the state machine.
+enum Captured {
+    Written(SnapshotSink),
+    View(SnapshotWriter, SnapshotView),
+}
+
+/// A snapshot's file, which refuses data once nobody needs the snapshot, to end a long write early.
+struct Interruptible<'a, M> {
+    sink: &'a mut SnapshotSink,
+    applier: &'a Applier<M>,
+}
+
+impl<M: StateMachine> Write for Interruptible<'_, M> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        if self.applier.is_save_obsolete() { Err(io::Error::other(OBSOLETE)) } else { self.sink.write(buf) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
+    }
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -105,6 +139,7 @@ impl<M: StateMachine> Applier<M> {
             queue: Mutex::default(),
             inline_backoff: AtomicU32::new(0),
             is_slow: AtomicBool::new(false),
+            is_save_superseded: AtomicBool::new(false),
         })
     }
 
@@ -130,19 +165,18 @@ impl<M: StateMachine> Applier<M> {
             drop(queue);
             let (context, activity) = (Arc::clone(self.mailbox.context()), Arc::clone(activity));
             context.tasks.spawn(async move {
-                self.run().await;
-                drop(activity);
+                self.run(&activity).await;
             });
         }
     }
 
-    async fn run(self: Arc<Self>) {
+    async fn run(self: Arc<Self>, activity: &Arc<Activity>) {
         while let Some(work) = self.next() {
             let done = match work {
                 Work::Entries(entries) => self.apply_all(entries).await,
                 Work::Install(snapshot) => self.install(snapshot).await,
                 Work::Save => {
-                    Arc::clone(&self).save().await;
+                    Arc::clone(&self).save(activity).await;
                     Ok(())
                 }
             };
@@ -261,6 +295,7 @@ impl<M: StateMachine> Applier<M> {
     /// Replaces the state with the leader's snapshot.
     async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), String> {
         let (this, index) = (Arc::clone(self), snapshot.index());
+        self.is_save_superseded.store(true, Ordering::Relaxed);
         let failed = move |why: &String| format!("the snapshot at index {index} cannot be loaded: {why}");
         let installing = self.context().tasks.block(move || {
             let mut data = snapshot.reader().map_err(|e| e.to_string())?;
@@ -289,8 +324,10 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Saves a snapshot. After a failure, the next attempt comes when another one is due.
-    async fn save(self: Arc<Self>) {
+    /// Begins a snapshot, and returns as soon as entries may be applied again. After a failure, the
+    /// next attempt comes when another one is due.
+    async fn save(self: Arc<Self>, activity: &Arc<Activity>) {
+        self.is_save_superseded.store(false, Ordering::Relaxed);
         let index = self.state.read().await.as_ref().map_or(0, |state| state.applied().0);
         let Ok(writer) = self.mailbox.request_writer(index).await else {
             // The group already has a snapshot at this index, or is receiving one.
@@ -298,28 +335,80 @@ impl<M: StateMachine> Applier<M> {
             return;
         };
         let (this, context) = (Arc::clone(&self), Arc::clone(self.mailbox.context()));
-        let sink = match context.tasks.block(move || this.write(writer)).await {
-            Ok(Ok(sink)) => sink,
+        let captured = match context.tasks.block(move || this.capture(writer)).await {
+            Ok(Ok(captured)) => captured,
             Ok(Err(why)) | Err(why) => return self.finish_saving(index, Err(why)),
         };
-        // Sync the snapshot in a separate task, so that commands are applied meanwhile.
+        // The activity makes a stop of the group wait until the view, which may hold a transaction
+        // of the application's database, is dropped.
+        let (this, activity) = (Arc::clone(&self), Arc::clone(activity));
         context.tasks.spawn(async move {
-            let length = sink.written();
-            let synced = self.context().tasks.block(move || sink.finish().map_err(|e| e.to_string())).await;
-            self.finish_saving(index, synced.and_then(|synced| synced).map(|()| length));
+            let stored = self.context().tasks.block(move || this.store(captured)).await;
+            self.finish_saving(index, stored.and_then(|stored| stored));
+            // Another snapshot may have become due meanwhile, in a group that is now idle.
+            if self.is_snapshot_due(&self.queue.lock()) && !self.mailbox.has_ended() {
+                self.schedule(&activity, |_| {});
+            }
         });
     }
 
-    fn write(&self, writer: SnapshotWriter) -> Result<SnapshotSink, String> {
-        let mut sink = writer.sink().map_err(|e| e.to_string())?;
-        self.state.blocking_read().as_ref().ok_or(ENDED)?.save(&mut sink)?;
-        Ok(sink)
+    /// Takes the state machine's view, or else lets it write its state.
+    fn capture(&self, writer: SnapshotWriter) -> Result<Captured, String> {
+        let state = self.state.blocking_read();
+        let state = state.as_ref().ok_or(ENDED)?;
+        match state.view()? {
+            Some(view) => Ok(Captured::View(writer, view)),
+            None => self.write(writer, |to| state.save(to)).map(Captured::Written),
+        }
+    }
+
+    fn write(
+        &self,
+        writer: SnapshotWriter,
+        save: impl FnOnce(&mut dyn Write) -> Result<(), String>,
+    ) -> Result<SnapshotSink, String> {
+        let mut sink = writer.sink().map_err(|e| match e {
+            NodeError::Storage(e) => self.store_failed(&e),
+            e => e.to_string(),
+        })?;
+        save(&mut Interruptible { sink: &mut sink, applier: self })?;
+        // The application may have ignored a refused write.
+        if self.is_save_obsolete() { Err(OBSOLETE.to_owned()) } else { Ok(sink) }
+    }
+
+    /// Completes a snapshot durably. Returns its length.
+    fn store(&self, captured: Captured) -> Result<u64, String> {
+        let sink = match captured {
+            Captured::Written(sink) => sink,
+            Captured::View(writer, view) => {
+                self.write(writer, |to| view.save(to).map_err(|e| e.to_string()))?
+            }
+        };
+        let length = sink.written();
+        sink.finish().map(|()| length).map_err(|e| self.store_failed(&e))
+    }
+
+    /// Describes an error of the log. The log learns of a received snapshot before the applier
+    /// does.
+    fn store_failed(&self, error: &StoreError) -> String {
+        if matches!(error, StoreError::SnapshotNotNewer { .. }) {
+            self.is_save_superseded.store(true, Ordering::Relaxed);
+        }
+        error.to_string()
+    }
+
+    /// Whether the snapshot that is being saved is no longer needed. Once true, this stays true
+    /// until the next one begins.
+    fn is_save_obsolete(&self) -> bool {
+        self.is_save_superseded.load(Ordering::Relaxed) || self.mailbox.has_ended()
     }
 
     fn finish_saving(&self, index: u64, length: Result<u64, String>) {
-        let (context, mut queue) = (self.context(), self.queue.lock());
+        let (context, is_obsolete, mut queue) = (self.context(), self.is_save_obsolete(), self.queue.lock());
         queue.is_saving = false;
-        queue.last_snapshot_length = *length.as_ref().unwrap_or(&queue.last_snapshot_length);
+        if let Ok(length) = length {
+            (queue.last_saved, queue.last_snapshot_length) = (index, length);
+        }
         drop(queue);
         match length {
             Ok(bytes) => {
@@ -334,6 +423,7 @@ impl<M: StateMachine> Applier<M> {
                 );
                 self.mailbox.snapshot_saved(index);
             }
+            Err(_) if is_obsolete => {}
             Err(why) => {
                 context.metrics.snapshots_failed.increment(1);
                 self.mailbox.troubles().record(&format!("no snapshot was saved at {index}: {why}"));
@@ -361,8 +451,12 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
         applied
     }
 
-    fn request_snapshot(self: Arc<Self>, activity: &Arc<Activity>) {
-        self.schedule(activity, |queue| queue.is_snapshot_requested = true);
+    fn request_snapshot(self: Arc<Self>, at_least: u64, is_corrupt: bool, activity: &Arc<Activity>) {
+        // The request may predate the end of a save that satisfies it. If the save in progress does
+        // not, the node asks again.
+        self.schedule(activity, |queue| {
+            queue.is_snapshot_requested |= !queue.is_saving && (is_corrupt || at_least > queue.last_saved);
+        });
     }
 
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
@@ -379,13 +473,15 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{self, Read, Write};
+    use std::io::Read;
 
     use super::*;
     use crate::command_encoding::Data as _;
     use crate::dedup::CommandHeader;
     use crate::driver_wakeups::Wakeup;
     use crate::envelope::Payload;
+    use crate::group_metadata::Control;
+    use crate::in_memory_state_machine::InMemory;
 
     /// Moves money between two accounts, and panics halfway through a large transfer.
     struct Accounts(u64, u64);
@@ -417,6 +513,26 @@ mod tests {
             .encode()
             .into();
         [entry].into()
+    }
+
+    #[tokio::test]
+    async fn a_view_has_the_state_the_sessions_and_the_metadata_of_its_index() {
+        let machine = InMemory::new(0, |sum: &mut u64, add: u64| *sum += add);
+        let mut state = State::recover(7, &Context::for_test(), machine).unwrap();
+        let saved = |state: &State<_>| {
+            let mut bytes = Vec::new();
+            state.save(&mut bytes).map(|()| bytes).unwrap()
+        };
+        state.apply(&mut entry(1, 5), 0, Duration::MAX).unwrap();
+        let (view, expected, before) =
+            (state.view().unwrap().unwrap(), saved(&state), state.system().clone());
+        let mut later: VecDeque<_> = [entry(2, 6), entry(3, 0)].into_iter().flatten().collect();
+        later[1].data = Payload::Control(Control::SetClusterId(9)).encode().into();
+        state.apply(&mut later, 0, Duration::MAX).unwrap();
+        assert!(state.system().dedup != before.dedup && state.system().metadata != before.metadata);
+        let mut viewed = Vec::new();
+        view.save(&mut viewed).unwrap();
+        assert_eq!(viewed, expected);
     }
 
     #[tokio::test]

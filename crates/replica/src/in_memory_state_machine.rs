@@ -4,12 +4,13 @@ use std::fmt;
 use std::io::{self, Read, Write};
 
 use crate::command_encoding::Data;
+use crate::snapshot_view::SnapshotView;
 use crate::state_machine::StateMachine;
 
 /// The simplest [`StateMachine`]: a state in memory, and a function that applies a command to it.
 ///
 /// The state is any [`Data`]. Every snapshot encodes all of it, which temporarily doubles its
-/// memory.
+/// memory. Commands wait for the encoding, but not for the disk.
 ///
 /// ```
 /// use seawall_replica::InMemory;
@@ -54,6 +55,11 @@ impl<S: Data + Sync, C: Data, A: Data> StateMachine for InMemory<S, C, A> {
         to.write_all(&self.state.encode().map_err(io::Error::other)?)
     }
 
+    fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
+        let bytes = self.state.encode().map_err(io::Error::other)?;
+        Ok(Some(SnapshotView::new(move |to| to.write_all(&bytes))))
+    }
+
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
@@ -77,6 +83,10 @@ mod tests {
         let (mut one, mut other, mut snapshot) = (new(), new(), Vec::new());
         assert_eq!(one.apply("bc".to_owned()), 3);
         one.save(&mut snapshot).unwrap();
+        let (view, mut viewed) = (one.snapshot_view().unwrap().unwrap(), Vec::new());
+        one.apply("d".to_owned());
+        view.save(&mut viewed).unwrap();
+        assert_eq!(viewed, snapshot);
         other.load(&mut &snapshot[..]).unwrap();
         assert_eq!(other.state, "abc");
         assert_eq!(other.load(&mut &[0xff][..]).unwrap_err().kind(), io::ErrorKind::InvalidData);

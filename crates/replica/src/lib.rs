@@ -105,6 +105,7 @@ mod replicated_state;
 mod running_host;
 mod settings;
 mod shared_group_state;
+mod snapshot_view;
 mod state_machine;
 mod status;
 mod suspend_aware_clock;
@@ -125,6 +126,7 @@ pub use replica::{Proposal, Replica};
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
 pub use settings::Guard;
+pub use snapshot_view::SnapshotView;
 pub use state_machine::{Durable, StateMachine};
 pub use status::{MemberStatus, Status};
 #[cfg(feature = "tls")]

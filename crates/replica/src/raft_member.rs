@@ -617,8 +617,9 @@ impl Member {
         if has_progress && self.leader.as_ref().is_some_and(|leader| leader.has_requests()) {
             self.mailbox.wakeup().wake_driver();
         }
-        if out.wanted_snapshot.is_some() {
-            Arc::clone(&self.applier).request_snapshot(&self.activity);
+        if let Some(at_least) = out.wanted_snapshot {
+            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
+            Arc::clone(&self.applier).request_snapshot(at_least, is_corrupt, &self.activity);
         }
         if out.removed {
             self.mailbox.end(&Error::Removed { group: out.group });

@@ -19,6 +19,7 @@ use crate::group_metadata::{Control, Metadata};
 use crate::host_context::Context;
 use crate::pending_proposals::{Outcome, cached_outcome};
 use crate::settings::Guard;
+use crate::snapshot_view::SnapshotView;
 use crate::state_machine::StateMachine;
 
 const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
@@ -150,6 +151,20 @@ impl<M: StateMachine> State<M> {
             machine.save(to)
         };
         catch(save)?.map_err(|e| e.to_string())
+    }
+
+    /// A view that writes what [`State::save`] would write now, if the state machine offers one. It
+    /// turns a panic into an error.
+    pub(crate) fn view(&self) -> Result<Option<SnapshotView>, String> {
+        let machine = self.machine().ok_or("the state machine failed earlier")?;
+        let Some(view) = catch(|| machine.snapshot_view())?.map_err(|e| e.to_string())? else {
+            return Ok(None);
+        };
+        let header = self.system.snapshot_header(catch(|| machine.snapshot_version())?);
+        Ok(Some(SnapshotView::new(move |to| {
+            to.write_all(&header)?;
+            catch(|| view.save(to)).map_err(io::Error::other)?
+        })))
     }
 
     /// Replaces the whole state with a snapshot at this index and term.

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -48,6 +49,8 @@ pub(crate) struct Mailbox {
     context: Arc<Context>,
     wakeup: Arc<Wakeup>,
     inner: Mutex<Inner>,
+    /// Whether `Inner::ended` is set. Every write of a snapshot checks it, and must not contend.
+    has_ended: AtomicBool,
     view: watch::Sender<View>,
     troubles: Troubles,
 }
@@ -128,7 +131,8 @@ impl Mailbox {
             is_quiescent: false,
         };
         let (context, inner, view) = (Arc::clone(context), Mutex::new(inner), watch::Sender::default());
-        Arc::new(Mailbox { group, context, wakeup, inner, view, troubles: Troubles::default() })
+        let has_ended = AtomicBool::new(false);
+        Arc::new(Mailbox { group, context, wakeup, inner, has_ended, view, troubles: Troubles::default() })
     }
 
     pub(crate) fn group(&self) -> u64 {
@@ -152,7 +156,7 @@ impl Mailbox {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.inner.lock().ended.is_some()
+        self.has_ended.load(Ordering::Acquire)
     }
 
     /// The error for a call that found the replica ended.
@@ -184,6 +188,7 @@ impl Mailbox {
     pub(crate) fn end(&self, why: &Error) {
         let mut inner = self.inner.lock();
         inner.ended.get_or_insert_with(|| why.clone());
+        self.has_ended.store(true, Ordering::Release);
         inner.session.fail_all(why);
         inner.progress.save = None;
         let waiting = std::mem::take(&mut inner.waiting).into_values().flat_map(|(_, readers)| readers);

@@ -3,6 +3,7 @@
 use std::io::{self, Read, Write};
 
 use crate::command_encoding::Data;
+use crate::snapshot_view::SnapshotView;
 
 /// The application's logic: a state that changes only through commands.
 ///
@@ -92,11 +93,25 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Writes a snapshot of the whole state, for restarts and for members that lag far behind.
-    /// Commands wait for it; reads do not.
+    /// Commands wait for it, unless there is a [view](StateMachine::snapshot_view); reads do not.
     ///
     /// # Errors
     /// Those of `to`.
     fn save(&self, to: &mut dyn Write) -> io::Result<()>;
+
+    /// A view of the present state that is written in place of [`StateMachine::save`], while
+    /// commands are applied. With `None`, the default, commands wait for `save`.
+    ///
+    /// Commands wait for this method, so the view should be cheap: a read transaction, a database's
+    /// checkpoint, or a clone of a persistent data structure. Nothing that happens later may change
+    /// it, neither [`StateMachine::apply`] nor [`StateMachine::load`]. A replica has at most one
+    /// view at a time.
+    ///
+    /// # Errors
+    /// Those of the database. The snapshot is skipped, and the replica keeps running.
+    fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
+        Ok(None)
+    }
 
     /// Replaces the whole state with one written by [`StateMachine::save`], possibly in an earlier
     /// version of the application.

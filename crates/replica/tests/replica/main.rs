@@ -11,6 +11,7 @@ mod over_tcp;
 mod overload;
 mod settings;
 mod simulation;
+mod snapshots;
 mod telemetry;
 mod tls;
 mod upgrade;
