@@ -1,0 +1,31 @@
+//! Measures a cluster of three processes on loopback and one disk.
+//!
+//! `cargo bench -p seawall-replica --bench cluster -- commands --rounds 5 --millis 1000`
+//!
+//! `cargo bench -p seawall-replica --bench cluster -- groups --groups 10000`
+//!
+//! This program starts copies of itself as the servers. CPU time and traffic come from `/proc`, and
+//! are left out on systems other than Linux.
+
+mod arguments;
+mod client_protocol;
+mod commands;
+mod floor;
+mod many_groups;
+mod member;
+mod server_process;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+fn main() -> Result<(), Failure> {
+    match std::env::args().nth(1).as_deref() {
+        Some("member") => member::serve(),
+        Some("floor") => floor::serve(),
+        Some("commands") => commands::measure(),
+        Some("groups") => many_groups::measure(),
+        Some(other) if !other.starts_with("--") => {
+            Err(format!("{other:?} is no benchmark: choose `commands` or `groups`").into())
+        }
+        _ => commands::measure().and_then(|()| many_groups::measure()),
+    }
+}

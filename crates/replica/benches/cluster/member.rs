@@ -1,0 +1,42 @@
+//! A server that is a `seawall-replica` host with default options. Its state machines count
+//! commands.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use seawall::raft::RaftOptions;
+use seawall_replica::{HostOptions, InMemory, Replica, Tcp};
+use tokio::net::TcpListener;
+
+use crate::server_process::{answer_questions, exchange_addresses};
+use crate::{Failure, arguments, client_protocol};
+
+type Counter = Replica<InMemory<u64, Vec<u8>, ()>>;
+
+/// Answers every question with the number of groups that each member leads, as far as it knows.
+#[tokio::main]
+pub(crate) async fn serve() -> Result<(), Failure> {
+    let (id, groups) = (arguments::number("--id", 1)?, arguments::number("--groups", 1)?);
+    let log = RaftOptions::new().node_id(id).open(arguments::text("--dir").ok_or("--dir is missing")?)?;
+    let (peers, clients) = (Tcp::listen("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
+    let addresses = exchange_addresses(&peers.local_addr()?.to_string(), &clients.local_addr()?.to_string())?;
+    let host = HostOptions::new().transport(peers).start(log, (1..).zip(addresses)).await?;
+    let replicas = Arc::new(Mutex::new(Vec::<Counter>::new()));
+    let started = Arc::clone(&replicas);
+    answer_questions(move || {
+        let leaders: Vec<_> = started.lock().iter().map(|replica| replica.watch().borrow().leader).collect();
+        let count = |id: u64| leaders.iter().filter(|leader| **leader == Some(id)).count().to_string();
+        [1, 2, 3].map(count).join(" ")
+    });
+    for group in 1..=groups {
+        let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
+        let replica = host.create(group, [1, 2, 3], counter).await?;
+        replicas.lock().push(replica);
+    }
+    let first = replicas.lock().first().cloned().ok_or("--groups must not be 0")?;
+    client_protocol::serve(clients, move |command| {
+        let replica = first.clone();
+        async move { Ok(replica.propose(command).await?) }
+    })
+    .await
+}
