@@ -157,7 +157,7 @@ impl RaftLog {
         self.put(batch, Flush::Now)
     }
 
-    fn put(&self, mut batch: WriteBatch, flush: Flush) -> Result<Ticket> {
+    pub(super) fn put(&self, mut batch: WriteBatch, flush: Flush) -> Result<Ticket> {
         batch.check(&self.shared)?;
         Wait::block(|wait| batch.submit(flush, wait))
     }

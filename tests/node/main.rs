@@ -1,6 +1,7 @@
 //! Tests of `Node`, the raft driver.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
+mod batching;
 mod cold_reads;
 mod data_loss;
 mod disk_stall;

@@ -66,6 +66,7 @@ mod disk_stall;
 mod drive_async;
 mod error;
 mod healing;
+mod idle;
 mod membership;
 mod output;
 mod pending_writes;
@@ -254,13 +255,22 @@ impl Node {
         Some(self.raft.leader_id).filter(|id| *id != 0)
     }
 
+    /// The index of the last entry in this node's log, which may not be written yet. It is
+    /// [`NodeStatus::last`] without the cost of a whole status.
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        if self.storage.shared().is_here() { self.raft.raft_log.last_index() } else { 0 }
+    }
+
     /// Advances the logical clock by one tick, which drives elections, heartbeats and deadlines. A
-    /// leader whose disk has stalled hands over leadership ([`NodeConfig::stuck_tick`]).
+    /// leader whose disk has stalled hands over leadership ([`NodeConfig::stuck_tick`]). A commit
+    /// index that no other write has made durable is synced now.
     ///
     /// # Errors
     /// [`NodeError::Failed`], including when another group's write poisoned the log.
     pub fn tick(&mut self) -> NodeResult<()> {
         self.check_log()?;
+        self.persists.sync_commit_index();
         self.proposals.expire();
         self.reads.expire(self.group, &mut self.out.failed_reads);
         self.watch_snapshots()?;

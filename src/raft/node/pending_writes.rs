@@ -205,6 +205,9 @@ pub(super) struct Installed {
 #[derive(Debug, Default)]
 pub(super) struct Persists {
     queue: VecDeque<InFlight>,
+    /// The latest write, if it changed nothing that must be durable (only the commit index and the
+    /// applied index). It is not in the queue, so nothing waits for it and it causes no sync.
+    commit_index: Option<Arc<SharedTicket>>,
     /// Set in async use, where the node must not block.
     waker: Option<Waker>,
     submitter: Option<Submitter>,
@@ -219,10 +222,28 @@ impl Persists {
         {
             return last.join(item);
         }
-        if let (Some(ticket), Some(waker)) = (&item.ticket, &self.waker) {
-            ticket.register(waker);
+        if let Some(ticket) = &item.ticket {
+            self.commit_index = None;
+            self.waker.iter().for_each(|waker| ticket.register(waker));
         }
         self.queue.push_back(item);
+    }
+
+    /// Records a write that the log's next sync will include, whatever causes that sync.
+    pub(super) fn defer(&mut self, ticket: &Arc<SharedTicket>) {
+        self.commit_index = Some(Arc::clone(ticket));
+    }
+
+    /// Asks for a sync of the deferred write. That limits how much a restarted node has to learn
+    /// again from a leader.
+    pub(super) fn sync_commit_index(&mut self) {
+        // Asking for the outcome starts the flush. A failed flush poisons the log, which fails the
+        // node.
+        drop(self.commit_index.take_if(|ticket| ticket.outcome().is_some()));
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.commit_index.is_none()
     }
 
     pub(super) fn set_waker(&mut self, waker: &Waker) {
@@ -296,6 +317,7 @@ impl Persists {
 
     pub(super) fn clear(&mut self) {
         self.queue.clear();
+        self.commit_index = None;
     }
 }
 

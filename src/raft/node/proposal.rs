@@ -418,6 +418,17 @@ impl Node {
         self.propose_entry(data.len(), timeout, |raft, context| raft.propose(context, data))
     }
 
+    /// Like [`Node::propose`], for an application that recognizes its commands when it applies them.
+    /// Returns the entry's index. The node keeps no record of the proposal and the entry has no
+    /// [`ProposalId`], which saves time on every member.
+    ///
+    /// # Errors
+    /// As [`Node::propose`].
+    pub fn propose_untracked(&mut self, data: Vec<u8>) -> NodeResult<u64> {
+        self.check_leader()?;
+        self.append_proposal(data.len(), |raft| raft.propose(Vec::new(), data))
+    }
+
     /// Proposes an entry with `size` bytes of data.
     pub(super) fn propose_entry(
         &mut self,
@@ -425,17 +436,27 @@ impl Node {
         timeout: Duration,
         propose: impl FnOnce(&mut Raw, Vec<u8>) -> NodeResult<::raft::Result<()>>,
     ) -> NodeResult<Proposal> {
-        let (group, max, context) = (self.group, self.config.max_entry_size, self.proposals.next_context());
-        let size = (size + context.as_bytes().len()) as u64;
+        let context = self.proposals.next_context();
+        let bytes = context.as_bytes().to_vec();
+        let index = self.append_proposal(size + bytes.len(), |raft| propose(raft, bytes))?;
+        Ok(self.proposals.open((index, self.raft.term), context, timeout))
+    }
+
+    /// Appends an entry with `size` bytes of data and context, and returns its index.
+    fn append_proposal(
+        &mut self,
+        size: usize,
+        propose: impl FnOnce(&mut Raw) -> NodeResult<::raft::Result<()>>,
+    ) -> NodeResult<u64> {
+        let (group, max, size) = (self.group, self.config.max_entry_size, size as u64);
         if size > max {
             return Err(NodeError::EntryTooLarge { group, size, max });
         }
         self.check_unwritten_limit(size, 1)?;
-        if let Err(e) = self.with_raft(|raft| propose(raft, context.as_bytes().to_vec()))? {
+        if let Err(e) = self.with_raft(propose)? {
             return Err(self.proposal_rejection(&e));
         }
-        let at = (self.raft.raft_log.last_index(), self.raft.term);
-        Ok(self.proposals.open(at, context, timeout))
+        Ok(self.raft.raft_log.last_index())
     }
 
     /// Why raft did not accept a leader's proposal (`Raft::step_leader`).

@@ -79,6 +79,8 @@ pub(super) struct Raw {
     last: ReadyState,
     /// Role and leader as last traced.
     role: (StateRole, u64),
+    /// Whether entries were proposed since the last Ready.
+    has_proposals: bool,
 }
 
 /// The soft and hard state that a Ready reports.
@@ -121,7 +123,6 @@ of_raw_node! {
     tick() -> bool;
     campaign() -> ::raft::Result<()>;
     step(message: Message) -> ::raft::Result<()>;
-    propose(context: Vec<u8>, data: Vec<u8>) -> ::raft::Result<()>;
     propose_conf_change(context: Vec<u8>, change: ConfChangeV2) -> ::raft::Result<()>;
     apply_conf_change(change: &ConfChangeV2) -> ::raft::Result<ConfState>;
     transfer_leader(to: u64) -> ();
@@ -148,7 +149,7 @@ impl Raw {
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
         node.mut_store().start = RaftState::default();
         let last = ReadyState::of(&node.raft);
-        Ok(Raw { node, last, role: last.role })
+        Ok(Raw { node, last, role: last.role, has_proposals: false })
     }
 
     /// Coalesces queued heartbeat responses, so that they do not pile up while no Ready is taken.
@@ -156,10 +157,31 @@ impl Raw {
         self.enter(|node| dedup_heartbeat_responses(&mut node.raft.msgs))
     }
 
+    /// Appends an entry to the log of a leader, like `RawNode::propose`. That method sends each
+    /// entry in a message of its own; here the entries wait for the next Ready and share messages.
+    // Later versions of raft have more fields, and `data` and `context` are `Bytes` under one codec.
+    #[allow(clippy::field_reassign_with_default, clippy::useless_conversion)]
+    pub(super) fn propose(&mut self, context: Vec<u8>, data: Vec<u8>) -> NodeResult<::raft::Result<()>> {
+        let mut entry = Entry::default();
+        (entry.context, entry.data) = (context.into(), data.into());
+        let is_appended = self.enter(|RawNode { raft, .. }| {
+            raft.state == StateRole::Leader
+                && raft.prs().get(raft.id).is_some()
+                && raft.lead_transferee.is_none()
+                && raft.append_entry(&mut [entry])
+        })?;
+        self.has_proposals |= is_appended;
+        Ok(if is_appended { Ok(()) } else { Err(::raft::Error::ProposalDropped) })
+    }
+
     /// Takes the next Ready, with at most `committed` bytes of committed entries (or one larger
     /// entry).
     pub(super) fn ready_with(&mut self, committed: u64) -> NodeResult<Ready> {
+        let has_proposals = std::mem::take(&mut self.has_proposals);
         self.enter(|node| {
+            if has_proposals && node.raft.state == StateRole::Leader {
+                send_new_entries(&mut node.raft);
+            }
             node.raft.set_max_committed_size_per_ready(committed);
             node.ready()
         })
@@ -343,6 +365,21 @@ impl Raw {
                 raft.msgs.push(beyond);
             }
         })
+    }
+}
+
+/// Sends each peer the entries that it has not been sent, as far as its in-flight window allows.
+fn send_new_entries(raft: &mut Raft<NodeLog>) {
+    let (own, last) = (raft.id, raft.raft_log.last_index());
+    let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
+    for peer in peers {
+        let mut sent_from = 0;
+        while let Some(next) = raft.prs().get(peer).map(|progress| progress.next_idx)
+            && (sent_from + 1..=last).contains(&next)
+        {
+            sent_from = next;
+            raft.send_append(peer);
+        }
     }
 }
 

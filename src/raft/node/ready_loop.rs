@@ -15,6 +15,7 @@ use super::reads::ReadId;
 use super::snapshot::incoming::IncomingSnapshot;
 use super::snapshot::install::Taken;
 use super::{Node, trace};
+use crate::Flush;
 use crate::raft::{Error, SnapshotPolicy, WriteBatch};
 use crate::util::mutant::mutant;
 
@@ -99,6 +100,10 @@ struct PendingWrite<'a> {
     /// ConfState or the applied index) is written.
     taken: Taken,
     bytes: u64,
+    /// False if only the commit index and the applied index are written. Raft needs neither to be
+    /// durable: a restarted node learns the commit index again from a leader, and
+    /// `GroupStorage::start_from` raises it to a durable state machine's position.
+    must_sync: bool,
 }
 
 impl<'a> PendingWrite<'a> {
@@ -121,7 +126,11 @@ impl<'a> PendingWrite<'a> {
             Taken::Nothing if !node.has_unstored_bookkeeping() => return None,
             Taken::Nothing | Taken::Announcement(_) => 0,
         };
-        Some(PendingWrite { node, taken, bytes })
+        let must_sync = match &taken {
+            Taken::Ready(ready) => ready.must_sync() || node.has_unstored_bookkeeping(),
+            Taken::Nothing | Taken::Announcement(_) => true,
+        };
+        Some(PendingWrite { node, taken, bytes, must_sync })
     }
 
     fn stage(&self, batch: &mut WriteBatch) -> Result<(), Error> {
@@ -150,7 +159,8 @@ fn write(mut writes: Vec<PendingWrite<'_>>) {
         if batch.is_empty() {
             return advance_submitted(writes, None);
         }
-        match log.submit(batch) {
+        let flush = if writes.iter().any(|pending| pending.must_sync) { Flush::Now } else { Flush::WithNext };
+        match log.put(batch, flush) {
             Ok(ticket) => return advance_submitted(writes, Some(&SharedTicket::new(ticket))),
             Err(Error::BatchConflict { .. }) => {}
             // A single group's Ready may have caused the error. Retry each group in its own batch,
@@ -170,13 +180,19 @@ fn write(mut writes: Vec<PendingWrite<'_>>) {
 }
 
 fn advance_submitted(writes: Vec<PendingWrite<'_>>, ticket: Option<&Arc<SharedTicket>>) {
-    for PendingWrite { node, taken, bytes } in writes {
+    for PendingWrite { node, taken, bytes, must_sync } in writes {
         let done = match taken {
             Taken::Announcement(_) => {
                 node.persists.push(InFlight { is_announcement: true, ..InFlight::of(0, ticket) });
                 Ok(())
             }
-            Taken::Ready(ready) => node.submitted(Some(ready), bytes, ticket),
+            Taken::Ready(ready) if must_sync => node.submitted(Some(ready), bytes, ticket),
+            Taken::Ready(ready) => {
+                if let Some(ticket) = ticket.filter(|_| ready.hs().is_some()) {
+                    node.persists.defer(ticket);
+                }
+                node.submitted(Some(ready), bytes, None)
+            }
             Taken::Nothing => node.submitted(None, bytes, ticket),
         };
         // An error has already marked the node as failed, and its next call returns it.
@@ -217,7 +233,9 @@ impl Node {
         self.drive()
     }
 
-    /// Number of batches submitted and not known to be durable.
+    /// Number of batches submitted and not known to be durable. A batch that only raises the commit
+    /// index does not count: nothing waits for it, and it is synced with the log's next write or
+    /// after the next [`Node::tick`].
     #[must_use]
     pub fn in_flight(&self) -> usize {
         self.persists.len()

@@ -216,6 +216,11 @@ impl Outgoing {
         }
     }
 
+    /// Whether no transfer is in progress or retains entries.
+    pub(in crate::raft::node) fn is_idle(&self) -> bool {
+        self.transfers.is_empty()
+    }
+
     /// Ticks on a leader. Returns the members whose transfers have failed.
     pub(in crate::raft::node) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
         self.ticks += 1;
