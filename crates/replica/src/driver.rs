@@ -5,19 +5,24 @@
 //!   loop:  wakeup, event or tick ──> prepare the woken groups ──> drive_all ──> act on the outputs
 //! ```
 //!
-//! The driver owns its nodes, and never waits for anything but its next input.
+//! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
+//! [quiescent](crate::quiescence) members, apart from a few that are checked in rotation, and all of
+//! them when a peer or the log has changed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::Condition;
 use seawall::raft::{Driven, drive_all};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
+use crate::driver_clock::Clock;
 use crate::driver_events::{Event, Route};
 use crate::driver_wakeups::{Wakeup, Wakeups};
 use crate::error::Error;
-use crate::host_context::Context;
+use crate::network::Network;
 use crate::raft_member::Member;
 
 /// The capacity of a driver's inbox. Senders wait when it is full.
@@ -25,6 +30,13 @@ const INBOX: usize = 4096;
 
 /// The maximum number of events that are handled before the nodes are driven.
 const EVENTS_PER_TURN: usize = 512;
+
+/// The number of groups that a tick checks even if they are quiescent. The checks serve slow
+/// timers, such as those of gauges and digests.
+const CHECKS_PER_TICK: usize = 32;
+
+/// The longest time for which a [commit notice](crate::outbox) is held.
+const NOTICE_DELAY: Duration = Duration::from_millis(5);
 
 enum Control {
     Add(Box<Member>),
@@ -40,28 +52,41 @@ pub(crate) struct DriverHandle {
 }
 
 struct Driver {
+    network: Arc<Network>,
     wakeups: Arc<Wakeups>,
     inbox: mpsc::Receiver<Event>,
     control: mpsc::UnboundedReceiver<Control>,
     /// This host's member of each group, indexed by slot. A slot is never reused, so a late event
     /// cannot reach another group.
     slots: Vec<Option<Box<Member>>>,
-    /// Ticks since the start.
-    now: u64,
+    clock: Clock,
+    /// The first slot that the next tick checks even if it is quiescent.
+    next_check: usize,
+    /// As of the last tick: whether the log was stalled or unusable, and its corrupt ranges.
+    log_condition: (bool, usize),
+    /// The slots of the members that hold commit notices.
+    with_notices: BTreeSet<usize>,
+    /// Whether the last turn had more than one group, or more than one entry in progress.
+    has_concurrent_work: bool,
     /// The callers of [`DriverHandle::stop`].
     stoppers: Vec<oneshot::Sender<()>>,
 }
 
 impl DriverHandle {
-    pub(crate) fn start(context: &Context) -> DriverHandle {
-        let wakeups = Arc::new(Wakeups::default());
+    pub(crate) fn start(network: &Arc<Network>, number: usize) -> DriverHandle {
+        let (context, wakeups) = (network.context(), Arc::new(Wakeups::default()));
         let ((events, inbox), (sender, control)) = (mpsc::channel(INBOX), mpsc::unbounded_channel());
         let driver = Driver {
+            network: Arc::clone(network),
             wakeups: Arc::clone(&wakeups),
             inbox,
             control,
             slots: Vec::new(),
-            now: 0,
+            clock: Clock::new(Arc::clone(network), number),
+            next_check: 0,
+            log_condition: (false, 0),
+            with_notices: BTreeSet::new(),
+            has_concurrent_work: false,
             stoppers: Vec::new(),
         };
         context.tasks.spawn(driver.run(context.settings.tick));
@@ -89,11 +114,12 @@ impl DriverHandle {
 
 impl Driver {
     async fn run(mut self, tick: Duration) {
-        let mut clock = interval(tick);
+        let mut ticks = interval(tick);
         // Do not make up for missed ticks: after a pause of this process, a burst of ticks would
         // make the peers look silent.
-        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut events = Vec::with_capacity(EVENTS_PER_TURN);
+        let mut notices_due = std::pin::pin!(sleep(Duration::ZERO));
         while self.stoppers.is_empty() || !self.slots.iter().flatten().all(|member| member.can_stop()) {
             let mut control = None;
             tokio::select! {
@@ -103,31 +129,69 @@ impl Driver {
                     Some(first) => control = Some(first),
                     None => return,
                 },
-                _ = clock.tick() => {
-                    self.now += 1;
-                    self.slots.iter_mut().flatten().for_each(|member| member.tick(self.now));
-                }
+                _ = ticks.tick() => self.tick(),
+                () = &mut notices_due, if !self.with_notices.is_empty() => self.send_notices(),
             }
             // Clients that were just answered are likely to propose again. Let them run first, so
-            // that their proposals share one sync.
-            tokio::task::yield_now().await;
+            // that their proposals share one sync. A lone client would only pay for the system call.
+            if self.has_concurrent_work {
+                tokio::task::yield_now().await;
+            }
             // A group is added before any event for it is sent, so control messages come first.
             while let Some(next) = control.take().or_else(|| self.control.try_recv().ok()) {
                 self.obey(next);
             }
             for event in events.drain(..) {
                 if let Some(Some(member)) = self.slots.get_mut(event.slot) {
+                    member.set_clock(&self.clock);
                     member.handle(event.kind);
                 }
             }
+            let had_notices = !self.with_notices.is_empty();
             self.turn();
+            if !had_notices && !self.with_notices.is_empty() {
+                notices_due.as_mut().reset(Instant::now() + NOTICE_DELAY.min(tick));
+            }
         }
         for member in self.slots.drain(..).flatten() {
             member.mailbox().end(&Error::Stopped { group: member.mailbox().group() });
         }
+        self.network.flush_heartbeats();
         for stopper in self.stoppers {
             // The caller may be gone.
             stopper.send(()).ok();
+        }
+    }
+
+    fn tick(&mut self) {
+        let (has_peer_changed, condition) = (self.clock.tick(), self.read_log_condition());
+        let checks_all =
+            std::mem::replace(&mut self.log_condition, condition) != condition || has_peer_changed;
+        let checked = self.next_check..self.next_check + CHECKS_PER_TICK;
+        self.next_check = if checked.end < self.slots.len() { checked.end } else { 0 };
+        for (slot, member) in self.slots.iter_mut().enumerate() {
+            if let Some(member) = member
+                && (checks_all || checked.contains(&slot) || !member.is_quiescent())
+            {
+                member.set_clock(&self.clock);
+                member.tick(self.clock.hosts());
+            }
+        }
+    }
+
+    fn read_log_condition(&mut self) -> (bool, usize) {
+        let Some(member) = self.slots.iter_mut().flatten().next() else { return (false, 0) };
+        let log = member.node_mut().storage().log();
+        let health = log.wal().health();
+        let is_stalled = matches!(health.condition(), Condition::Poisoned(_) | Condition::Busy(_));
+        (is_stalled || log.wal().is_closed(), health.unreadable.len())
+    }
+
+    fn send_notices(&mut self) {
+        for slot in std::mem::take(&mut self.with_notices) {
+            if let Some(Some(member)) = self.slots.get_mut(slot) {
+                member.outbox().send_notices();
+            }
         }
     }
 
@@ -140,7 +204,7 @@ impl Driver {
                 // discarded, so wake the group again.
                 wakeup.clear();
                 wakeup.wake_driver();
-                member.set_clock(self.now);
+                member.set_clock(&self.clock);
                 if !self.stoppers.is_empty() {
                     member.begin_stop();
                 }
@@ -148,7 +212,10 @@ impl Driver {
                 self.put(member);
             }
             Control::Stop(reply) => {
-                self.slots.iter_mut().flatten().for_each(|member| member.begin_stop());
+                for member in self.slots.iter_mut().flatten() {
+                    member.set_clock(&self.clock);
+                    member.begin_stop();
+                }
                 self.stoppers.push(reply);
             }
         }
@@ -167,16 +234,22 @@ impl Driver {
             woken.filter_map(|slot| self.slots.get_mut(slot).and_then(Option::take)).collect();
         for member in &mut members {
             member.mailbox().wakeup().clear();
+            member.set_clock(&self.clock);
             member.prepare();
         }
+        self.has_concurrent_work =
+            members.len() > 1 || members.iter().any(|member| member.unapplied_entries() > 1);
         let Driven { outputs, failed, .. } = drive_all(members.iter_mut().map(|member| member.node_mut()));
-        let mut outputs = outputs.into_iter().peekable();
+        let (mut outputs, failed) = (outputs.into_iter().peekable(), BTreeMap::from_iter(failed));
         for mut member in members {
             let group = member.mailbox().group();
             // The outputs are in the order in which the nodes were driven, which is that of this
             // loop.
-            member.finish(outputs.next_if(|output| output.group == group));
-            if let Some((_, e)) = failed.iter().find(|(failed, _)| *failed == group) {
+            member.finish(outputs.next_if(|output| output.group == group), &mut self.clock);
+            if member.outbox().has_notices() {
+                self.with_notices.insert(member.mailbox().wakeup().slot());
+            }
+            if let Some(e) = failed.get(&group) {
                 member.mailbox().fail(e.to_string());
             }
             // When the whole host stops, every member keeps voting until all can stop.
@@ -187,5 +260,6 @@ impl Driver {
                 self.put(member);
             }
         }
+        self.network.flush_heartbeats();
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::admin_request::{Request, Responder};
 use crate::admission::Load;
+use crate::heartbeat::Heartbeat;
 
 /// The destination of a running group's events: its driver's inbox, and the group's index (`slot`)
 /// in that driver's table of groups.
@@ -32,6 +33,12 @@ pub(crate) struct Event {
 pub(crate) enum EventKind {
     Raft(Box<Message>),
     Repair(RepairMessage),
+    /// `epoch` is that of the frame which carried the heartbeat, if the caller is a known member.
+    Heartbeat {
+        from: u64,
+        epoch: Option<u64>,
+        heartbeat: Heartbeat,
+    },
     /// A follower forwards the data of an entry.
     Command {
         from: u64,
@@ -79,6 +86,7 @@ pub(crate) enum EventKind {
 /// The driver's part of a [`Status`](crate::Status).
 pub(crate) struct Report {
     pub(crate) node: NodeStatus,
+    pub(crate) is_quiescent: bool,
     /// When the leader last changed.
     pub(crate) since: Instant,
     /// The apply lag of the members that have one, this member included.

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use crate::admin_queue::AdminQueue;
 use crate::admin_request::{Request, Responder};
-use crate::reads::NO_TIMEOUT;
 use crate::reconfiguration::{Controller, Group};
 use crate::telemetry::Metrics;
 
@@ -64,8 +63,8 @@ impl Leader {
             return Err(Rejection::Busy);
         }
         let bytes = entry.len() as u64;
-        let (index, _) = match node.propose(entry, NO_TIMEOUT) {
-            Ok(proposal) => proposal.position(),
+        let index = match node.propose_untracked(entry) {
+            Ok(index) => index,
             Err(e @ NodeError::EntryTooLarge { .. }) => return Err(Rejection::Final(e.to_string())),
             Err(_) => return Err(Rejection::Busy),
         };
@@ -92,6 +91,10 @@ impl Leader {
                 self.forwarded.remove(&id);
             }
         }
+    }
+
+    pub(crate) fn has_unapplied_commands(&self) -> bool {
+        !self.unapplied.is_empty()
     }
 
     pub(crate) fn has_requests(&self) -> bool {

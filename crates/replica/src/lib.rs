@@ -76,16 +76,19 @@ mod cursor;
 mod dedup;
 mod digests;
 mod driver;
+mod driver_clock;
 mod driver_events;
 mod driver_wakeups;
 mod envelope;
 mod error;
+mod failure_detector;
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(test)]
 mod golden;
 mod group_metadata;
+mod heartbeat;
 mod host;
 mod host_context;
 mod identity;
@@ -94,8 +97,10 @@ mod leader_and_members;
 mod leader_state;
 mod liveness;
 mod network;
+mod outbox;
 mod pending_proposals;
 mod problem_log;
+mod quiescence;
 mod raft_member;
 mod random;
 mod reads;

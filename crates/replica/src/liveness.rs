@@ -36,8 +36,9 @@ impl Liveness {
         }
     }
 
-    pub(crate) fn record_message(&mut self, from: u64, now: u64) {
-        self.0.iter_mut().filter(|peer| peer.id == from).for_each(|peer| peer.heard_at = Some(now));
+    pub(crate) fn record_message(&mut self, from: u64, tick: u64) {
+        let peers = self.0.iter_mut().filter(|peer| peer.id == from);
+        peers.for_each(|peer| peer.heard_at = peer.heard_at.max(Some(tick)));
     }
 
     pub(crate) fn record_load(&mut self, from: u64, load: Load, now: u64) {

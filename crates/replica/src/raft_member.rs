@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::{EntryType, Message, MessageType};
 use seawall::raft::{Apply, Node, NodeError, NodeResult, Output};
 use tokio::time::Instant;
@@ -13,14 +12,19 @@ use crate::admin_request::{Operation, Reply, Request};
 use crate::applier::AnyApplier;
 use crate::dedup::CommandHeader;
 use crate::digests::Digests;
+use crate::driver_clock::Clock;
 use crate::driver_events::{EventKind, Report, Route};
 use crate::error::Error;
+use crate::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::group_metadata::Metadata;
+use crate::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::host_context::Context;
 use crate::leader_state::{Leader, Rejection};
 use crate::liveness::{ACTIVE_TICKS, Liveness};
-use crate::network::{Body, Frame, Interest, Network, Source, send_snapshot};
+use crate::network::{Body, Interest, Network, Source, send_snapshot};
+use crate::outbox::Outbox;
 use crate::pending_proposals::Pause;
+use crate::quiescence::{IdleGroup, Quiescence};
 use crate::reads::Reads;
 use crate::reconfiguration::Group;
 use crate::shared_group_state::{Activity, FailOnDrop, Mailbox};
@@ -32,6 +36,9 @@ const STOP_TICKS: u64 = 30;
 
 /// Ticks without a leader for which a member that is slow to apply leaves the election to others.
 const DEFER_CAMPAIGN_TICKS: u64 = 50;
+
+/// A peer whose message arrived within this many ticks gets heartbeats even if its host seems silent.
+const HEARD_TICKS: u64 = 3;
 
 /// Ticks between updates of the gauges.
 const SAMPLE_TICKS: u64 = 10;
@@ -62,12 +69,14 @@ pub(crate) struct Parts {
 pub(crate) struct Member {
     node: Node,
     network: Arc<Network>,
+    outbox: Outbox,
     mailbox: Arc<Mailbox>,
     applier: Arc<dyn AnyApplier>,
     route: Route,
     metadata: Metadata,
-    /// The driver's tick count at the last tick.
+    /// The driver's tick count when it last called this member.
     now: u64,
+    quiescence: Quiescence,
 
     /// The last index reported to the node as applied.
     applied: u64,
@@ -103,6 +112,8 @@ pub(crate) struct Member {
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
     metrics: GroupMetrics,
+    /// The tick at which the gauges are updated next.
+    sample_at: u64,
 
     _guard: FailOnDrop,
     /// Dropped last, when the node has released the group's storage.
@@ -115,6 +126,7 @@ impl Member {
         let mut member = Box::new(Member {
             metrics: network.context().metrics.group(node.group()),
             is_rereading: node.status().applied < applied,
+            outbox: Outbox::new(Arc::clone(&network), node.group()),
             _guard: FailOnDrop(Arc::clone(&mailbox)),
             activity: Arc::new(Activity(Arc::clone(&mailbox))),
             node,
@@ -124,6 +136,7 @@ impl Member {
             route,
             metadata: Metadata::default(),
             now: 0,
+            quiescence: Quiescence::default(),
             applied,
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
@@ -142,6 +155,7 @@ impl Member {
             network_generation: 0,
             is_recovering: false,
             stop_at: None,
+            sample_at: 0,
         });
         member.set_metadata(metadata);
         member.update_membership();
@@ -157,16 +171,28 @@ impl Member {
         &self.mailbox
     }
 
-    pub(crate) fn set_clock(&mut self, now: u64) {
-        self.now = now;
+    pub(crate) fn unapplied_entries(&self) -> u64 {
+        self.node.last_index().saturating_sub(self.applied)
+    }
+
+    pub(crate) fn outbox(&mut self) -> &mut Outbox {
+        &mut self.outbox
+    }
+
+    /// Catches up with the ticks that the driver may have skipped. Must precede the driver's other
+    /// calls.
+    pub(crate) fn set_clock(&mut self, clock: &Clock) {
+        if std::mem::replace(&mut self.now, clock.now()) == clock.now() {
+            return;
+        }
+        // A quiescent peer sends no messages. Its host's heartbeats count instead.
+        for peer in self.quiescence.live_peers(clock.hosts()) {
+            self.liveness.record_message(peer, self.now.saturating_sub(clock.hosts().silence(peer) + 1));
+        }
     }
 
     fn context(&self) -> &Context {
         self.network.context()
-    }
-
-    fn send(&self, to: u64, body: Body) -> bool {
-        self.network.send(to, Frame { group: self.node.group(), cluster_id: self.metadata.cluster_id, body })
     }
 
     /// Records the error of a call that the node refused; to Raft, that is just a lost message. A
@@ -192,17 +218,14 @@ impl Member {
         }
     }
 
-    fn last_index(&self) -> u64 {
-        self.node.storage().last_index().unwrap_or(self.applied)
-    }
-
     fn check_leader(&mut self) {
         let leadership @ (leader, _) = (self.node.leader(), self.leader_term);
         if leadership == self.leadership {
             return;
         }
         let (previous, _) = std::mem::replace(&mut self.leadership, leadership);
-        self.leader = self.node.is_leader().then(|| Box::new(Leader::new(self.node.status().last, self.now)));
+        self.quiescence.reset(&self.outbox);
+        self.leader = self.node.is_leader().then(|| Box::new(Leader::new(self.node.last_index(), self.now)));
         if leader.is_some() {
             self.mailbox.leader_changed();
         }
@@ -245,6 +268,7 @@ impl Member {
         self.mailbox.view().send_modify(|view| view.set_members(&conf));
         self.peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != own).collect();
         self.liveness.set_peers(&self.peers);
+        self.quiescence.reset(&self.outbox);
         self.connect_to_peers();
     }
 
@@ -261,6 +285,7 @@ impl Member {
             self.network.set_address(*id, stored.address.clone(), source);
         }
         self.route.set_cluster_id(metadata.cluster_id);
+        self.outbox.set_cluster_id(metadata.cluster_id);
         let lowest = metadata.lowest_version;
         self.mailbox
             .view()
@@ -292,17 +317,29 @@ impl Member {
 
 /// Ticks and events.
 impl Member {
-    pub(crate) fn tick(&mut self, now: u64) {
-        self.now = now;
+    pub(crate) fn tick(&mut self, hosts: &FailureDetector) {
+        let now = self.now;
         self.check_data_loss();
-        let ticked = self.node.tick();
-        self.check(ticked);
+        if self.is_idle() {
+            self.quiescence.count_idle_tick();
+        } else {
+            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+        }
+        if !self.is_quiescent() {
+            self.repeat_promised_heartbeat(hosts);
+            let ticked = self.node.tick();
+            self.check(ticked);
+        }
         self.reads.tick(&mut self.node, &self.mailbox, now);
         let settings = &self.network.context().settings;
         let oldest = settings.ticks(self.unapplied.front().map_or(0, |(_, _, arrived)| now - arrived - 1));
         let load = self.mailbox.tick(now, oldest, self.liveness.loads(now));
         if load.lag > settings.max_backlog / 4 {
-            self.peers.iter().for_each(|peer| _ = self.send(*peer, Body::Load(load)));
+            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
+        }
+        // Admission control forgets a lag only at a tick, so the ticks must go on until it has.
+        if !load.lag.is_zero() || self.liveness.loads(now).next().is_some() {
+            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
         }
         if self.connections.len() < self.peers.len() && self.network_generation != self.network.generation() {
             self.connect_to_peers();
@@ -318,7 +355,8 @@ impl Member {
             self.update_membership();
         }
         self.metrics.leaderless.set(self.node.leader().is_none());
-        if now.is_multiple_of(SAMPLE_TICKS) {
+        if now >= self.sample_at {
+            self.sample_at = now + SAMPLE_TICKS;
             self.metrics.publish(|| self.sample());
         }
         self.mailbox.wakeup().wake_driver();
@@ -376,6 +414,7 @@ impl Member {
         self.mailbox.wakeup().wake_driver();
         match event {
             EventKind::Raft(message) => self.step(*message),
+            EventKind::Heartbeat { from, epoch, heartbeat } => self.receive_heartbeat(from, epoch, heartbeat),
             EventKind::Repair(message) => {
                 let stepped = self.node.step_repair(message);
                 self.check(stepped);
@@ -427,6 +466,7 @@ impl Member {
             .filter(|(_, lag)| *lag > self.context().settings.max_backlog / 4);
         Report {
             node,
+            is_quiescent: self.is_quiescent(),
             since: self.leader_since,
             lags: peers.chain(own).collect(),
             diverged: self.digests.diverged().collect(),
@@ -466,11 +506,11 @@ impl Member {
             None => Err(Rejection::Busy),
         };
         let refusal = match appended {
-            Ok(()) => return,
+            Ok(()) => return self.outbox.set_awaited(from, self.node.last_index()),
             Err(Rejection::Busy) => None,
             Err(Rejection::Final(why)) => Some(why),
         };
-        self.send(from, Body::Rejected { session, number, refusal });
+        self.outbox.send(from, Body::Rejected { session, number, refusal });
     }
 }
 
@@ -480,14 +520,15 @@ impl Member {
     pub(crate) fn prepare(&mut self) {
         self.check_data_loss();
         self.check_leader();
-        let (progress, readers) = self.mailbox.take_progress(self.last_index(), self.node.leader().is_some());
+        let (progress, readers) =
+            self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
         if let Some(metadata) = progress.metadata {
             self.set_metadata(metadata);
         }
         self.report_applied(progress.applied);
         if let Some((index, digest)) = progress.digest {
             self.digests.record(self.node.id(), index, digest, self.now);
-            self.peers.iter().for_each(|peer| _ = self.send(*peer, Body::Digest { index, digest }));
+            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
         }
         // A dropped reply tells the applier that no snapshot is needed now.
         if let Some((index, reply)) = progress.save
@@ -520,7 +561,7 @@ impl Member {
             for (number, entry) in commands {
                 let sent = match &mut self.leader {
                     Some(leader) => leader.append(&mut self.node, entry, None),
-                    None => self.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
+                    None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
                 };
                 match sent {
                     Ok(()) => {}
@@ -587,26 +628,49 @@ impl Member {
             && self.leader_since.elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
     }
 
-    /// Acts on the node's output.
-    pub(crate) fn finish(&mut self, output: Option<Output>) {
+    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut Clock) {
         self.check_leader();
-        let Some(out) = output else { return };
-        let mut has_campaigned = false;
-        for message in out.messages {
-            let (to, kind) = (message.to, message.get_msg_type());
-            has_campaigned |= kind == MessageType::MsgRequestVote;
-            if kind == MessageType::MsgRequestPreVote && self.defers_campaign() {
-                continue;
-            }
-            if !self.send(to, Body::Raft(Box::new(message))) && kind == MessageType::MsgAppend {
-                self.report_unreachable(to);
-            }
+        if let Some(output) = output {
+            self.act_on(output, clock);
         }
-        if has_campaigned {
+        self.review_quiescence(clock.hosts());
+    }
+
+    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut Clock) {
+        let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
+        if has(MessageType::MsgRequestVote) {
             self.context().metrics.elections.increment(1);
         }
+        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !clock.admit_election()) {
+            messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
+        }
+        // Only the commit of a command can wait. Operators expect to see other changes everywhere.
+        let may_delay = self.stop_at.is_none()
+            && self
+                .leader
+                .as_ref()
+                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
+        for message in messages {
+            let (to, term, commit) = (message.to, message.term, message.commit);
+            match HeartbeatKind::of(&message).filter(|_| self.metadata.cluster_id != 0) {
+                Some(HeartbeatKind::Request) => {
+                    self.outbox.send_heartbeat(to, self.quiescence.kind_of_request(to, term), term, commit)
+                }
+                Some(kind) => self.outbox.send_heartbeat(to, kind, term, commit),
+                None if message.get_msg_type() == MessageType::MsgAppend => {
+                    if !self.outbox.send_append(Box::new(message), may_delay) {
+                        self.report_unreachable(to);
+                    }
+                }
+                None => _ = self.outbox.send(to, Body::Raft(Box::new(message))),
+            }
+        }
+    }
+
+    fn act_on(&mut self, out: Output, clock: &mut Clock) {
+        self.send_messages(out.messages, clock);
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
-        out.repairs.into_iter().for_each(|message| _ = self.send(message.to(), Body::Repair(message)));
+        out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
         for snapshot in out.snapshots {
             send_snapshot(&self.network, self.route.clone(), out.group, snapshot);
         }
@@ -624,5 +688,81 @@ impl Member {
         if out.removed {
             self.mailbox.end(&Error::Removed { group: out.group });
         }
+    }
+}
+
+/// The member's side of [`quiescence`](crate::quiescence).
+impl Member {
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.quiescence.is_quiescent()
+    }
+
+    fn is_idle(&self) -> bool {
+        // Without a cluster id, a peer may speak protocol 1, which has no host heartbeats.
+        self.metadata.cluster_id != 0
+            && self.unapplied.is_empty()
+            && self.stop_at.is_none()
+            && !(self.is_recovering || self.is_rereading)
+            && !self.leader.as_ref().is_some_and(|leader| leader.has_requests())
+            && self.reads.is_empty()
+            && self.mailbox.is_idle()
+            && self.node.is_idle()
+    }
+
+    fn receive_heartbeat(&mut self, from: u64, epoch: Option<u64>, heartbeat: Heartbeat) {
+        if let Some(message) = heartbeat.to_message(from, self.node.id()) {
+            self.step(message);
+        }
+        let is_promise = match heartbeat.kind {
+            HeartbeatKind::Quiesce => self.leadership == (Some(from), heartbeat.term),
+            HeartbeatKind::Quiesced => self.leader.is_some() && self.peers.contains(&from),
+            HeartbeatKind::Wake => return self.quiescence.forget_promise(from),
+            HeartbeatKind::Request if !self.is_quiescent() && self.leader.is_none() => {
+                return self.quiescence.forget_promise(from);
+            }
+            HeartbeatKind::Request | HeartbeatKind::Response => false,
+        };
+        if let Some(epoch) = epoch.filter(|_| is_promise) {
+            self.quiescence.accept_promise(from, epoch, heartbeat);
+        }
+    }
+
+    /// Takes the place of the heartbeat of a leader that may still be quiescent.
+    fn repeat_promised_heartbeat(&mut self, hosts: &FailureDetector) {
+        if let Some((leader, term, commit)) =
+            self.quiescence.promise_of_leader(hosts).filter(|_| self.leader.is_none())
+        {
+            let (group, cluster_id) = (self.node.group(), self.metadata.cluster_id);
+            let heartbeat = Heartbeat { group, cluster_id, kind: HeartbeatKind::Request, term, commit };
+            heartbeat.to_message(leader, self.node.id()).into_iter().for_each(|message| self.step(message));
+        }
+    }
+
+    /// Runs after every turn of this member, so that none stays quiescent without good reason.
+    fn review_quiescence(&mut self, hosts: &FailureDetector) {
+        if !(self.quiescence.has_been_idle() && self.is_idle()) {
+            return self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+        }
+        if self.leader.is_some() {
+            let view = self.mailbox.view().borrow();
+            let is_heard = &|peer| self.liveness.was_heard_since(peer, self.now.saturating_sub(HEARD_TICKS));
+            let group = IdleGroup { index: self.applied, peers: &self.peers, voters: &view.voters, is_heard };
+            return self.quiescence.review_leader(self.node.id(), &group, hosts);
+        }
+        let was_quiescent = self.is_quiescent();
+        self.quiescence.review_follower(self.applied, hosts, &self.outbox);
+        if was_quiescent && self.node.leader().is_some_and(|leader| hosts.epoch(leader).is_none()) {
+            // The election timer would have run during the silence, and failover must not take
+            // longer than in an active group.
+            let ticked = (0..SILENT_TICKS).try_for_each(|_| self.node.tick());
+            self.check(ticked);
+        }
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.outbox.send_notices();
+        self.quiescence.reset(&self.outbox);
     }
 }

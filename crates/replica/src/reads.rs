@@ -46,6 +46,10 @@ impl Reads {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Drops reads that have timed out, and makes one new read index request for all batches of
     /// reads whose answer is overdue.
     pub(crate) fn tick(&mut self, node: &mut Node, mailbox: &Mailbox, now: u64) {

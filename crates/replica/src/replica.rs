@@ -28,33 +28,31 @@ use crate::telemetry::ProposalOutcome;
 /// Every call works on every member, whichever one leads, and fails after a timeout
 /// ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
 pub struct Replica<M> {
-    runtime: Arc<Runtime>,
-    mailbox: Arc<Mailbox>,
-    applier: Arc<Applier<M>>,
-    route: Route,
+    shared: Arc<Shared<M>>,
     timeout: Duration,
     is_forced: bool,
 }
 
+/// Behind one reference count, because every proposal clones its handle.
+struct Shared<M> {
+    runtime: Arc<Runtime>,
+    mailbox: Arc<Mailbox>,
+    applier: Arc<Applier<M>>,
+    route: Route,
+}
+
 impl<M> Clone for Replica<M> {
     fn clone(&self) -> Self {
-        Replica {
-            runtime: Arc::clone(&self.runtime),
-            mailbox: Arc::clone(&self.mailbox),
-            applier: Arc::clone(&self.applier),
-            route: self.route.clone(),
-            timeout: self.timeout,
-            is_forced: self.is_forced,
-        }
+        Replica { shared: Arc::clone(&self.shared), ..*self }
     }
 }
 
 impl<M> fmt::Debug for Replica<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let view = self.mailbox.view().borrow().clone();
+        let view = self.shared.mailbox.view().borrow().clone();
         f.debug_struct("Replica")
-            .field("group", &self.mailbox.group())
-            .field("id", &self.runtime.context().id)
+            .field("group", &self.shared.mailbox.group())
+            .field("id", &self.shared.runtime.context().id)
             .field("view", &view)
             .finish_non_exhaustive()
     }
@@ -69,10 +67,7 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn new(runtime: Arc<Runtime>, Started { mailbox, applier, route }: Started<M>) -> Self {
         Replica {
             timeout: runtime.context().settings.timeout,
-            runtime,
-            mailbox,
-            applier,
-            route,
+            shared: Arc::new(Shared { runtime, mailbox, applier, route }),
             is_forced: false,
         }
     }
@@ -101,12 +96,13 @@ impl<M: StateMachine> Replica<M> {
     pub async fn propose(&self, command: M::Command) -> Result<M::Answer, Error> {
         let (deadline, version) = (after(self.timeout), M::required_version(&command));
         if self.check_version(version).is_err()
-            && version <= self.runtime.context().settings.application_version
+            && version <= self.shared.runtime.context().settings.application_version
         {
             // A group learns its members' versions shortly after it starts, so wait for that. If
             // the wait times out, `submit` below returns the error.
             let mut view = self.watch();
-            let is_supported = |view: &View| view.lowest_version >= version || self.mailbox.has_ended();
+            let is_supported =
+                |view: &View| view.lowest_version >= version || self.shared.mailbox.has_ended();
             drop(timeout_at(deadline, view.wait_for(is_supported)).await);
         }
         let mut proposal = match self.submit(command) {
@@ -144,12 +140,12 @@ impl<M: StateMachine> Replica<M> {
     /// if the group is overloaded or a member lacks the [required
     /// version](StateMachine::required_version); or the reason why the replica has ended.
     pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
-        let (context, version) = (self.runtime.context(), M::required_version(&command));
+        let (context, version) = (self.shared.runtime.context(), M::required_version(&command));
         let checked = self.check_version(version).and_then(|()| self.encode(&command));
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
-        let (number, outcome) = self.mailbox.submit(checked?, version)?;
+        let (number, outcome) = self.shared.mailbox.submit(checked?, version)?;
         Ok(Proposal {
             replica: self.clone(),
             number,
@@ -160,9 +156,9 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
-        let refused = |why| Error::Refused { group: self.mailbox.group(), why };
+        let refused = |why| Error::Refused { group: self.shared.mailbox.group(), why };
         let bytes = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
-        let (length, largest) = (bytes.len() as u64, self.runtime.context().settings.largest_command);
+        let (length, largest) = (bytes.len() as u64, self.shared.runtime.context().settings.largest_command);
         if length > largest {
             return Err(refused(format!(
                 "the command has {length} bytes, and may have {largest}: see `HostOptions::largest_command`"
@@ -172,11 +168,12 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn check_version(&self, required: u32) -> Result<(), Error> {
-        let (group, settings) = (self.mailbox.group(), &self.runtime.context().settings);
-        if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.mailbox.has_ended() {
+        let (group, settings) = (self.shared.mailbox.group(), &self.shared.runtime.context().settings);
+        if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.shared.mailbox.has_ended() {
             return Ok(());
         }
-        let (own, lowest) = (settings.application_version, self.mailbox.view().borrow().lowest_version);
+        let (own, lowest) =
+            (settings.application_version, self.shared.mailbox.view().borrow().lowest_version);
         let why = |what: String| format!("the command requires application version {required}, and {what}");
         if required > own {
             Err(Error::Refused {
@@ -200,10 +197,10 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::Unavailable`] if no leader has confirmed the read, or this member has not caught
     /// up, in time.
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        match timeout_at(after(self.timeout), self.mailbox.read_barrier()?).await {
+        match timeout_at(after(self.timeout), self.shared.mailbox.read_barrier()?).await {
             Ok(Ok(Ok(()))) => self.read_local(read).await,
             Ok(Ok(Err(why))) => Err(why),
-            Ok(Err(_)) => Err(self.mailbox.end_reason()),
+            Ok(Err(_)) => Err(self.shared.mailbox.end_reason()),
             Err(_) => Err(self.unavailable()),
         }
     }
@@ -216,7 +213,7 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// As [`Replica::read`].
     pub async fn read_within<T>(&self, age: Duration, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        let is_fresh = self.mailbox.fresh_at()?.is_some_and(|at| at.age() <= age);
+        let is_fresh = self.shared.mailbox.fresh_at()?.is_some_and(|at| at.age() <= age);
         if is_fresh || age == Duration::MAX { self.read_local(read).await } else { self.read(read).await }
     }
 
@@ -227,7 +224,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::Refused`] if neither this host nor the leader knows its address;
     /// [`Error::Undecided`].
     pub async fn add_learner(&self, id: u64) -> Result<(), Error> {
-        let address = self.runtime.network().address(id);
+        let address = self.shared.runtime.network().address(id);
         self.administer(Request { address, ..Request::new(Operation::AddLearner, id) }).await
     }
 
@@ -268,10 +265,10 @@ impl<M: StateMachine> Replica<M> {
         if !(1..=MAX_TEXT).contains(&address.len()) {
             return Err(Error::invalid(format!("an address must have 1 to {MAX_TEXT} bytes")));
         }
-        if self.mailbox.view().borrow().members().any(|member| member == id) {
+        if self.shared.mailbox.view().borrow().members().any(|member| member == id) {
             // Use the new address at once, because the member that has moved may be the leader, or
             // needed to elect one.
-            self.runtime.network().set_address(id, address.clone(), Source::Replicated);
+            self.shared.runtime.network().set_address(id, address.clone(), Source::Replicated);
         }
         self.administer(Request { address: Some(address), ..Request::new(Operation::SetAddress, id) }).await
     }
@@ -279,7 +276,7 @@ impl<M: StateMachine> Replica<M> {
     /// The leader and the members, now and after every change.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<View> {
-        self.mailbox.view().subscribe()
+        self.shared.mailbox.view().subscribe()
     }
 
     /// Waits until this replica has ended, and returns why: it was removed, has failed, or was
@@ -289,15 +286,15 @@ impl<M: StateMachine> Replica<M> {
     /// When it returns, the state machine has been dropped and the host can start the group again;
     /// after a removal, with [`Host::join`](crate::Host::join).
     pub async fn ended(&self) -> Error {
-        self.mailbox.quiescent().await;
-        self.applier.close().await;
-        self.mailbox.end_reason()
+        self.shared.mailbox.finished().await;
+        self.shared.applier.close().await;
+        self.shared.mailbox.end_reason()
     }
 
     /// Whether this member believes that it leads. Another may have been elected in the meantime.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.mailbox.view().borrow().leader == Some(self.runtime.context().id)
+        self.shared.mailbox.view().borrow().leader == Some(self.shared.runtime.context().id)
     }
 
     /// The replica's status, for operators and monitoring.
@@ -306,24 +303,25 @@ impl<M: StateMachine> Replica<M> {
     /// The reason why the replica has ended, if it has.
     pub async fn status(&self) -> Result<Status, Error> {
         let (reply, report) = oneshot::channel();
-        self.route.send(EventKind::Report { reply }).await;
-        let report = report.await.map_err(|_| self.mailbox.end_reason())?;
-        let (network, received) = (self.runtime.network(), self.applier.snapshots_received());
-        Ok(Status::new(report, &self.mailbox, network, self.route.cluster_id(), received))
+        self.shared.route.send(EventKind::Report { reply }).await;
+        let report = report.await.map_err(|_| self.shared.mailbox.end_reason())?;
+        let (network, received) = (self.shared.runtime.network(), self.shared.applier.snapshots_received());
+        Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.cluster_id(), received))
     }
 
     async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        self.applier.read(read).await.ok_or_else(|| self.mailbox.end_reason())
+        self.shared.applier.read(read).await.ok_or_else(|| self.shared.mailbox.end_reason())
     }
 
     /// Repeats a request to the current leader until one confirms or refuses it.
     async fn administer(&self, request: Request) -> Result<(), Error> {
         let request = Request { is_forced: self.is_forced, ..request };
-        let (context, group, deadline) = (self.runtime.context(), self.mailbox.group(), after(self.timeout));
+        let (context, group, deadline) =
+            (self.shared.runtime.context(), self.shared.mailbox.group(), after(self.timeout));
         let (mut why, mut view) = ("no leader is known".to_owned(), self.watch());
         loop {
-            if self.mailbox.has_ended() {
-                return match self.mailbox.end_reason() {
+            if self.shared.mailbox.has_ended() {
+                return match self.shared.mailbox.end_reason() {
                     Error::Removed { .. }
                         if (request.operation, request.member) == (Operation::Remove, context.id) =>
                     {
@@ -338,7 +336,8 @@ impl<M: StateMachine> Replica<M> {
                     deadline.min(after(context.settings.ticks(REPLY_TICKS))),
                     self.ask(leader, request.clone()),
                 );
-                let is_obsolete = |view: &View| view.leader != Some(leader) || self.mailbox.has_ended();
+                let is_obsolete =
+                    |view: &View| view.leader != Some(leader) || self.shared.mailbox.has_ended();
                 let obsolete = async { drop(view.wait_for(is_obsolete).await) };
                 tokio::select! {
                     biased;
@@ -359,25 +358,30 @@ impl<M: StateMachine> Replica<M> {
     }
 
     async fn ask(&self, leader: u64, request: Request) -> Option<Reply> {
-        if leader != self.runtime.context().id {
+        if leader != self.shared.runtime.context().id {
             return self
+                .shared
                 .runtime
                 .network()
-                .request(leader, self.mailbox.group(), self.route.cluster_id(), request)
+                .request(leader, self.shared.mailbox.group(), self.shared.route.cluster_id(), request)
                 .await
                 .ok();
         }
         let (sender, reply) = oneshot::channel();
         let responder = Box::new(move |reply| drop(sender.send(reply)));
-        self.route.send(EventKind::Admin { request, responder }).await;
+        self.shared.route.send(EventKind::Admin { request, responder }).await;
         reply.await.ok()
     }
 
     /// The most likely reason for a timeout.
     fn diagnose(&self) -> String {
-        let (view, lag) = (self.mailbox.view().borrow().clone(), self.mailbox.lag());
+        let (view, lag) = (self.shared.mailbox.view().borrow().clone(), self.shared.mailbox.lag());
         let unreachable = |id: &u64| {
-            self.runtime.network().error(*id).map(|why| format!("member {id} cannot be reached ({why})"))
+            self.shared
+                .runtime
+                .network()
+                .error(*id)
+                .map(|why| format!("member {id} cannot be reached ({why})"))
         };
         match view.leader {
             Some(_) if lag > self.timeout / 2 => {
@@ -395,7 +399,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn unavailable(&self) -> Error {
-        Error::Unavailable { group: self.mailbox.group(), why: self.diagnose() }
+        Error::Unavailable { group: self.shared.mailbox.group(), why: self.diagnose() }
     }
 }
 
@@ -432,7 +436,7 @@ impl<M: StateMachine> Proposal<M> {
     }
 
     async fn answer_by(&mut self, deadline: Instant) -> Result<M::Answer, Error> {
-        let group = self.replica.mailbox.group();
+        let group = self.replica.shared.mailbox.group();
         if self.outcome.is_none() {
             let undecided = |_| Error::Undecided { group, why: self.replica.diagnose() };
             let received = timeout_at(deadline, &mut self.receiver).await.map_err(undecided)?;
@@ -445,7 +449,7 @@ impl<M: StateMachine> Proposal<M> {
     }
 
     fn finish(&mut self, outcome: Outcome) {
-        let metrics = &self.replica.runtime.context().metrics;
+        let metrics = &self.replica.shared.runtime.context().metrics;
         metrics.count_proposal(ProposalOutcome::of(&outcome));
         if outcome.is_ok() {
             metrics.proposal_seconds.record(self.submitted.elapsed());
@@ -455,8 +459,8 @@ impl<M: StateMachine> Proposal<M> {
 
     /// Stops retrying the command. Returns true if it certainly has no effect.
     fn withdraw(&mut self) -> bool {
-        let (group, why) = (self.replica.mailbox.group(), String::new());
-        let has_no_effect = self.replica.mailbox.withdraw(self.number);
+        let (group, why) = (self.replica.shared.mailbox.group(), String::new());
+        let has_no_effect = self.replica.shared.mailbox.withdraw(self.number);
         let withdrawn =
             if has_no_effect { Error::Unavailable { group, why } } else { Error::Undecided { group, why } };
         let outcome = self.receiver.try_recv().unwrap_or(Err(withdrawn));

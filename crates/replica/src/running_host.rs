@@ -64,7 +64,8 @@ pub(crate) struct Started<M> {
 impl Runtime {
     pub(crate) fn start(log: RaftLog, network: Arc<Network>) -> Runtime {
         let context = network.context();
-        let drivers = (0..context.settings.drivers).map(|_| DriverHandle::start(context)).collect();
+        let drivers =
+            (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
         context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
         Runtime {
             network,
@@ -164,7 +165,7 @@ impl Runtime {
     pub(crate) async fn stop_group(&self, group: u64) -> Option<u64> {
         let Registration { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
         route.send(EventKind::Stop).await;
-        mailbox.quiescent().await;
+        mailbox.finished().await;
         if let Some(applier) = applier.upgrade() {
             applier.close().await;
         }

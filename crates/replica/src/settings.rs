@@ -25,6 +25,8 @@ pub enum Guard {
     Admission,
     /// A command is proposed and applied only at the application version that it requires.
     ApplicationVersion,
+    /// A quiescent member wakes when a peer's host falls silent.
+    FailureDetection,
 }
 
 /// The options of a running host. Each is documented at one of the methods of

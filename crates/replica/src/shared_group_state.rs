@@ -76,7 +76,7 @@ struct Inner {
     ended: Option<Error>,
     /// Whether the [`Activity`] has been dropped, so that neither the driver nor the applier works
     /// on the group any more.
-    is_quiescent: bool,
+    is_finished: bool,
 }
 
 /// The applier's progress since the driver's last turn.
@@ -97,8 +97,8 @@ pub(crate) struct Activity(pub(crate) Arc<Mailbox>);
 
 impl Drop for Activity {
     fn drop(&mut self) {
-        self.0.inner.lock().is_quiescent = true;
-        // Wakes `Mailbox::quiescent`.
+        self.0.inner.lock().is_finished = true;
+        // Wakes `Mailbox::finished`.
         self.0.view.send_modify(|_| {});
     }
 }
@@ -128,7 +128,7 @@ impl Mailbox {
             progress: Progress { applied, ..Progress::default() },
             is_closing: false,
             ended: None,
-            is_quiescent: false,
+            is_finished: false,
         };
         let (context, inner, view) = (Arc::clone(context), Mutex::new(inner), watch::Sender::default());
         let has_ended = AtomicBool::new(false);
@@ -165,9 +165,9 @@ impl Mailbox {
     }
 
     /// Waits until neither the driver nor the applier works on the replica any more.
-    pub(crate) async fn quiescent(&self) {
+    pub(crate) async fn finished(&self) {
         // Cannot fail, because `self` owns the sender.
-        drop(self.view.subscribe().wait_for(|_| self.inner.lock().is_quiescent).await);
+        drop(self.view.subscribe().wait_for(|_| self.inner.lock().is_finished).await);
     }
 
     /// Whether no command or read is pending.

@@ -44,6 +44,9 @@ pub struct Status {
     /// The lowest application version among the members; see
     /// [`View::lowest_version`](crate::View::lowest_version).
     pub lowest_version: u32,
+    /// Whether the group is idle and this member has stopped its timers for it. One heartbeat for
+    /// the whole host then replaces those of the group.
+    pub is_quiescent: bool,
 }
 
 /// One member, as this replica sees it.
@@ -86,7 +89,8 @@ impl Status {
         cluster_id: u64,
         snapshots_received: u64,
     ) -> Status {
-        let (Report { node, since, lags, diverged }, view) = (report, mailbox.view().borrow().clone());
+        let (Report { node, is_quiescent, since, lags, diverged }, view) =
+            (report, mailbox.view().borrow().clone());
         let members = view.members().map(|id| {
             let (peer, versions) = (node.peers.iter().find(|peer| peer.id == id), network.versions(id));
             MemberStatus {
@@ -118,6 +122,7 @@ impl Status {
             node,
             cluster_id: (cluster_id != 0).then(|| format!("{cluster_id:016x}")),
             lowest_version: view.lowest_version,
+            is_quiescent,
         }
     }
 }
@@ -149,6 +154,9 @@ impl fmt::Display for Status {
             None => write!(f, "nobody leads")?,
         }
         write!(f, ", for {} s, in term {}", self.since.as_secs(), self.node.term)?;
+        if self.is_quiescent {
+            f.write_str(", quiescent")?;
+        }
         if let Some(why) = &self.why_no_leader {
             write!(f, ": {why}")?;
         }

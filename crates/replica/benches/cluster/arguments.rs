@@ -11,6 +11,7 @@ pub(crate) fn text(name: &str) -> Option<String> {
 }
 
 pub(crate) fn number<T: FromStr>(name: &str, default: T) -> Result<T, Failure> {
-    let parse = |word: String| word.parse().map_err(|_| format!("{name} needs a number, not {word:?}").into());
+    let parse =
+        |word: String| word.parse().map_err(|_| format!("{name} needs a number, not {word:?}").into());
     text(name).map_or(Ok(default), parse)
 }

@@ -58,8 +58,10 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
 pub(crate) async fn measure() -> Result<(), Failure> {
     let (program, rounds) = (std::env::current_exe()?, arguments::number("--rounds", 5)?.max(1));
     let span = Duration::from_millis(arguments::number("--millis", 1000)?);
-    let mut clusters =
-        vec![Cluster::start("floor", &program, "floor")?, Cluster::start("seawall-replica", &program, "member")?];
+    let mut clusters = vec![
+        Cluster::start("floor", &program, "floor")?,
+        Cluster::start("seawall-replica", &program, "member")?,
+    ];
     if let Some(other) = arguments::text("--against").map(PathBuf::from) {
         clusters.push(Cluster::start("the other build", &other, "member")?);
     }

@@ -20,7 +20,9 @@ pub(crate) fn await_leaders(servers: &mut [Server], groups: u64) -> Result<Vec<u
     loop {
         let mut views: Vec<Vec<u64>> = Vec::new();
         for server in servers.iter_mut() {
-            views.push(server.ask("leaders")?.split(' ').take(members).map(str::parse).collect::<Result<_, _>>()?);
+            views.push(
+                server.ask("leaders")?.split(' ').take(members).map(str::parse).collect::<Result<_, _>>()?,
+            );
         }
         if views.iter().all(|view| *view == views[0] && view.iter().sum::<u64>() == groups) {
             return Ok(views.swap_remove(0));

@@ -26,14 +26,19 @@ pub(crate) struct Usage {
 
 impl Server {
     /// Starts three servers in `dir`, as `program` with these arguments.
-    pub(crate) fn start_three(program: &Path, arguments: &[&str], dir: &Path) -> Result<Vec<Server>, Failure> {
+    pub(crate) fn start_three(
+        program: &Path,
+        arguments: &[&str],
+        dir: &Path,
+    ) -> Result<Vec<Server>, Failure> {
         let (mut servers, mut addresses) = (Vec::new(), Vec::new());
         for id in ["1", "2", "3"] {
             let mut command = Command::new(program);
             command.args(arguments).args(["--id", id, "--dir"]).arg(dir.join(id));
             let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
             let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or("no pipes")?;
-            let mut server = Server { child, input, output: BufReader::new(output), client_address: String::new() };
+            let mut server =
+                Server { child, input, output: BufReader::new(output), client_address: String::new() };
             addresses.push(server.read_line()?);
             server.client_address = server.read_line()?;
             servers.push(server);

@@ -6,23 +6,23 @@
 
 use std::sync::Arc;
 
-use super::frame::Frame;
 use super::handshake::Caller;
 use super::peer::Source;
 use super::router::Network;
 use crate::driver_events::Route;
 use crate::settings::Guard;
 
-/// Returns the route of the frame's group, `None` if the group does not run here, or why the frame
-/// must be dropped.
+/// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
+/// must be dropped. `theirs` is the frame's cluster id.
 pub(super) fn screen(
     network: &Arc<Network>,
     caller: &mut Caller,
-    frame: &Frame,
+    group: u64,
+    theirs: u64,
 ) -> Result<Option<Route>, String> {
-    let (context, group, from) = (network.context(), frame.group, caller.id);
+    let (context, from) = (network.context(), caller.id);
     let Some(route) = network.route(group) else { return Ok(None) };
-    let (ours, theirs) = (route.cluster_id(), frame.cluster_id);
+    let ours = route.cluster_id();
     if !context.settings.enforces(Guard::ClusterIdentity) {
         return Ok(Some(route));
     }

@@ -9,10 +9,12 @@ use seawall::raft::raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use super::heartbeat_channel::MAX_HEARTBEATS;
 use super::protobuf;
 use crate::admin_request::{Reply, Request};
 use crate::admission::Load;
 use crate::cursor::{Cursor, put_u64};
+use crate::heartbeat::Heartbeat;
 
 /// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
 /// at most 1 MiB of entries.
@@ -60,6 +62,11 @@ pub(crate) enum Body {
         digest: u64,
     },
     Repair(RepairMessage),
+    /// The heartbeats of any groups. The frame's own group and cluster id are 0.
+    Heartbeats {
+        number: u64,
+        heartbeats: Vec<Heartbeat>,
+    },
 }
 
 fn invalid(what: String) -> io::Error {
@@ -139,6 +146,7 @@ impl Frame {
             Body::Raft(message) => message.entries.iter().map(|entry| entry.data.len() + 128).sum(),
             Body::Command(entry) => entry.len(),
             Body::Repair(message) => message.payload_bytes(),
+            Body::Heartbeats { heartbeats, .. } => size_of_val(heartbeats.as_slice()),
             _ => 0,
         }
     }
@@ -147,7 +155,7 @@ impl Frame {
     pub(crate) fn protocol(&self) -> u8 {
         match &self.body {
             _ if self.cluster_id != 0 => 2,
-            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) => 2,
+            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => 2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => 1,
         }
@@ -166,8 +174,9 @@ impl Frame {
             Body::Snapshot { .. } => 6,
             Body::Load(_) => 7,
             Body::Digest { .. } => 8,
-            // The type byte 9 is taken by the handshake's introduction message.
+            // The handshake uses the type bytes that are left out.
             Body::Repair(_) => 10,
+            Body::Heartbeats { .. } => 14,
         });
         put_u64(to, self.group);
         if protocol >= 2 {
@@ -222,6 +231,10 @@ impl Body {
             }
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
             Body::Repair(message) => to.extend(message.encode()),
+            Body::Heartbeats { number, heartbeats } => {
+                [*number, heartbeats.len() as u64].into_iter().for_each(|n| put_u64(to, n));
+                heartbeats.iter().for_each(|heartbeat| heartbeat.encode(to));
+            }
         }
     }
 
@@ -243,6 +256,12 @@ impl Body {
             }),
             8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
             10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
+            14 => {
+                let (number, count) =
+                    (from.u64()?, from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?);
+                let heartbeats = (0..count).map(|_| Heartbeat::decode(from)).collect::<Option<_>>()?;
+                Body::Heartbeats { number, heartbeats }
+            }
             _ => return None,
         })
     }
@@ -293,6 +312,24 @@ mod tests {
             }
             assert!(from.is_empty());
         }
+    }
+
+    #[test]
+    fn merged_heartbeats_match_the_golden_file() {
+        use crate::heartbeat::HeartbeatKind::*;
+
+        let heartbeat = |kind| Heartbeat { group: 1, cluster_id: 9, kind, term: 7, commit: 12 };
+        let frame =
+            |heartbeats| Frame { group: 0, cluster_id: 0, body: Body::Heartbeats { number: 3, heartbeats } };
+        let (merged, mut bytes) =
+            (frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec()), Vec::new());
+        merged.encode(2, &mut bytes).unwrap();
+        let golden = golden::check("heartbeats-2", &bytes);
+        assert_eq!(Frame::decode(2, &golden[4..]).unwrap(), merged);
+        assert!((4..golden.len()).all(|length| Frame::decode(2, &golden[4..length]).is_err()));
+        bytes.clear();
+        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(2, &mut bytes).unwrap();
+        assert!(Frame::decode(2, &bytes[4..]).is_err());
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@ mod duplicate_member;
 mod frame;
 mod handshake;
 mod handshake_codec;
+mod heartbeat_channel;
 mod peer;
 mod protobuf;
 mod receiving;
@@ -28,6 +29,7 @@ pub(crate) use self::frame::{Body, Frame};
 pub(crate) use self::handshake_codec::MAX_TEXT;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::handshake_codec::{Hello, Introduction, Verdict};
+pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::peer::{Interest, Source};
 pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;

@@ -9,6 +9,7 @@ use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::frame::{Body, Frame};
+use super::heartbeat_channel::HeartbeatChannel;
 use crate::dedup::CommandHeader;
 use crate::telemetry::{Gauge, event};
 
@@ -74,6 +75,7 @@ pub(super) struct Peer {
     interest: AtomicUsize,
     control: Queue,
     bulk: Queue,
+    heartbeats: HeartbeatChannel,
 }
 
 struct Queue {
@@ -149,6 +151,7 @@ impl Peer {
             interest: AtomicUsize::new(0),
             control: queue(control),
             bulk: queue(bulk),
+            heartbeats: HeartbeatChannel::default(),
         };
         (Arc::new(peer), [(Lane::Control, of_control), (Lane::Bulk, of_bulk)])
     }
@@ -252,6 +255,10 @@ impl Peer {
 
     pub(super) async fn retry_requested(&self, lane: Lane) {
         self.queue(lane).retry.notified().await;
+    }
+
+    pub(super) fn heartbeats(&self) -> &HeartbeatChannel {
+        &self.heartbeats
     }
 
     fn queue(&self, lane: Lane) -> &Queue {

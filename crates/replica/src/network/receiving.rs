@@ -15,6 +15,8 @@ use super::handshake_codec::{Introduction, Purpose};
 use super::router::Network;
 use super::snapshots;
 use crate::driver_events::EventKind;
+use crate::heartbeat::Heartbeat;
+use crate::random::random_id;
 use crate::transport::Connection;
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
@@ -109,10 +111,16 @@ async fn read(
     mut from: impl AsyncRead + Unpin,
     mut bytes: Vec<u8>,
 ) -> io::Result<()> {
+    let connection = random_id();
     loop {
         if !bytes.is_empty() && !Introduction::is_one(&bytes) {
-            let frame = Frame::decode(caller.versions.protocol, &bytes)?;
-            if let Err(why) = deliver(network, &mut caller, frame).await {
+            let delivered = match Frame::decode(caller.versions.protocol, &bytes)? {
+                Frame { body: Body::Heartbeats { number, heartbeats }, .. } => {
+                    deliver_heartbeats(network, &mut caller, (connection, number), heartbeats).await
+                }
+                frame => deliver(network, &mut caller, frame).await,
+            };
+            if let Err(why) = delivered {
                 network.context().troubles.record_from(address, &why);
             }
         }
@@ -120,14 +128,35 @@ async fn read(
     }
 }
 
+/// Passes each heartbeat to its group's driver. The error is that of the last one refused.
+async fn deliver_heartbeats(
+    network: &Arc<Network>,
+    caller: &mut Caller,
+    (connection, number): (u64, u64),
+    heartbeats: Vec<Heartbeat>,
+) -> Result<(), String> {
+    // A caller that has not shown that it is a member says nothing about the host with its id.
+    let peer = network.peer(caller.id).filter(|_| caller.unconfirmed_address.is_none());
+    let epoch = peer.map(|peer| peer.heartbeats().receive(connection, number, &heartbeats));
+    let mut result = Ok(());
+    for heartbeat in heartbeats {
+        match screen(network, caller, heartbeat.group, heartbeat.cluster_id) {
+            Ok(Some(route)) => route.send(EventKind::Heartbeat { from: caller.id, epoch, heartbeat }).await,
+            Ok(None) => {}
+            Err(why) => result = Err(why),
+        }
+    }
+    result
+}
+
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), String> {
-    let Some(route) = screen(network, caller, &frame)? else { return Ok(()) };
+    let Some(route) = screen(network, caller, frame.group, frame.cluster_id)? else { return Ok(()) };
     let (from, weight, Frame { group, cluster_id, body }) = (caller.id, frame.weight(), frame);
     let kind = match body {
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
-        Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
+        Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } | Body::Heartbeats { .. } => return Ok(()),
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Load(load) => EventKind::Load { from, load },

@@ -1,8 +1,8 @@
 //! The host's table of peers and of local groups, through which every frame is routed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use seawall::raft::RaftLog;
@@ -12,10 +12,12 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::duplicate_member::Runs;
 use super::frame::{Body, Frame};
+use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
 use crate::admin_request::{Reply, Request};
 use crate::dedup::CommandHeader;
 use crate::driver_events::{EventKind, Route};
+use crate::heartbeat::Heartbeat;
 use crate::host_context::Context;
 use crate::random::random_id;
 use crate::transport::AnyTransport;
@@ -56,6 +58,10 @@ pub(crate) struct Network {
     requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
     snapshot_permits: Arc<Semaphore>,
     inbound_bytes: Arc<Semaphore>,
+    /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
+    has_heartbeats: AtomicBool,
+    /// The drivers that have ticked since the last host heartbeat.
+    ticked: Mutex<BTreeSet<usize>>,
 }
 
 impl Network {
@@ -79,6 +85,8 @@ impl Network {
             requests: Mutex::default(),
             snapshot_permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             inbound_bytes: Arc::new(Semaphore::new(MAX_INBOUND_BYTES)),
+            has_heartbeats: AtomicBool::new(false),
+            ticked: Mutex::default(),
         })
     }
 
@@ -273,5 +281,42 @@ impl Network {
         if let Some(route) = self.route(frame.group) {
             route.try_send(kind);
         }
+    }
+}
+
+/// Merged heartbeats. The peer notices a dropped frame by its number, so none is reported here.
+impl Network {
+    pub(crate) fn queue_heartbeat(&self, to: u64, heartbeat: Heartbeat) {
+        if let Some(peer) = self.peers.read().get(&to) {
+            peer.heartbeats().push(heartbeat, |frame| _ = peer.send(frame));
+            self.has_heartbeats.store(true, Ordering::Release);
+        }
+    }
+
+    /// Sends the queued heartbeats, in one frame for each peer.
+    pub(crate) fn flush_heartbeats(&self) {
+        if self.has_heartbeats.swap(false, Ordering::AcqRel) {
+            self.peers.read().values().for_each(|peer| peer.heartbeats().flush(|frame| _ = peer.send(frame)));
+        }
+    }
+
+    /// Sends a host heartbeat once every driver has ticked. The host thus falls silent if any
+    /// driver is blocked, and the groups of that driver get other leaders.
+    pub(crate) fn driver_ticked(&self, driver: usize) {
+        let mut ticked = self.ticked.lock();
+        ticked.insert(driver);
+        if ticked.len() < self.context.settings.drivers {
+            return;
+        }
+        ticked.clear();
+        for peer in self.peers.read().values() {
+            if peer.has_interest() && peer.versions().is_some_and(|versions| versions.protocol >= 2) {
+                peer.heartbeats().send_host_heartbeat(|frame| _ = peer.send(frame));
+            }
+        }
+    }
+
+    pub(crate) fn received_heartbeats(&self) -> Vec<(u64, Received)> {
+        self.peers.read().iter().map(|(id, peer)| (*id, peer.heartbeats().received())).collect()
     }
 }

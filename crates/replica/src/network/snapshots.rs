@@ -116,8 +116,8 @@ async fn store(
         read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
     }
     let frame = Frame::decode(caller.versions.protocol, &chunk).map_err(text)?;
-    let route =
-        screen(network, caller, &frame)?.ok_or_else(|| format!("group {} does not run here", frame.group))?;
+    let route = screen(network, caller, frame.group, frame.cluster_id)?
+        .ok_or_else(|| format!("group {} does not run here", frame.group))?;
     let (mut remaining, message) = match frame.body {
         Body::Snapshot { length, message } if message.from == caller.id => (length, message),
         _ => return Err("its first frame does not announce a snapshot of that member".to_owned()),

@@ -103,9 +103,16 @@ pub fn address(id: u64) -> String {
 /// waiting caller.
 pub struct Syncing(AbortHandle);
 
+impl Syncing {
+    /// To the host, the disk hangs from now on.
+    pub fn stop(&self) {
+        self.0.abort();
+    }
+}
+
 impl Drop for Syncing {
     fn drop(&mut self) {
-        self.0.abort();
+        self.stop();
     }
 }
 

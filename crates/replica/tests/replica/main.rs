@@ -9,6 +9,7 @@ mod membership;
 mod mesh;
 mod over_tcp;
 mod overload;
+mod quiescence;
 mod settings;
 mod simulation;
 mod snapshots;

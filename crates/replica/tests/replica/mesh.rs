@@ -34,6 +34,7 @@ struct Links {
     /// The time that opening a connection takes.
     connect_time: Duration,
     random: u64,
+    frames: u64,
     disconnect_all: Arc<Notify>,
 }
 
@@ -93,6 +94,11 @@ impl Mesh {
         ends.iter().filter_map(|end| links.far.get(end)).sum()
     }
 
+    /// The number of frames sent so far.
+    pub fn frames(&self) -> u64 {
+        self.0.lock().frames
+    }
+
     /// Closes all connections.
     pub fn disconnect_all(&self) {
         self.0.lock().disconnect_all.notify_waiters();
@@ -106,6 +112,7 @@ impl Mesh {
 
     fn fate(&self, ends: &[String; 2]) -> Fate {
         let mut links = self.0.lock();
+        links.frames += 1;
         links.random =
             links.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let (draw, Faults { lost, repeated, late }) = ((links.random >> 33) % 100, links.faults);

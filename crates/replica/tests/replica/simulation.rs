@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Error, Guard, Host, HostOptions, Replica, StateMachine};
+use seawall_replica::{Error, Guard, Host, HostOptions, Replica, StateMachine, Status};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -123,13 +123,17 @@ enum Episode {
     Overload,
     PowerFailure,
     BadNetwork,
+    /// These hit the leader of a quiescent group.
+    IdleLeaderCutOff,
+    IdleLeaderRestarted,
+    IdleLeaderHangs,
 }
 
 struct Server {
     replica: Replica<Application>,
     clients: JoinSet<()>,
     disk: SimDisk,
-    _host: (Host, Syncing),
+    host: (Host, Syncing),
 }
 
 struct Simulation {
@@ -159,7 +163,7 @@ impl Simulation {
         let host = host_with(&self.mesh, id, &disk, options.timeout(Duration::from_secs(2))).await;
         let replica = host.0.create(GROUP, [1, 2, 3], Application(Journal::default(), version)).await;
         let replica = replica.map_err(|e| format!("member {id} cannot start: {e}"))?;
-        self.servers.insert(id, Server { replica, clients: JoinSet::new(), disk, _host: host });
+        self.servers.insert(id, Server { replica, clients: JoinSet::new(), disk, host });
         Ok(())
     }
 
@@ -286,6 +290,60 @@ impl Simulation {
                 self.run(3).await;
                 self.mesh.heal();
             }
+            Episode::IdleLeaderCutOff | Episode::IdleLeaderRestarted | Episode::IdleLeaderHangs => {
+                self.hit_idle_leader(episode).await?
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits, without clients, until a status satisfies `condition` on all of these members.
+    async fn await_statuses(
+        &self,
+        ids: &[u64],
+        what: &str,
+        condition: impl Fn(&Status) -> bool,
+    ) -> Checked<Status> {
+        let mut statuses = Vec::new();
+        for _ in 0..300 {
+            statuses.clear();
+            for id in ids {
+                statuses.push(self.servers[id].replica.status().await.map_err(|e| e.to_string())?);
+            }
+            if statuses.iter().all(&condition) {
+                return Ok(statuses.swap_remove(0));
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        Err(format!("{what}: {}", statuses.iter().map(Status::to_string).collect::<Vec<_>>().join("\n")))
+    }
+
+    /// The group must elect another leader although no client asks for one. Clients then use the
+    /// old leader too, which may still believe that it leads.
+    async fn hit_idle_leader(&mut self, episode: Episode) -> Checked {
+        let before = self.await_statuses(&[1, 2, 3], "not quiescent", |status| status.is_quiescent).await?;
+        let leader = before.leader.ok_or("quiescent without a leader")?;
+        match episode {
+            Episode::IdleLeaderCutOff => self.mesh.cut(&address(leader)),
+            Episode::IdleLeaderRestarted => {
+                let disk = self.kill(leader).await;
+                self.start(leader, disk).await?;
+            }
+            _ => {
+                self.servers[&leader].host.1.stop();
+                self.write(leader, false, 0);
+            }
+        }
+        let is_replaced = |status: &Status| status.leader.is_some() && status.node.term > before.node.term;
+        self.await_statuses(&<[u64; 2]>::from(others(leader)), "no new leader", is_replaced).await?;
+        self.write(others(leader).0, false, 0);
+        sleep(Duration::from_millis(50)).await;
+        self.read(leader);
+        self.run(2).await;
+        self.mesh.heal();
+        if episode == Episode::IdleLeaderHangs {
+            let disk = self.kill(leader).await;
+            self.start(leader, disk).await?;
         }
         Ok(())
     }
@@ -363,6 +421,9 @@ async fn misbehaving_operators_break_no_guarantee() {
             Overload,
             PowerFailure,
             BadNetwork,
+            IdleLeaderCutOff,
+            IdleLeaderRestarted,
+            IdleLeaderHangs,
         ];
         episodes.extend([MixedVersions; 4]);
         if let Err(why) = simulate(seed, episodes, None).await {
@@ -380,6 +441,7 @@ async fn the_simulation_notices_each_missing_guard() {
         (Guard::ApplicationVersion, Episode::MixedVersions, &["not linearizable"]),
         (Guard::LiveMajority, Episode::UnsafeRemoval, &["unavailable"]),
         (Guard::Admission, Episode::Overload, &["unbounded memory"]),
+        (Guard::FailureDetection, Episode::IdleLeaderCutOff, &["no new leader"]),
     ] {
         let mut results = Vec::new();
         for seed in 0..5 {
