@@ -300,6 +300,10 @@ impl Cluster {
         Ok(())
     }
 
+    pub(crate) fn has_standbys(&self) -> bool {
+        self.has_standbys
+    }
+
     /// Injects a fault into a node's system calls; `None` if the node is not running. With a
     /// standby, only syncs in the primary directory fail, and the node must not exit.
     pub(crate) fn inject(&mut self, id: u64, fault: DiskFault) -> Fallible<Option<Injected>> {

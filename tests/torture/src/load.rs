@@ -53,6 +53,7 @@ pub(crate) struct Load {
     current: Vec<RwLock<Arc<Key>>>,
     last_number: AtomicU32,
     is_over: AtomicBool,
+    is_suspended: AtomicBool,
     pub(crate) operations: AtomicU64,
     pub(crate) unknown: AtomicU64,
     /// The time of the last acknowledged write in milliseconds since the start, and the longest gap
@@ -72,6 +73,7 @@ impl Load {
             current,
             last_number: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
+            is_suspended: AtomicBool::new(false),
             operations: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             last_write: AtomicU64::new(0),
@@ -81,6 +83,12 @@ impl Load {
 
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Relaxed);
+    }
+
+    /// Stops or resumes the clients. The time in between does not count as a gap between writes.
+    pub(crate) fn suspend(&self, is_suspended: bool) {
+        self.last_write.fetch_max(self.begun.elapsed().as_millis() as u64, Ordering::Relaxed);
+        self.is_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -97,7 +105,8 @@ impl Load {
         let client = Client::new(network.nodes());
         let mut user = User { load: self, id, random: fastrand::Rng::with_seed(seed), client };
         while !self.is_over() {
-            thread::sleep(if user.operate() { think_time } else { think_time.max(PAUSE) });
+            let is_answered = !self.is_suspended.load(Ordering::Relaxed) && user.operate();
+            thread::sleep(if is_answered { think_time } else { think_time.max(PAUSE) });
         }
     }
 

@@ -29,6 +29,7 @@ mod cluster;
 mod convergence;
 mod disk;
 mod history;
+mod idle;
 mod kind;
 mod load;
 mod nemesis;

@@ -13,10 +13,11 @@ use crate::Fallible;
 use crate::admin::Operator;
 use crate::cluster::Cluster;
 use crate::disk::{DiskFault, Injected};
+use crate::load::Load;
 use crate::overload::Flood;
 use crate::watch::Watch;
 use crate::wire::Form;
-use crate::{bit_rot, operator_errors, sequences};
+use crate::{bit_rot, idle, operator_errors, sequences};
 
 /// The leader that is asked to transfer its leadership may be gone.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
@@ -38,6 +39,8 @@ enum Step {
     ChangeMembers,
     Overload,
     BitRot,
+    /// A fault at the leader of quiescent groups.
+    IdleLeader,
     /// This step and the next three are scripted in [`sequences`].
     SlowDisk,
     Emptied,
@@ -49,7 +52,7 @@ enum Step {
     CrossedAddress,
 }
 
-const STEPS: [Step; 16] = [
+const STEPS: [Step; 18] = [
     Step::RandomFaults,
     Step::RandomFaults,
     Step::RandomFaults,
@@ -66,6 +69,8 @@ const STEPS: [Step; 16] = [
     Step::Overload,
     Step::BitRot,
     Step::BitRot,
+    Step::IdleLeader,
+    Step::IdleLeader,
 ];
 
 /// An active fault that must be healed later.
@@ -83,6 +88,7 @@ enum Fault {
 pub(crate) struct Nemesis<'a> {
     cluster: &'a mut Cluster,
     watch: &'a Watch,
+    load: &'a Load,
     operator: Operator,
     random: Rng,
     /// The upcoming steps, in reverse order.
@@ -99,12 +105,19 @@ pub(crate) struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    pub(crate) fn new(cluster: &'a mut Cluster, watch: &'a Watch, seed: u64, begun: Instant) -> Self {
+    pub(crate) fn new(
+        cluster: &'a mut Cluster,
+        watch: &'a Watch,
+        load: &'a Load,
+        seed: u64,
+        begun: Instant,
+    ) -> Self {
         let missing = std::mem::take(&mut cluster.missing);
         Nemesis {
             operator: Operator::new(cluster.kind, &cluster.network, &cluster.members),
             cluster,
             watch,
+            load,
             random: Rng::with_seed(seed),
             steps: Vec::new(),
             begun,
@@ -145,7 +158,12 @@ impl<'a> Nemesis<'a> {
         match step {
             // These steps need protocol 2 on all members.
             Some(
-                Step::ChangeMembers | Step::Wiped | Step::UnsafeRemoval | Step::CrossedAddress | Step::BitRot,
+                Step::ChangeMembers
+                | Step::Wiped
+                | Step::UnsafeRemoval
+                | Step::CrossedAddress
+                | Step::BitRot
+                | Step::IdleLeader,
             ) if self.cluster.has_outdated_nodes() => self.upgrade(),
             Some(Step::ChangeMembers) => self.change_members(victim),
             Some(Step::SlowDisk) => match sequences::killed_with_a_slow_disk(self.cluster, victim) {
@@ -177,6 +195,7 @@ impl<'a> Nemesis<'a> {
             Some(Step::CrossedAddress) if is_replica => self.cross_address(victim),
             Some(Step::Overload) if is_replica => Ok(self.overload(victim)),
             Some(Step::BitRot) if is_replica => self.rot(victim),
+            Some(Step::IdleLeader) if is_replica => self.hit_idle_leader(victim),
             _ => self.random_faults(),
         }
     }
@@ -246,6 +265,50 @@ impl<'a> Nemesis<'a> {
             "{entries} entries and {snapshots} snapshots corrupted{}",
             if restarts { ", all killed" } else { "" }
         ))
+    }
+
+    /// Makes the victim lead all groups, and stops the clients until the groups are quiescent and
+    /// have replaced the victim. The clients resume while the fault lasts, so that they also reach
+    /// the old leader.
+    fn hit_idle_leader(&mut self, victim: u64) -> Fallible<String> {
+        self.wait_for_cluster_ids();
+        self.load.suspend(true);
+        let led = self.change(|operator, within| operator.order(&format!("lead {victim}"), within));
+        let quiescent = led.and_then(|()| idle::await_quiescence(self.cluster));
+        let choice = self.random.u8(..5);
+        let hang = (choice >= 3).then(|| self.hang_disk(victim)).flatten();
+        let (fault, what) = match (choice, hang) {
+            (_, Some(hang)) => (hang, "quiescent leaders whose disk hung"),
+            (0, _) => (self.kill(vec![victim])?.0, "quiescent leaders killed"),
+            (1, _) => (
+                self.cluster.pause(victim, true).map(|()| Fault::Paused(victim))?,
+                "quiescent leaders paused",
+            ),
+            _ => {
+                self.cluster.network.cut(true, |from, to| from == victim || to == victim);
+                (Fault::Cut, "quiescent leaders cut off")
+            }
+        };
+        let replaced = quiescent.and_then(|()| idle::await_other_leaders(self.cluster, victim));
+        self.count(what, usize::from(replaced.is_ok()));
+        self.wrong.extend(replaced.err().map(|e| e.to_string()));
+        self.load.suspend(false);
+        thread::sleep(self.between(200, 1000));
+        self.take_back(fault)?;
+        Ok(format!("{what}: {victim}"))
+    }
+
+    /// Returns `None` without `strace`, and if the log would fail over to its standby instead.
+    fn hang_disk(&mut self, victim: u64) -> Option<Fault> {
+        if self.cluster.has_standbys() {
+            return None;
+        }
+        let injected = self.cluster.inject(victim, DiskFault::SlowSync(2 * idle::REACT_WITHIN));
+        let injected =
+            injected.inspect_err(|e| _ = self.missing.insert(format!("no failing calls of the disk: {e}")));
+        let hang = Fault::Disk(injected.ok()??);
+        idle::write_once(self.cluster, victim);
+        Some(hang)
     }
 
     fn overload(&mut self, victim: u64) -> String {

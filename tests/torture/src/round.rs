@@ -70,7 +70,7 @@ impl Round {
                 let seed = self.seed.wrapping_mul(1000).wrapping_add(id as u64);
                 scope.spawn(move || load.run(id, seed, network, self.think_time));
             }
-            let mut nemesis = Nemesis::new(&mut cluster, watch, self.seed, begun);
+            let mut nemesis = Nemesis::new(&mut cluster, watch, load, self.seed, begun);
             let done = self.wait_for_leaders(watch).and_then(|()| {
                 load.forget_pauses();
                 nemesis.run(self.time)

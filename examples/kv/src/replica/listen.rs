@@ -208,7 +208,7 @@ impl<M: Pairs> Service<M> {
             };
             text += &format!(
                 "group={group} role={role} term={} leader={} commit={} applied={} first={} last={} durable={} \
-                 received={} forgotten={} cluster={} repaired={}\n",
+                 received={} forgotten={} cluster={} repaired={} quiescent={}\n",
                 node.term,
                 node.leader.unwrap_or(0),
                 node.commit,
@@ -219,7 +219,8 @@ impl<M: Pairs> Service<M> {
                 status.snapshots_received,
                 node.forgotten.is_some(),
                 status.cluster_id.as_deref().unwrap_or("none"),
-                node.repaired
+                node.repaired,
+                status.is_quiescent
             );
         }
         text
