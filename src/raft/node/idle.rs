@@ -38,14 +38,6 @@ impl Node {
             && !self.is_installing()
             && !raft.has_ready()
             && self.out.is_empty()
-            && !self.has_repairs_to_make()
-    }
-
-    fn has_repairs_to_make(&self) -> bool {
-        self.config.repairs
-            && (self.raft.lacks_state()
-                || !self.corrupt_entries().is_empty()
-                || self.storage.corrupt_snapshot().is_some()
-                || !self.storage.corrupt_entries().is_ok_and(|entries| entries.is_empty()))
+            && !self.is_healing()
     }
 }

@@ -37,6 +37,12 @@ pub(super) struct SnapshotRequests {
     open: BTreeMap<u64, (u64, u64)>,
 }
 
+impl SnapshotRequests {
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+}
+
 /// Whether a message answers a request for a snapshot, instead of coming from a leader. It has no
 /// term, so a node that does not expect it refuses it, and never takes its sender for the leader.
 /// The sender's term is in `log_term`.

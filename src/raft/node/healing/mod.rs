@@ -197,6 +197,18 @@ impl Node {
         !self.is_stuck() && self.persists.has_buffer_space(self.storage.shared().wal(), bytes)
     }
 
+    /// Whether [`Node::tick_healing`] has work: a repair of this node, or a peer's request.
+    pub(super) fn is_healing(&self) -> bool {
+        let has_corruption = || {
+            self.raft.lacks_state()
+                || !self.healing.wanted.is_empty()
+                || self.outgoing.has_found_corruption()
+                || self.storage.corrupt_snapshot().is_some()
+                || !self.storage.corrupt_entries().is_ok_and(|entries| entries.is_empty())
+        };
+        self.healing.snapshots.has_open() || (self.config.repairs && has_corruption())
+    }
+
     /// Advances the repairs by one tick.
     pub(super) fn tick_healing(&mut self) -> NodeResult<()> {
         self.healing.ticks += 1;

@@ -181,6 +181,11 @@ impl Outgoing {
         OutgoingSnapshot { message, data, progress: Arc::default(), corrupt: Arc::clone(&self.corrupt) }
     }
 
+    /// Whether [`Outgoing::take_corrupt`] would return an index.
+    pub(in crate::raft::node) fn has_found_corruption(&self) -> bool {
+        self.corrupt.load(Ordering::Relaxed) != 0
+    }
+
     /// The index of a snapshot that a transfer has found to be corrupt since the last call.
     pub(in crate::raft::node) fn take_corrupt(&self) -> Option<u64> {
         Some(self.corrupt.swap(0, Ordering::Relaxed)).filter(|index| *index != 0)
