@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use raft::eraftpb::MessageType;
-use seawall::raft::{NodeConfig, ProposalId};
-use seawall_test_support::node::{GROUP, Group, SOON};
+use raft::eraftpb::{ConfState, HardState, MessageType};
+use seawall::raft::{Node, NodeConfig, ProposalId};
+use seawall_test_support::node::{GROUP, Group, Member, SOON};
 
 fn tick_until_idle(group: &mut Group) {
     let begun = Instant::now();
@@ -92,4 +92,26 @@ fn a_node_with_work_is_not_idle() {
     group.node(1).propose_untracked(vec![2]).unwrap();
     (0..5).for_each(|_| group.tick());
     assert!(!group.node(3).is_idle(), "an entry is not applied");
+}
+
+#[test]
+fn a_starting_node_waits_only_for_the_writes_of_its_own_group() {
+    let mut member = Member::new(1, &[1, 2, 3], &[]);
+    let log = member.log().clone();
+    let untouched = log.create_group(GROUP + 1, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+    member.drop_node();
+    member.gate.shut();
+    let (mut batch, mut vote) = (log.batch(), HardState::default());
+    (vote.term, vote.vote) = (1, 2);
+    batch.set_hard_state(GROUP, &vote).unwrap();
+    let ticket = log.submit(batch).unwrap();
+    Node::new(NodeConfig::new(1), untouched).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(SOON / 1000);
+            member.gate.open();
+        });
+        Node::new(NodeConfig::new(1), log.group(GROUP).unwrap()).unwrap();
+        assert!(ticket.is_durable());
+    });
 }

@@ -340,6 +340,16 @@ impl Contents {
         self.root.start.before()
     }
 
+    /// Whether no batch has changed the group since the log was opened, or only a batch below
+    /// `durable` that created or reset it. Everything in the group is then durable.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn is_untouched(&self, durable: Lsn) -> bool {
+        match self.reset_lsn {
+            None => self.versions == Versions::default(),
+            Some(lsn) => self.versions == Versions([1; 3]) && lsn < durable,
+        }
+    }
+
     /// The LSN of the group's newest State record.
     pub(crate) fn state_lsn(&self) -> Lsn {
         self.record.map_or(Lsn::ZERO, |record| record.lsn)

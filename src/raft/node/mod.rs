@@ -185,7 +185,7 @@ impl Node {
             return Err(NodeError::WrongDirectory { group, configured: config.id, log: log.node_id() });
         }
         let drive = storage.shared().drive(group).ok_or(NodeError::AlreadyDriven { group })?;
-        startup_checks::wait_until_durable(&log)?;
+        startup_checks::wait_until_durable(&storage)?;
         startup_checks::finish_snapshot(&config, &storage)?;
         let recovered = storage.recovered();
         let (index, term) = config.applied.unwrap_or((recovered.applied, recovered.applied_term));
