@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use seawall::raft::raft::eraftpb::Message;
+use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use crate::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::network::{Body, Frame, Network};
@@ -19,7 +19,7 @@ pub(crate) struct Outbox {
     group: u64,
     cluster_id: u64,
     /// At most one for each follower.
-    notices: Vec<Box<Message>>,
+    notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is committed.
     awaited: BTreeMap<u64, u64>,
 }
@@ -50,9 +50,27 @@ impl Outbox {
         self.awaited.insert(follower, index);
     }
 
-    /// Sends an append, or holds it if it is a notice and `may_delay`. Returns false if it was
-    /// dropped because the follower cannot be reached.
-    pub(crate) fn send_append(&mut self, append: Box<Message>, may_delay: bool) -> bool {
+    /// Sends a Raft message. A commit notice is held if `may_delay`, and a leader's heartbeat is
+    /// sent as `kind_of_request`. Returns false if an append was dropped, which Raft should be told.
+    pub(crate) fn send_message(
+        &mut self,
+        message: Message,
+        may_delay: bool,
+        kind_of_request: impl FnOnce() -> HeartbeatKind,
+    ) -> bool {
+        let (to, term, commit) = (message.to, message.term, message.commit);
+        match HeartbeatKind::of(&message).filter(|_| self.cluster_id != 0) {
+            Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
+            Some(kind) => self.send_heartbeat(to, kind, term, commit),
+            None if message.get_msg_type() == MessageType::MsgAppend => {
+                return self.send_append(message, may_delay);
+            }
+            None => _ = self.send(to, Body::Raft(Box::new(message))),
+        }
+        true
+    }
+
+    fn send_append(&mut self, append: Message, may_delay: bool) -> bool {
         let (to, awaited) = (append.to, self.awaited.get(&append.to).copied());
         self.notices.retain(|notice| notice.to != to);
         if awaited.is_some_and(|index| index <= append.commit) {
@@ -62,7 +80,7 @@ impl Outbox {
             self.notices.push(append);
             return true;
         }
-        self.send(to, Body::Raft(append))
+        self.send(to, Body::Raft(Box::new(append)))
     }
 
     pub(crate) fn has_notices(&self) -> bool {
@@ -72,7 +90,7 @@ impl Outbox {
     pub(crate) fn send_notices(&mut self) {
         for notice in std::mem::take(&mut self.notices) {
             // If the notice is dropped, the next heartbeat carries the commit index.
-            self.send(notice.to, Body::Raft(notice));
+            self.send(notice.to, Body::Raft(Box::new(notice)));
         }
     }
 }

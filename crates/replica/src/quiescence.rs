@@ -28,6 +28,8 @@
 
 use std::collections::BTreeSet;
 
+use seawall::raft::raft::eraftpb::Message;
+
 use crate::failure_detector::FailureDetector;
 use crate::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::outbox::Outbox;
@@ -49,8 +51,8 @@ pub(crate) struct Quiescence {
 struct Promise {
     from: u64,
     epoch: u64,
-    term: u64,
-    commit: u64,
+    /// The `Quiesce` or `Quiesced`.
+    heartbeat: Heartbeat,
     /// Whether a `Quiesce` has been answered. The leader repeats it until an answer arrives.
     is_answered: bool,
 }
@@ -90,10 +92,12 @@ impl Quiescence {
         self.promises.iter().filter(|promise| promise.is_valid(hosts)).map(|promise| promise.from)
     }
 
-    /// On a follower: the sender, term and commit index of the leader's promise, if that is valid.
-    pub(crate) fn promise_of_leader(&self, hosts: &FailureDetector) -> Option<(u64, u64, u64)> {
-        let promise = self.promises.first().filter(|promise| promise.is_valid(hosts))?;
-        Some((promise.from, promise.term, promise.commit))
+    /// On the follower `own`: the heartbeat that its leader would send if it were not quiescent,
+    /// while the leader's promise is valid.
+    pub(crate) fn promised_heartbeat(&self, own: u64, hosts: &FailureDetector) -> Option<Message> {
+        let is_of_leader = |promise: &&Promise| promise.heartbeat.kind == HeartbeatKind::Quiesce;
+        let promise = self.promises.first().filter(is_of_leader).filter(|promise| promise.is_valid(hosts))?;
+        promise.heartbeat.to_message(promise.from, own)
     }
 
     /// The kind of the heartbeat that this leader is about to send.
@@ -106,19 +110,41 @@ impl Quiescence {
         HeartbeatKind::Quiesce
     }
 
-    /// Takes the promise in a `Quiesce` from the current leader, or in a follower's `Quiesced`.
-    pub(crate) fn accept_promise(
-        &mut self,
-        from: u64,
-        epoch: u64,
-        Heartbeat { term, commit, .. }: Heartbeat,
-    ) {
-        self.forget_promise(from);
-        self.promises.push(Promise { from, epoch, term, commit, is_answered: false });
+    /// On a leader: takes a follower's heartbeat, which arrived in this epoch of its host.
+    pub(crate) fn receive_from_follower(&mut self, from: u64, epoch: Option<u64>, heartbeat: Heartbeat) {
+        match heartbeat.kind {
+            HeartbeatKind::Quiesced => self.replace_promise(from, epoch.zip(Some(heartbeat))),
+            HeartbeatKind::Wake => self.replace_promise(from, None),
+            HeartbeatKind::Request | HeartbeatKind::Response | HeartbeatKind::Quiesce => {}
+        }
     }
 
-    pub(crate) fn forget_promise(&mut self, from: u64) {
+    /// On a follower: takes a heartbeat of the member that leads in `term`.
+    pub(crate) fn receive_from_leader(
+        &mut self,
+        (from, term): (u64, u64),
+        epoch: Option<u64>,
+        heartbeat: Heartbeat,
+    ) {
+        match heartbeat.kind {
+            HeartbeatKind::Quiesce if heartbeat.term == term => {
+                self.replace_promise(from, epoch.zip(Some(heartbeat)))
+            }
+            // The leader's own heartbeats have resumed.
+            HeartbeatKind::Request if !self.is_quiescent => self.replace_promise(from, None),
+            HeartbeatKind::Wake => self.replace_promise(from, None),
+            _ => {}
+        }
+    }
+
+    fn replace_promise(&mut self, from: u64, new: Option<(u64, Heartbeat)>) {
         self.promises.retain(|promise| promise.from != from);
+        self.promises.extend(new.map(|(epoch, heartbeat)| Promise {
+            from,
+            epoch,
+            heartbeat,
+            is_answered: false,
+        }));
     }
 
     /// Revokes this member's promises and forgets those of its peers, because the leader or the
@@ -148,7 +174,9 @@ impl Quiescence {
     /// Decides whether the idle leader `own` is quiescent.
     pub(crate) fn review_leader(&mut self, own: u64, group: &IdleGroup<'_>, hosts: &FailureDetector) {
         let has_quiesced = |peer: u64| {
-            let is_current = |promise: &Promise| (promise.term, promise.commit) == (self.term, group.index);
+            let is_current = |promise: &Promise| {
+                (promise.heartbeat.term, promise.heartbeat.commit) == (self.term, group.index)
+            };
             self.promises
                 .iter()
                 .any(|promise| promise.from == peer && is_current(promise) && promise.is_valid(hosts))
@@ -163,9 +191,14 @@ impl Quiescence {
     /// Decides whether a follower that is idle at `index` is quiescent, and tells the leader.
     pub(crate) fn review_follower(&mut self, index: u64, hosts: &FailureDetector, outbox: &Outbox) {
         match self.promises.first_mut() {
-            Some(promise) if promise.commit == index && promise.is_valid(hosts) => {
+            Some(promise) if promise.heartbeat.commit == index && promise.is_valid(hosts) => {
                 if !std::mem::replace(&mut promise.is_answered, true) {
-                    outbox.send_heartbeat(promise.from, HeartbeatKind::Quiesced, promise.term, index);
+                    outbox.send_heartbeat(
+                        promise.from,
+                        HeartbeatKind::Quiesced,
+                        promise.heartbeat.term,
+                        index,
+                    );
                 }
                 self.promised_to.insert(promise.from);
                 self.is_quiescent = true;

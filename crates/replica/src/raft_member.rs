@@ -17,7 +17,7 @@ use crate::driver_events::{EventKind, Report, Route};
 use crate::error::Error;
 use crate::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::group_metadata::Metadata;
-use crate::heartbeat::{Heartbeat, HeartbeatKind};
+use crate::heartbeat::Heartbeat;
 use crate::host_context::Context;
 use crate::leader_state::{Leader, Rejection};
 use crate::liveness::{ACTIVE_TICKS, Liveness};
@@ -326,7 +326,9 @@ impl Member {
             self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
         }
         if !self.is_quiescent() {
-            self.repeat_promised_heartbeat(hosts);
+            if let Some(heartbeat) = self.quiescence.promised_heartbeat(self.node.id(), hosts) {
+                self.step(heartbeat);
+            }
             let ticked = self.node.tick();
             self.check(ticked);
         }
@@ -651,18 +653,9 @@ impl Member {
                 .as_ref()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
         for message in messages {
-            let (to, term, commit) = (message.to, message.term, message.commit);
-            match HeartbeatKind::of(&message).filter(|_| self.metadata.cluster_id != 0) {
-                Some(HeartbeatKind::Request) => {
-                    self.outbox.send_heartbeat(to, self.quiescence.kind_of_request(to, term), term, commit)
-                }
-                Some(kind) => self.outbox.send_heartbeat(to, kind, term, commit),
-                None if message.get_msg_type() == MessageType::MsgAppend => {
-                    if !self.outbox.send_append(Box::new(message), may_delay) {
-                        self.report_unreachable(to);
-                    }
-                }
-                None => _ = self.outbox.send(to, Body::Raft(Box::new(message))),
+            let (to, term) = (message.to, message.term);
+            if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
+                self.report_unreachable(to);
             }
         }
     }
@@ -713,28 +706,10 @@ impl Member {
         if let Some(message) = heartbeat.to_message(from, self.node.id()) {
             self.step(message);
         }
-        let is_promise = match heartbeat.kind {
-            HeartbeatKind::Quiesce => self.leadership == (Some(from), heartbeat.term),
-            HeartbeatKind::Quiesced => self.leader.is_some() && self.peers.contains(&from),
-            HeartbeatKind::Wake => return self.quiescence.forget_promise(from),
-            HeartbeatKind::Request if !self.is_quiescent() && self.leader.is_none() => {
-                return self.quiescence.forget_promise(from);
-            }
-            HeartbeatKind::Request | HeartbeatKind::Response => false,
-        };
-        if let Some(epoch) = epoch.filter(|_| is_promise) {
-            self.quiescence.accept_promise(from, epoch, heartbeat);
-        }
-    }
-
-    /// Takes the place of the heartbeat of a leader that may still be quiescent.
-    fn repeat_promised_heartbeat(&mut self, hosts: &FailureDetector) {
-        if let Some((leader, term, commit)) =
-            self.quiescence.promise_of_leader(hosts).filter(|_| self.leader.is_none())
-        {
-            let (group, cluster_id) = (self.node.group(), self.metadata.cluster_id);
-            let heartbeat = Heartbeat { group, cluster_id, kind: HeartbeatKind::Request, term, commit };
-            heartbeat.to_message(leader, self.node.id()).into_iter().for_each(|message| self.step(message));
+        if self.leader.is_some() && self.peers.contains(&from) {
+            self.quiescence.receive_from_follower(from, epoch, heartbeat);
+        } else if self.node.leader() == Some(from) {
+            self.quiescence.receive_from_leader((from, self.leader_term), epoch, heartbeat);
         }
     }
 
