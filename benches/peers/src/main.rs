@@ -45,6 +45,12 @@ struct Args {
     /// Record sizes in workload a, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 4 << 10, 64 << 10])]
     sizes: Vec<usize>,
+    /// In workloads a, c and i, only the subjects whose names end with one of these words
+    #[arg(long, value_delimiter = ',')]
+    subjects: Vec<String>,
+    /// In workloads c and i, only the settings whose descriptions contain all of these phrases
+    #[arg(long, value_delimiter = ',')]
+    settings: Vec<String>,
     /// Directory for the logs
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
@@ -87,6 +93,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         quick: args.quick,
         writers: args.writers,
         sizes: args.sizes,
+        subjects: args.subjects,
+        settings: args.settings,
     };
     let mut rows = Vec::new();
     for (letter, run) in WORKLOADS {

@@ -13,16 +13,18 @@ pub fn blocking(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
     for &writers in &plan.writers {
         for &size in &plan.sizes {
-            if plan.quick && size != 256 {
+            if plan.quick && size != 256 && plan.subjects.is_empty() {
                 continue;
             }
             let mut row = Row::new("a", format!("{writers} writers, {size} B"), "k records/s", true);
             for _ in 0..plan.rounds {
-                row.add("device", device(plan, writers, size));
-                if writers > 1 {
+                if plan.has_subject("device") {
+                    row.add("device", device(plan, writers, size));
+                }
+                if writers > 1 && plan.has_subject(SHARED_SYNC.name) {
                     row.add(SHARED_SYNC.name, subject_rate(plan, &SHARED_SYNC, writers, size));
                 }
-                for subject in LOGS.iter().filter(|s| s.shared || writers == 1) {
+                for subject in LOGS.iter().filter(|s| (s.shared || writers == 1) && plan.has_subject(s.name)) {
                     row.add(subject.name, subject_rate(plan, subject, writers, size));
                 }
             }

@@ -30,6 +30,9 @@ pub fn batches(plan: &Plan) -> Vec<Row> {
 /// and the rate of an ideal log with no overhead and no compression, where the application still
 /// has to build the entries.
 pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, content: Content) {
+    if !plan.has_subject("device") {
+        return;
+    }
     let place = plan.place();
     let mut device = Device::open(place.path());
     let bytes = payload(padded((groups * entries) as usize * DATA), 1);
@@ -50,11 +53,14 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
     let setting = format!("{groups} groups x {entries} entries of {DATA} B a batch, {content}");
     let mut rate = Row::new("c", setting.clone(), "k entries/s", true);
     let mut bytes = Row::new("c", setting, "bytes written for a byte of data", false);
+    if !plan.has_setting(&rate.setting) {
+        return [rate, bytes];
+    }
     let each = groups * entries;
     for _ in 0..plan.rounds {
         add_device(plan, &mut rate, groups, entries, content);
         let compressing = matches!(content, Content::Typical).then_some(&ALWAYS);
-        for subject in GROUP_STORES.iter().chain(compressing) {
+        for subject in GROUP_STORES.iter().chain(compressing).filter(|s| plan.has_subject(s.name)) {
             let place = plan.place();
             let store = (subject.open)(place.path(), groups);
             let ids: Vec<u64> = (1..=groups).collect();
@@ -85,7 +91,10 @@ fn batches_at_work(plan: &Plan) -> Row {
     const PERIOD: u64 = 1200;
     let setting = format!("{GROUPS} groups x {ENTRIES} entries of {DATA} B a batch, old entries dropped");
     let mut row = Row::new("c", setting, "k entries/s", true);
-    let stores = GROUP_STORES.iter().chain(&[RECYCLING]);
+    if !plan.has_setting(&row.setting) {
+        return row;
+    }
+    let stores = GROUP_STORES.iter().chain(&[RECYCLING]).filter(|s| plan.has_subject(s.name));
     for _ in 0..plan.rounds {
         for subject in stores.clone() {
             let place = plan.place();

@@ -34,9 +34,20 @@ pub struct Plan {
     /// How many blocking writers there are, and the bytes of their records.
     pub writers: Vec<usize>,
     pub sizes: Vec<usize>,
+    /// The filters of `--subjects` and `--settings`. An empty filter selects everything.
+    pub subjects: Vec<String>,
+    pub settings: Vec<String>,
 }
 
 impl Plan {
+    pub fn has_subject(&self, name: &str) -> bool {
+        self.subjects.is_empty() || self.subjects.iter().any(|word| name.ends_with(word))
+    }
+
+    pub fn has_setting(&self, description: &str) -> bool {
+        self.settings.iter().all(|phrase| description.contains(phrase))
+    }
+
     /// Waits until the device is idle, and returns a fresh directory on it that is removed on drop.
     ///
     /// The previous subject's files were just deleted. That frees gigabytes of page cache, which a

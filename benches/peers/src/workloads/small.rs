@@ -15,7 +15,26 @@ const KEPT: u64 = 40;
 const WRITERS: usize = 8;
 
 pub fn small(plan: &Plan) -> Vec<Row> {
-    first_moments(plan).into_iter().chain([files(plan)]).collect()
+    first_moments(plan).into_iter().chain([short_life(plan), files(plan)]).collect()
+}
+
+/// The cost of a log to a unit test: it is created, gets one record, and is closed.
+fn short_life(plan: &Plan) -> Row {
+    const LOGS_PER_ROUND: usize = 25;
+    let mut row = Row::new("m", "a new log: open, one append, close", "us", false);
+    let data = Pool::new(DATA);
+    for _ in 0..plan.rounds {
+        for subject in LOGS.iter().filter(|subject| subject.shared) {
+            let place = plan.place();
+            let life = |n: usize| {
+                let dir = place.path().join(n.to_string());
+                std::fs::create_dir(&dir).expect("a directory");
+                timed(|| (subject.open)(&dir).append(0, data.record(0)))
+            };
+            row.add(subject.name, micros((0..LOGS_PER_ROUND).map(life).collect(), 0.5));
+        }
+    }
+    row
 }
 
 fn first_moments(plan: &Plan) -> [Row; 3] {

@@ -82,10 +82,13 @@ pub fn at_work(plan: &Plan) -> Vec<Row> {
     for setting in SETTINGS.into_iter().take(if plan.quick { 2 } else { SETTINGS.len() }) {
         let Setting { groups, writing, entries, .. } = setting;
         for content in [Content::Random, Content::Typical] {
+            if !plan.has_setting(&setting.describe(content)) {
+                continue;
+            }
             let mut of = Rows::new(&setting, content);
             for _ in 0..plan.rounds {
                 add_device(plan, &mut of.rate, writing, entries, content);
-                for subject in AT_WORK {
+                for subject in AT_WORK.iter().filter(|s| plan.has_subject(s.name)) {
                     let place = plan.place();
                     let store = (subject.open)(place.path(), groups);
                     measure(plan, &*store, &setting, content, subject.name, &mut of);
