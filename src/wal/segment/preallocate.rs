@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::commit_progress::Progress;
-use super::zero_fill::{Blank, fill};
+use super::zero_fill::{Blank, RealTimer, fill};
 use super::{Segment, SpacePool};
 use crate::error::{Error, LogUuid, Result, SYNC_NAMES};
 use crate::format::segment::{Generation, file_name, has_room};
@@ -153,7 +153,7 @@ fn make_ready(
     let mut is_filled = from == full;
     if filled || !is_reserved {
         let blank = Blank { from, is_reserved };
-        is_filled = fill(file, path, blank, generation, progress, caller, std::thread::sleep)?;
+        is_filled = fill(file, path, blank, generation, progress, caller, &mut RealTimer)?;
     }
     let mut pages = generation.encode().to_vec();
     pages.resize(2 * PAGE, 0);

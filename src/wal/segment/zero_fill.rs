@@ -11,6 +11,7 @@
 //!  the next one         |==============filled==============>......................... |
 //!                        far enough ahead:                small chunks, with a pause after each
 //!                        not far enough:                  larger chunks without pauses
+//!                        the device is fast:              the largest chunks
 //!                        filling does not pay:            the rest is only read into the page cache
 //!                        a commit waits for the file:     the rest stays unfilled
 //! ```
@@ -34,6 +35,10 @@ const LARGE_PIECE: usize = 256 << 10;
 /// The chunk size when zero-filling is far enough ahead of the log's writes (see [`is_ahead`]):
 /// more syncs, but shorter delays for commits.
 const SMALL_PIECE: usize = 128 << 10;
+
+/// The chunk size on a fast device (see [`is_fast`]). There most of a chunk's cost is its sync, so
+/// chunks of [`SMALL_PIECE`] would take a tenth of a single writer's throughput.
+const FAST_PIECE: usize = 512 << 10;
 
 /// The estimated time that each commit's sync saves in a zero-filled file.
 const SAVED: Duration = Duration::from_micros(200);
@@ -61,9 +66,28 @@ pub(super) struct Blank {
     pub(super) is_reserved: bool,
 }
 
-/// Zero-fills the unwritten part of the file, and calls `rest` to pause in favour of commits. If
-/// the file system has allocated the space, it stops early when a commit needs the file or filling
-/// does not pay off. Returns whether it reached the end of the file.
+/// The clock that paces a zero-fill. Tests replace it.
+pub(super) trait Timer {
+    fn now(&mut self) -> Instant;
+    fn sleep(&mut self, time: Duration);
+}
+
+/// The OS's clock.
+pub(super) struct RealTimer;
+
+impl Timer for RealTimer {
+    fn now(&mut self) -> Instant {
+        Instant::now()
+    }
+
+    fn sleep(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+}
+
+/// Zero-fills the unwritten part of the file, with pauses in favour of commits. If the file system
+/// has allocated the space, it stops early when a commit needs the file or filling does not pay
+/// off. Returns whether it reached the end of the file.
 ///
 /// The zeros go through the page cache. With `O_DIRECT`, commits would be the first to touch each
 /// page, which costs more than filling saves.
@@ -74,20 +98,26 @@ pub(super) fn fill(
     generation: &Generation,
     progress: &Progress,
     caller: &CallTracker,
-    mut rest: impl FnMut(Duration),
+    timer: &mut impl Timer,
 ) -> Result<bool> {
     let full = generation.file_len();
-    let zeros = vec![0u8; at_most(LARGE_PIECE, full - blank.from)];
-    let mut at = blank.from;
+    let zeros = vec![0u8; at_most(WRITE, full - blank.from)];
+    let (mut at, mut was_fast) = (blank.from, false);
     while at < full {
         if blank.is_reserved && progress.is_awaited() {
             break;
         }
         let ahead = !progress.is_urgent() && is_ahead(generation, full - at, progress);
-        let begun = Instant::now();
-        let most = if ahead { SMALL_PIECE } else { LARGE_PIECE };
-        let (piece, _) = zeros.split_at(at_most(most.min(zeros.len()), full - at));
-        for part in piece.chunks(WRITE) {
+        let begun = timer.now();
+        let most = match (was_fast, ahead) {
+            (true, _) => FAST_PIECE,
+            (false, true) => SMALL_PIECE,
+            (false, false) => LARGE_PIECE,
+        };
+        let piece = (most as u64).min(full - at);
+        let end = at + piece;
+        while at < end {
+            let (part, _) = zeros.split_at(at_most(zeros.len(), end - at));
             caller.call("write", path, || write_all_at(file, part, at))?;
             at += part.len() as u64;
         }
@@ -97,11 +127,13 @@ pub(super) fn fill(
         if !progress.is_urgent() {
             caller.call("fdatasync", path, || file.sync_data())?;
         }
-        if blank.is_reserved && !is_worth_it(begun.elapsed(), piece.len() as u64, progress.block_len()) {
+        let took = timer.now().duration_since(begun);
+        was_fast = is_fast(took, piece);
+        if blank.is_reserved && !is_worth_it(took, piece, progress.block_len()) {
             return touch(file, path, at..full, progress, caller).map(|()| false);
         }
         if ahead {
-            rest((begun.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+            timer.sleep((took * PAUSE_FACTOR).min(MAX_PAUSE));
         }
     }
     Ok(at >= full)
@@ -132,6 +164,12 @@ fn touch(
 /// given that `piece` bytes took `took`.
 fn is_worth_it(took: Duration, piece: u64, block: u64) -> bool {
     took.as_nanos() * u128::from(block) <= SAVED.as_nanos() * u128::from(piece)
+}
+
+/// Whether a chunk of [`FAST_PIECE`] bytes would delay a commit by at most a millisecond, given that
+/// `piece` bytes took `took`: half a millisecond for the sync, and the rest for the data at 1 GB/s.
+fn is_fast(took: Duration, piece: u64) -> bool {
+    took <= Duration::from_micros(500) + Duration::from_nanos(piece)
 }
 
 /// Whether filling is far enough ahead to pause: the filled fraction is at least twice the used
@@ -176,9 +214,38 @@ mod tests {
         }
     }
 
+    /// A clock by which each chunk takes the same time.
+    struct FixedTimer {
+        now: Instant,
+        chunk: Duration,
+        pauses: usize,
+    }
+
+    impl FixedTimer {
+        fn slow() -> Self {
+            FixedTimer { now: Instant::now(), chunk: Duration::from_millis(2), pauses: 0 }
+        }
+    }
+
+    impl Timer for FixedTimer {
+        fn now(&mut self) -> Instant {
+            self.now += self.chunk;
+            self.now
+        }
+
+        fn sleep(&mut self, time: Duration) {
+            assert!(Duration::ZERO < time && time <= MAX_PAUSE);
+            self.pauses += 1;
+        }
+    }
+
+    fn filled(in_use: u64, used: u64, urgent: bool) -> (Vec<u64>, usize, usize) {
+        filled_with(FixedTimer::slow(), in_use, used, urgent)
+    }
+
     /// Fills a file while `used` bytes of the active segment are in use. Returns the lengths of the
     /// separately synced chunks, and the numbers of syncs and pauses.
-    fn filled(in_use: u64, used: u64, urgent: bool) -> (Vec<u64>, usize, usize) {
+    fn filled_with(mut timer: FixedTimer, in_use: u64, used: u64, urgent: bool) -> (Vec<u64>, usize, usize) {
         let first_lsn = Lsn::new(10 * CAPACITY);
         let generation = generation(first_lsn);
         let disk = SimDisk::new();
@@ -186,11 +253,6 @@ mod tests {
         let progress = Progress::new(Lsn::new(first_lsn.get() - (in_use - used)), true);
         progress.set_in_use(in_use);
         progress.set_urgent(urgent);
-        let mut rests = 0;
-        let rest = |time| {
-            assert!(Duration::ZERO < time && time <= MAX_PAUSE);
-            rests += 1;
-        };
         fill(
             &*file,
             Path::new("next"),
@@ -198,7 +260,7 @@ mod tests {
             &generation,
             &progress,
             &CallTracker::default(),
-            rest,
+            &mut timer,
         )
         .unwrap();
         let (mut at, mut lens, mut syncs) = (DATA_START, vec![0], 0);
@@ -222,7 +284,16 @@ mod tests {
         assert_eq!(at, DATA_START + CAPACITY);
         let contents = disk.contents("next").unwrap();
         assert!(contents.len() as u64 == at && contents.iter().all(|b| *b == 0));
-        (lens, syncs, rests)
+        (lens, syncs, timer.pauses)
+    }
+
+    #[test]
+    fn a_fast_device_gets_the_largest_pieces() {
+        let fast = FixedTimer { chunk: Duration::from_micros(600), ..FixedTimer::slow() };
+        let (lens, syncs, _) = filled_with(fast, CAPACITY, 0, false);
+        assert_eq!(lens[..3], [LARGE_PIECE, FAST_PIECE, FAST_PIECE].map(|len| len as u64));
+        assert_eq!(syncs, 8);
+        assert!(!is_fast(Duration::from_micros(SMALL_PIECE as u64 / 200), SMALL_PIECE as u64), "200 MB/s");
     }
 
     #[test]
@@ -262,7 +333,7 @@ mod tests {
                 &generation,
                 &progress,
                 &CallTracker::default(),
-                |_| {},
+                &mut FixedTimer::slow(),
             )
             .unwrap();
             assert_eq!(file.len().unwrap(), filled);
@@ -325,8 +396,16 @@ mod tests {
         // With blocks of this size, zero-filling pays off on no device.
         progress.publish(Lsn::new(1 << 50));
         let blank = Blank { from: DATA_START, is_reserved: true };
-        fill(&file, Path::new("next"), blank, &generation, &progress, &CallTracker::default(), |_| {})
-            .unwrap();
+        fill(
+            &file,
+            Path::new("next"),
+            blank,
+            &generation,
+            &progress,
+            &CallTracker::default(),
+            &mut FixedTimer::slow(),
+        )
+        .unwrap();
         let read = file.0.into_inner();
         assert!(read.windows(2).all(|pair| pair[1] - pair[0] == WRITE as u64));
         assert_eq!(read.first(), Some(&(DATA_START + LARGE_PIECE as u64)));
