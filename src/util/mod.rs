@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod counter;
 pub(crate) mod mutant;
+pub(crate) mod prefetch;
 #[cfg(feature = "serde")]
 pub(crate) mod serialize;
 pub(crate) mod size_conversions;

@@ -15,12 +15,10 @@
 //! prefetch.
 
 use crate::groups::index::in_memory_group::SharedGroup;
+use crate::util::prefetch::{LINE, prefetch, prefetch_spare};
 
 /// Prefetch distance: processing this many groups takes longer than a cache miss.
 const AHEAD: usize = 3;
-
-/// The cache line size.
-const LINE: usize = 64;
 
 /// The last known memory addresses of a group.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,8 +35,8 @@ impl GroupAddresses {
         // The `Arc` reference counts precede the group.
         let first = self.group.wrapping_sub(2 * size_of::<usize>());
         let len = 2 * size_of::<usize>() + size_of::<SharedGroup>();
-        (0..len).step_by(LINE).chain([len - 1]).for_each(|at| fetch(first.wrapping_add(at)));
-        fetch(self.positions);
+        (0..len).step_by(LINE).chain([len - 1]).for_each(|at| prefetch(first.wrapping_add(at)));
+        prefetch(self.positions);
     }
 }
 
@@ -57,7 +55,7 @@ impl Prefetcher {
     #[inline]
     pub(in crate::groups) fn expect_after(&mut self, id: u64) {
         if let Some(later) = self.later_than(id) {
-            fetch(later.in_map);
+            prefetch(later.in_map);
             later.fetch();
         }
     }
@@ -76,6 +74,7 @@ impl Prefetcher {
     /// Records the addresses of a group that was added to the batch.
     #[inline]
     pub(in crate::groups) fn note(&mut self, group: GroupAddresses) {
+        prefetch_spare(&self.present, 1);
         self.present.push(group);
     }
 
@@ -99,12 +98,6 @@ impl Prefetcher {
     pub(in crate::groups) fn capacity(&self) -> usize {
         (self.present.capacity() + self.earlier.capacity()) * size_of::<GroupAddresses>()
     }
-}
-
-#[inline]
-fn fetch(address: usize) {
-    let nothing: &[u8] = &[];
-    prefetch_index::prefetch_index(nothing, address.wrapping_sub(nothing.as_ptr().addr()));
 }
 
 #[cfg(test)]

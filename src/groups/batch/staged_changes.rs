@@ -22,6 +22,7 @@ use crate::groups::index::location::Stored;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::stream_tag::Role;
 use crate::groups::summary::changes::{Change, Changes};
+use crate::util::prefetch::prefetch_spare;
 use crate::{Batch, Placement, RecordOffset};
 
 /// The contents of a batch.
@@ -161,6 +162,7 @@ impl Staged {
     fn add(&mut self, in_batch: InBatch, at: GroupAddresses) -> usize {
         self.highest = self.highest.max(Some(at.id));
         self.ahead.note(at);
+        prefetch_spare(&self.groups, 1);
         self.groups.push(in_batch);
         self.groups.len() - 1
     }
@@ -202,6 +204,7 @@ impl Staged {
             None => number,
         };
         group.changes = Some((first, number));
+        prefetch_spare(&self.next, 1);
         self.next.push(None);
         Ok(group.id())
     }
@@ -237,7 +240,12 @@ impl Staged {
     ) {
         let first = in_batch.changes.map(|(first, _)| first);
         let numbers = std::iter::successors(first, |number| self.next.get(*number).copied().flatten());
-        for change in numbers.filter_map(|number| self.changes.get(number, at.lsn())) {
+        for number in numbers {
+            if let Some((_, term, entries)) = self.changes.appended(number, at.lsn()) {
+                contents.append(term, entries);
+                continue;
+            }
+            let Some((_, change)) = self.changes.get(number, at.lsn()) else { continue };
             if matches!(change, Change::State(StateKind::Reset, ..) | Change::Remove) {
                 lost(in_batch.id(), &contents.root.state);
             }

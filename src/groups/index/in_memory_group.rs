@@ -174,10 +174,7 @@ impl Contents {
     #[inline]
     pub(in crate::groups) fn apply(&mut self, change: Change<'_>) {
         match change {
-            Change::Append { first, term, lsn, sizes } => {
-                self.cut_for(first);
-                self.push(term, Adjacent { first, lsn, sizes });
-            }
+            Change::Append { first, term, lsn, sizes } => self.append(term, Adjacent { first, lsn, sizes }),
             Change::Relocate(at, record, tombstone) => {
                 tombstone.into_iter().for_each(|body| self.tombstones.insert(at.index, record.lsn, *body));
                 self.relocate(&[Written { index: at.index, lsn: record.lsn, size: record.bytes }]);
@@ -195,6 +192,13 @@ impl Contents {
             }
             Change::Remove => self.gone = true,
         }
+    }
+
+    /// Appends entries of one term, replacing the existing ones from the first of them on.
+    #[inline]
+    pub(in crate::groups) fn append(&mut self, term: u64, entries: Adjacent<'_>) {
+        self.cut_for(entries.first);
+        self.push(term, entries);
     }
 
     /// Applies a State record that repeats the current state.

@@ -17,7 +17,7 @@ use crate::groups::error::{ContentProblem, Error, Result};
 use crate::groups::id_map::ById;
 use crate::groups::index::location::Stored;
 use crate::groups::index::terms::Terms;
-use crate::groups::index::{SegmentPositions, Slice, Width};
+use crate::groups::index::{Adjacent, SegmentPositions, Slice, Width};
 use crate::groups::state::{Position, Root};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::{at_most, in_header};
@@ -34,9 +34,17 @@ pub(in crate::groups) fn summarize_changes(
     changes: &[Changes],
 ) -> Result<SegmentSummary> {
     let mut groups = preallocated_for(changes);
-    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
-        let done = groups.entry(group).or_default().add(change);
-        done.map_err(|_| Error::internal("the cached changes of a segment contradict each other"))?;
+    for piece in changes {
+        for number in yielding(0..piece.count()) {
+            let done = if let Some((group, term, entries)) = piece.appended(number, Lsn::ZERO) {
+                groups.entry(group).or_default().append(term, entries)
+            } else if let Some((group, change)) = piece.get(number, Lsn::ZERO) {
+                groups.entry(group).or_default().add(change)
+            } else {
+                Ok(())
+            };
+            done.map_err(|_| Error::internal("the cached changes of a segment contradict each other"))?;
+        }
     }
     assemble(groups, segment)
 }
@@ -44,9 +52,11 @@ pub(in crate::groups) fn summarize_changes(
 /// Empty per-group builders, preallocated because growing them would double the running time.
 fn preallocated_for(changes: &[Changes]) -> ById<EffectBuilder> {
     let mut appended: ById<usize> = ById::default();
-    for (group, change) in yielding(changes.iter().flat_map(Changes::iter)) {
-        if let Change::Append { sizes, .. } = change {
-            *appended.entry(group).or_default() += sizes.len();
+    for piece in changes {
+        for number in yielding(0..piece.count()) {
+            if let Some((group, _, entries)) = piece.appended(number, Lsn::ZERO) {
+                *appended.entry(group).or_default() += entries.sizes.len();
+            }
         }
     }
     let with_capacity =
@@ -211,7 +221,9 @@ impl EffectBuilder {
             return Err(ContentProblem::Order);
         }
         match change {
-            Change::Append { first, term, lsn, sizes } => return self.append(first, term, lsn, sizes),
+            Change::Append { first, term, lsn, sizes } => {
+                return self.append(term, Adjacent { first, lsn, sizes });
+            }
             Change::Relocate(at, record, tombstone) => {
                 self.tombstones.extend(tombstone.map(|tombstone| (at.index, record.lsn, *tombstone)));
                 return self.relocate(at, record);
@@ -229,19 +241,22 @@ impl EffectBuilder {
         Ok(())
     }
 
-    fn append(&mut self, first: u64, term: u64, lsn: Lsn, sizes: &[u32]) -> Result<(), ContentProblem> {
+    #[inline(always)]
+    fn append(&mut self, term: u64, entries: Adjacent<'_>) -> Result<(), ContentProblem> {
+        let Adjacent { first, lsn, sizes } = entries;
         check_index(first.saturating_add((sizes.len() as u64).saturating_sub(1)))?;
         let next = self.cut.map(|first| first.saturating_add(self.appended.len() as u64));
-        if next.is_some_and(|next| first > next) {
+        if self.effect.removed || next.is_some_and(|next| first > next) {
             return Err(ContentProblem::Order);
         }
         if next != Some(first) {
             self.truncate(first);
         }
-        self.appended.extend(sizes.iter().scan(lsn, |next, bytes| {
-            let lsn = *next;
-            *next = lsn.plus(u64::from(*bytes));
-            Some(Stored { lsn, bytes: *bytes })
+        let mut next = lsn;
+        self.appended.extend(sizes.iter().map(|bytes| {
+            let lsn = next;
+            next = lsn.plus(u64::from(*bytes));
+            Stored { lsn, bytes: *bytes }
         }));
         self.terms.push(first, term);
         Ok(())

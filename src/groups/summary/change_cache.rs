@@ -43,7 +43,7 @@ impl Recent {
                 *cached = Cached::Nothing;
                 return;
             }
-            pieces.push(Changes::default());
+            pieces.push(pieces.last().map_or_else(Changes::default, Changes::with_same_capacity));
         }
         if let Some(piece) = pieces.last_mut() {
             piece.add(batch, at);

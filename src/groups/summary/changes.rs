@@ -14,8 +14,10 @@ use std::sync::Arc;
 
 use crate::groups::codec::StateKind;
 use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::index::Adjacent;
 use crate::groups::index::location::Stored;
 use crate::groups::state::{Field, Position, Root};
+use crate::util::prefetch::prefetch_spare;
 use crate::{Lsn, Placement};
 
 /// A change to one group, from staging until it is summarized. `S` holds record sizes and `B` a
@@ -88,6 +90,15 @@ struct Step {
 }
 
 impl Changes {
+    /// An empty list with capacity for as many changes as this one holds.
+    pub(in crate::groups) fn with_same_capacity(&self) -> Changes {
+        Changes {
+            steps: Vec::with_capacity(self.steps.len()),
+            sizes: Vec::with_capacity(self.sizes.len()),
+            ..Changes::default()
+        }
+    }
+
     /// The number of records that make these changes.
     pub(in crate::groups) fn records(&self) -> u64 {
         self.records
@@ -124,6 +135,7 @@ impl Changes {
         if is_new {
             let (Position { index: first, term }, at) = (entry, self.sizes.len());
             let change = ChangeWith::Append { first, term, lsn: record.lsn, sizes: at..at + 1 };
+            prefetch_spare(&self.steps, 1);
             self.steps.push(Step { group, change });
         }
         self.records += 1;
@@ -180,10 +192,27 @@ impl Changes {
         self.steps.iter().map(|step| (step.group, self.change(step, Lsn::ZERO)))
     }
 
-    /// One of the changes of a batch whose first record is at `first`.
-    #[inline]
-    pub(in crate::groups) fn get(&self, number: usize, first: Lsn) -> Option<Change<'_>> {
-        self.steps.get(number).map(|step| self.change(step, first))
+    /// The number of changes.
+    pub(in crate::groups) fn count(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// One of the changes and its group, with `start` added to its LSNs.
+    pub(in crate::groups) fn get(&self, number: usize, start: Lsn) -> Option<(u64, Change<'_>)> {
+        self.steps.get(number).map(|step| (step.group, self.change(step, start)))
+    }
+
+    /// The fast path of [`Changes::get`]: the group, term and entries of a change that is an append.
+    /// These stay in registers, whereas a `Change` is built and copied on the stack.
+    #[inline(always)]
+    pub(in crate::groups) fn appended(&self, number: usize, start: Lsn) -> Option<(u64, u64, Adjacent<'_>)> {
+        let Step { group, change: ChangeWith::Append { first, term, lsn, sizes } } =
+            self.steps.get(number)?
+        else {
+            return None;
+        };
+        let (lsn, sizes) = (start.plus(lsn.get()), part(&self.sizes, sizes));
+        Some((*group, *term, Adjacent { first: *first, lsn, sizes }))
     }
 
     #[inline(always)]

@@ -7,6 +7,7 @@ use std::path::Path;
 use crate::error::{Error, Result};
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
 use crate::lsn::{Label, Lsn, SegmentId};
+use crate::util::prefetch::prefetch_spare;
 use crate::util::size_conversions::in_memory;
 use crate::wal::codec::Encoder;
 use crate::wal::segment::StoredRecord;
@@ -257,6 +258,7 @@ impl Batch {
         let fits = self.size_in_log() + size <= self.limits.batch;
         match u32::try_from(len) {
             Ok(len) if fits && self.try_reserve(in_memory(size)) => {
+                prefetch_spare(&self.body, in_memory(size));
                 encode_unmasked(&mut self.body, label, codec, parts, len);
             }
             _ => self.omitted += size,
