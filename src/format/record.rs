@@ -200,15 +200,6 @@ fn encode(
     }
     let mut h = [0u8; LABELLED_HEADER];
     LE::write_u32(&mut h[4..8], payload_len);
-    let crc = match parts {
-        [one] => crc32(one),
-        many => {
-            let mut hasher = crc32fast::Hasher::new();
-            many.iter().for_each(|part| hasher.update(part));
-            hasher.finalize()
-        }
-    };
-    LE::write_u32(&mut h[8..12], crc);
     h[12] = PLAIN;
     if let Some((form, label)) = label {
         h[12] = form;
@@ -218,19 +209,30 @@ fn encode(
         LE::write_u64(&mut h[32..40], label.extra);
     }
     LE::write_u16(&mut h[14..16], codec.map_or(0, NonZeroU16::get));
-    let (crc, covered) = h.split_at_mut(4);
-    LE::write_u32(crc, checksum("record", covered.split_at(header - 4).0));
     // Constant lengths let the compiler inline these copies.
     match label {
         Some(_) => out.extend_from_slice(&h),
         None => out.extend_from_slice(h.split_at(PLAIN_HEADER).0),
     }
+    let crc = match parts {
+        [one] => crc32(one),
+        many => {
+            let mut hasher = crc32fast::Hasher::new();
+            many.iter().for_each(|part| hasher.update(part));
+            hasher.finalize()
+        }
+    };
+    LE::write_u32(out.split_at_mut(start + 8).1, crc);
     for part in parts {
         out.extend_from_slice(part);
     }
     let end = align_up((out.len() - start) as u64, RECORD_ALIGN as u64);
     #[allow(clippy::cast_possible_truncation)] // a length of bytes in memory
     out.resize(start + end as usize, 0);
+    // The header's checksum comes last. Its wide loads would stall on the narrow stores of the
+    // header's fields, if those had just been issued.
+    let (crc, covered) = out.split_at_mut(start).1.split_at_mut(4);
+    LE::write_u32(crc, checksum("record", covered.split_at(header - 4).0));
 }
 
 /// Changes the checksum mask of each record in `body`, which begins at `lsn`, by XORing

@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
@@ -45,10 +45,17 @@ pub(super) struct BytesWritten {
     pub(super) at_last_purge: AtomicU64,
 }
 
-/// A pool of buffers from dropped batches. It only uses `try_lock`: in a forked child, the lock may
-/// be held by a thread that no longer exists.
+/// A pool of buffers from dropped batches. Creating and dropping a batch only use `try_lock`: in a
+/// forked child, the lock may be held by a thread that no longer exists.
+///
+/// **Invariant.** A pooled buffer refers to no removed group, because such a reference would keep
+/// the files of the group's segments from being freed.
 #[derive(Debug, Default)]
-pub(super) struct BatchMemory(Mutex<Vec<Staged>>);
+pub(super) struct BatchMemory {
+    pool: Mutex<Vec<Staged>>,
+    /// The number of groups removed since the log was opened. It changes under the lock of `pool`.
+    removals: AtomicU64,
+}
 
 impl BatchMemory {
     /// The limits on the number and size of pooled batch buffers, sized for the usual number and
@@ -57,15 +64,31 @@ impl BatchMemory {
     const MAX_BYTES: usize = 4 << 20;
 
     pub(super) fn take(&self) -> Option<Staged> {
-        self.0.try_lock()?.pop()
+        self.pool.try_lock()?.pop()
     }
 
-    pub(super) fn keep(&self, mut staged: Staged) {
+    pub(super) fn removals(&self) -> u64 {
+        self.removals.load(Ordering::Acquire)
+    }
+
+    /// Drops the pool's references to groups, after a group was removed from the group table.
+    pub(super) fn note_removal(&self) {
+        let mut pool = self.pool.lock();
+        self.removals.fetch_add(1, Ordering::Release);
+        pool.iter_mut().for_each(Staged::forget_previous);
+    }
+
+    /// Takes the buffers of a dropped batch. `removals` is the value of [`BatchMemory::removals`]
+    /// when that batch was created.
+    pub(super) fn keep(&self, mut staged: Staged, removals: u64) {
         staged.clear();
         if staged.capacity() <= Self::MAX_BYTES
-            && let Some(mut kept) = self.0.try_lock()
+            && let Some(mut kept) = self.pool.try_lock()
             && kept.len() < Self::MAX
         {
+            if removals != self.removals() {
+                staged.forget_previous();
+            }
             kept.push(staged);
         }
     }

@@ -1,10 +1,10 @@
 //! CPU prefetching of the groups that a batch is about to touch.
 //!
 //! A thread's cache lines are evicted while it waits for the disk. Each group of its next batch
-//! then costs three dependent cache misses:
+//! then costs two dependent cache misses:
 //!
 //! ```text
-//!   hash table slot ──> the group ──> its newest positions
+//!   the group ──> its newest positions
 //! ```
 //!
 //! These addresses are recorded when a batch first reads a group. They are used when the batch is
@@ -24,7 +24,6 @@ const AHEAD: usize = 3;
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct GroupAddresses {
     pub(in crate::groups) id: u64,
-    pub(in crate::groups) in_map: usize,
     pub(in crate::groups) group: usize,
     pub(in crate::groups) positions: usize,
 }
@@ -51,24 +50,23 @@ pub(in crate::groups) struct Prefetcher {
 
 impl Prefetcher {
     /// Called when the batch adds group `id`. Prefetches a group that followed it in the previous
-    /// batch.
+    /// batch, and returns the slot that `id` had in that batch.
     #[inline]
-    pub(in crate::groups) fn expect_after(&mut self, id: u64) {
-        if let Some(later) = self.later_than(id) {
-            prefetch(later.in_map);
-            later.fetch();
-        }
+    pub(in crate::groups) fn expect_after(&mut self, id: u64) -> Option<usize> {
+        let slot = self.earlier_slot(id)?;
+        self.earlier.get(slot + AHEAD).into_iter().for_each(GroupAddresses::fetch);
+        Some(slot)
     }
 
-    /// Returns the group that came [`AHEAD`] places after `id` in the previous batch. All calls
-    /// together scan `earlier` at most once per batch, whatever the order of the batch.
+    /// Searches the previous batch for `id`, from the last match on. All calls together scan
+    /// `earlier` at most once per batch, whatever the order of the batch.
     #[inline]
-    fn later_than(&mut self, id: u64) -> Option<&GroupAddresses> {
+    fn earlier_slot(&mut self, id: u64) -> Option<usize> {
         let rest = self.earlier.get(self.expected..)?;
         self.expected += rest.iter().take_while(|earlier| earlier.id < id).count();
         self.earlier.get(self.expected).filter(|earlier| earlier.id == id)?;
         self.expected += 1;
-        self.earlier.get(self.expected - 1 + AHEAD)
+        Some(self.expected - 1)
     }
 
     /// Records the addresses of a group that was added to the batch.
@@ -85,13 +83,15 @@ impl Prefetcher {
     }
 
     /// Starts a new batch. A batch of only a few groups is not remembered, since its addresses do
-    /// not predict those of the next large batch.
-    pub(in crate::groups) fn clear(&mut self) {
-        if self.present.len() > AHEAD {
+    /// not predict those of the next large batch. Returns whether the batch is remembered.
+    pub(in crate::groups) fn clear(&mut self) -> bool {
+        let is_remembered = self.present.len() > AHEAD;
+        if is_remembered {
             std::mem::swap(&mut self.present, &mut self.earlier);
         }
         self.present.clear();
         self.expected = 0;
+        is_remembered
     }
 
     /// Allocated memory in bytes.
@@ -108,7 +108,8 @@ mod tests {
     fn fetched(ahead: &mut Prefetcher, ids: &[u64]) -> Vec<u64> {
         let add_existing = |id: &u64| {
             ahead.note(GroupAddresses { id: *id, ..GroupAddresses::default() });
-            ahead.later_than(*id).map(|later| later.id)
+            let slot = ahead.expect_after(*id)?;
+            ahead.earlier.get(slot + AHEAD).map(|later| later.id)
         };
         let fetched = ids.iter().filter_map(add_existing).collect();
         ahead.clear();

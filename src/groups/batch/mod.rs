@@ -61,19 +61,21 @@ pub struct WriteBatch {
     reserve: ReserveUse,
     /// The number of batches that had been applied before this one read any group.
     begun_after: u64,
+    /// The number of groups that had been removed before this batch read any group.
+    removals: u64,
 }
 
 impl Drop for WriteBatch {
     fn drop(&mut self) {
-        self.store.memory.keep(std::mem::take(&mut self.staged));
+        self.store.memory.keep(std::mem::take(&mut self.staged), self.removals);
     }
 }
 
 impl WriteBatch {
     pub(super) fn new(store: Arc<Store>) -> Self {
-        let begun_after = store.groups.applied();
+        let (begun_after, removals) = (store.groups.applied(), store.memory.removals());
         let staged = store.memory.take().unwrap_or_else(|| Staged::of(store.wal.batch()));
-        WriteBatch { store, staged, reserve: ReserveUse::IfFreeing, begun_after }
+        WriteBatch { store, staged, reserve: ReserveUse::IfFreeing, begun_after, removals }
     }
 
     /// Binds the group's id to this incarnation of the group, and returns its slot in this batch.
@@ -83,8 +85,7 @@ impl WriteBatch {
         if !Arc::ptr_eq(store, &self.store) {
             return Err(Error::ForeignBatch);
         }
-        let nth =
-            self.staged.nth_of(group.id).unwrap_or_else(|| self.staged.add_existing(Arc::clone(group), 0));
+        let nth = self.staged.nth_of(group.id).unwrap_or_else(|| self.staged.add_existing(Arc::clone(group)));
         let draft = self.draft(nth)?;
         if draft.is_removed() || !Arc::ptr_eq(&draft.group, group) {
             return Err(Error::NoSuchGroup { group: group.id });
@@ -337,11 +338,11 @@ impl WriteBatch {
 
     /// Adds an existing group to the batch and returns its slot.
     fn add_existing(&mut self, group: u64) -> Result<usize> {
-        self.staged.ahead.expect_after(group);
-        let Some((found, in_map)) = self.store.groups.locate(group) else {
-            return Err(Error::NoSuchGroup { group });
-        };
-        Ok(self.staged.add_existing(found, in_map))
+        if let Some(nth) = self.staged.add_from_previous(group) {
+            return Ok(nth);
+        }
+        let found = self.store.groups.get(group).ok_or(Error::NoSuchGroup { group })?;
+        Ok(self.staged.add_existing(found))
     }
 
     /// The number of groups that the batch has read, which is also the next slot.
@@ -506,7 +507,10 @@ impl WriteBatch {
             drop(contents);
             match in_batch.created {
                 Some(_) if !gone => self.store.groups.put(Arc::clone(group)),
-                None if gone => self.store.groups.remove(group.id),
+                None if gone => {
+                    self.store.groups.remove(group.id);
+                    self.store.memory.note_removal();
+                }
                 _ => {}
             }
         }

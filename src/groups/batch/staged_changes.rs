@@ -45,6 +45,10 @@ pub(in crate::groups) struct Staged {
     pub(in crate::groups) names: Vec<(usize, Box<[u8]>)>,
     /// The memory addresses to prefetch, one item per slot of `groups`.
     pub(in crate::groups) ahead: Prefetcher,
+    /// The groups of the previous batch that `ahead` remembers, by slot. Taking a group from here
+    /// saves the lookup in the group table, and four of the eight atomic operations that a group
+    /// costs a batch.
+    previous: Vec<Option<Arc<SharedGroup>>>,
 }
 
 /// A group in a batch.
@@ -137,17 +141,25 @@ impl Staged {
         self.nth_of.get(&group).copied()
     }
 
-    /// Adds an existing group in its current state. `in_map` is the address of its hash table slot,
-    /// for prefetching.
-    #[inline(always)]
-    pub(in crate::groups) fn add_existing(&mut self, group: Arc<SharedGroup>, in_map: usize) -> usize {
-        let contents = group.contents.read();
-        let (seen, positions) = (contents.seen(), contents.positions.address_of_next());
-        drop(contents);
-        let address = Arc::as_ptr(&group).addr();
-        let at =
-            GroupAddresses { id: group.id, in_map, group: address, positions: positions.unwrap_or(address) };
+    /// Adds an existing group in its current state.
+    pub(in crate::groups) fn add_existing(&mut self, group: Arc<SharedGroup>) -> usize {
+        let (seen, at) = look_at(&group);
         self.add(InBatch::of(group, seen), at)
+    }
+
+    /// Like [`Staged::add_existing`], if the previous batch had this group and it still exists.
+    #[inline(always)]
+    pub(in crate::groups) fn add_from_previous(&mut self, id: u64) -> Option<usize> {
+        let slot = self.ahead.expect_after(id)?;
+        let group = self.previous.get_mut(slot)?.take_if(|group| group.id == id)?;
+        let (seen, at) = look_at(&group);
+        // The id of a removed group may belong to a new one by now.
+        (!seen.gone).then(|| self.add(InBatch::of(group, seen), at))
+    }
+
+    /// Drops the references to the groups of the previous batch.
+    pub(in crate::groups) fn forget_previous(&mut self) {
+        self.previous.clear();
     }
 
     /// Adds a group that the batch creates.
@@ -226,6 +238,7 @@ impl Staged {
             + self.groups.capacity() * size_of::<InBatch>()
             + self.changes.capacity()
             + self.ahead.capacity()
+            + self.previous.capacity() * size_of::<usize>()
             + self.next.capacity() * size_of::<Option<usize>>()
     }
 
@@ -257,6 +270,12 @@ impl Staged {
     /// Empties the batch, and keeps its memory for reuse.
     pub(in crate::groups) fn clear(&mut self) {
         self.records.clear();
+        if self.ahead.clear() {
+            // A group that the batch creates is not in the table, unless the batch was submitted.
+            let is_in_table = |group: &InBatch| group.created.is_none() && !group.draft.is_removed();
+            self.previous.clear();
+            self.previous.extend(self.groups.drain(..).map(|g| is_in_table(&g).then_some(g.draft.group)));
+        }
         self.groups.clear();
         self.highest = None;
         self.nth_of.clear();
@@ -264,8 +283,15 @@ impl Staged {
         self.changes.clear();
         self.next.clear();
         self.names.clear();
-        self.ahead.clear();
     }
+}
+
+/// A group's current state and memory addresses.
+#[inline(always)]
+fn look_at(group: &Arc<SharedGroup>) -> (Seen, GroupAddresses) {
+    let (contents, address) = (group.contents.read(), Arc::as_ptr(group).addr());
+    let positions = contents.positions.address_of_next().unwrap_or(address);
+    (contents.seen(), GroupAddresses { id: group.id, group: address, positions })
 }
 
 /// Adds the State record of a group to a batch.
@@ -290,8 +316,53 @@ mod tests {
     use std::sync::Arc;
 
     use crate::Options;
-    use crate::groups::{EntryKind, GroupOptions, State};
+    use crate::groups::{EntryKind, Error, GroupLog, GroupOptions, Position, Result, State, WriteBatch};
     use crate::io::sim::SimDisk;
+
+    /// Appends entry `index` to each of ten groups.
+    fn append_to_all(log: &GroupLog, index: u64) -> Result<WriteBatch> {
+        let mut batch = log.batch();
+        for group in 0..10 {
+            batch.append(group, index)?.push(1, EntryKind::ZERO, &[b"entry"])?;
+        }
+        Ok(batch)
+    }
+
+    fn ten_groups() -> GroupLog {
+        let log = GroupOptions::new().wal(Options::new().threads(false));
+        let log = log.open_on(Arc::new(SimDisk::new())).unwrap();
+        (0..10).for_each(|group| drop(log.create_group(group, None).unwrap()));
+        log
+    }
+
+    #[test]
+    fn a_batch_does_not_reuse_a_group_that_was_removed_or_never_created() {
+        let log = ten_groups();
+        drop(append_to_all(&log, 0).unwrap());
+        // This batch takes the references of the dropped one before the group is replaced.
+        let mut batch = log.batch();
+        log.remove_group(5).unwrap();
+        log.create_group(5, Some(Position { index: 7, term: 1 })).unwrap();
+        assert_eq!([4, 5, 6].map(|group| batch.end_index(group).unwrap()), [0, 8, 0]);
+        (20..30).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+        let mut unsubmitted = log.batch();
+        (20..30).for_each(|group| unsubmitted.create_group(group, None, State::new()).unwrap());
+        drop(unsubmitted);
+        assert!(matches!(log.batch().end_index(20), Err(Error::NoSuchGroup { group: 20 })));
+    }
+
+    /// A group keeps the files of its segments from being recycled.
+    #[test]
+    fn pooled_batches_do_not_keep_a_removed_group_alive() {
+        let log = ten_groups();
+        let [pooled, in_use, mut removal] = [(); 3].map(|()| append_to_all(&log, 0).unwrap());
+        let group = Arc::downgrade(&pooled.store().groups.get(5).unwrap());
+        drop(pooled);
+        removal.remove_group(5).unwrap();
+        log.commit(removal).unwrap();
+        drop(in_use);
+        assert_eq!(group.strong_count(), 0);
+    }
 
     #[test]
     fn entries_of_one_append_keep_their_terms() {

@@ -57,12 +57,6 @@ impl Groups {
         self.by_id.read().get(&id).cloned()
     }
 
-    /// The group and the address of its hash table slot, for prefetching.
-    #[inline]
-    pub(in crate::groups) fn locate(&self, id: u64) -> Option<(Arc<SharedGroup>, usize)> {
-        self.by_id.read().get(&id).map(|group| (Arc::clone(group), std::ptr::from_ref(group).addr()))
-    }
-
     pub(in crate::groups) fn has(&self, id: u64) -> bool {
         self.by_id.read().contains_key(&id)
     }
