@@ -32,6 +32,9 @@ fn sleeps(name: &str) -> u64 {
     }
 }
 
+/// A record that is large enough to make a new log preallocate its second segment.
+static FIRST: [u8; 64 << 10] = [1; 64 << 10];
+
 fn of_both() -> [u64; 2] {
     [COMMITTER, MANAGER].map(sleeps)
 }
@@ -57,7 +60,7 @@ fn threads_wake_rarely() {
         .slow_sync(SLOW)
         .open(dir.path())
         .unwrap();
-    wal.append(b"first").unwrap();
+    wal.append(FIRST).unwrap();
     let mut batch = Batch::new();
     batch.push(b"second");
     // No caller waits, so the commit thread flushes, and the segment manager watches it.
@@ -102,7 +105,7 @@ fn threads_wake_rarely() {
         .slow_sync(SLOW)
         .open_on(Arc::new(SimDisk::new()))
         .unwrap();
-    wal.append(b"first").unwrap();
+    wal.append(FIRST).unwrap();
     fall_idle(&wal);
     let (begun, mut commits, before) = (Instant::now(), 0u64, sleeps(MANAGER));
     while begun.elapsed() < 10 * SLOW {

@@ -127,11 +127,32 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
         Ok(())
     }
 
+    /// A shortcut for [`Disk::sync`] and [`Disk::sync_path`], after a file was created here and
+    /// synced with [`File::sync_all`]. Returns `true` if that file's whole path is now durable, and
+    /// `false` if the caller must make those two calls.
+    ///
+    /// # Errors
+    /// Any OS error.
+    #[doc(hidden)]
+    fn sync_path_of_new_file(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Opens the subdirectory `name`. If it is missing, creates it and syncs this directory.
     ///
     /// # Errors
     /// Any OS error.
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>>;
+
+    /// Like [`Disk::subdir`], but a new subdirectory may be durable only after the next
+    /// [`Disk::sync`].
+    ///
+    /// # Errors
+    /// Any OS error.
+    #[doc(hidden)]
+    fn subdir_unsynced(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
+        self.subdir(name)
+    }
 
     /// Opens the existing subdirectory `name`.
     ///

@@ -173,7 +173,7 @@ pub fn trials() -> Vec<Trial> {
         .collect()
 }
 
-fn can_inject() -> bool {
+pub fn can_inject() -> bool {
     let injected = ["-f", "-qq", "-o", "/dev/null", "-e", "inject=fdatasync:error=EIO:when=1", "true"];
     Command::new("strace").args(injected).output().is_ok_and(|out| out.status.success())
 }

@@ -11,6 +11,8 @@ mod frozen;
 mod injected;
 #[cfg(feature = "raft")]
 mod mounted;
+#[cfg(feature = "raft")]
+mod new_log;
 #[cfg(unix)]
 mod owners;
 
@@ -23,6 +25,10 @@ fn main() {
     if let Some(first) = std::env::var_os(frozen::FIRST) {
         frozen::append(first.as_ref());
     }
+    #[cfg(feature = "raft")]
+    if let Ok(kind) = std::env::var(new_log::KIND) {
+        new_log::run_child(&kind);
+    }
     let mut arguments = Arguments::from_args();
     // These tests mostly wait for the disk or for other processes.
     arguments.test_threads.get_or_insert(6);
@@ -33,6 +39,6 @@ fn main() {
     #[cfg(unix)]
     trials.extend(owners::trials());
     #[cfg(feature = "raft")]
-    trials.extend(mounted::trials());
+    trials.extend(mounted::trials().into_iter().chain(new_log::trials()));
     libtest_mimic::run(&arguments, trials).exit();
 }

@@ -34,9 +34,10 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// A file system with about 8 MiB of free space, in a file or in memory. It is unmounted on drop.
-struct Mounted {
+pub struct Mounted {
     at: PathBuf,
-    _dir: tempfile::TempDir,
+    kind: String,
+    dir: tempfile::TempDir,
 }
 
 impl Drop for Mounted {
@@ -61,7 +62,7 @@ fn run(command: &str, args: &[&str]) -> bool {
 
 impl Mounted {
     /// Returns `None` if this process cannot mount.
-    fn new(kind: &str) -> Option<Mounted> {
+    pub fn new(kind: &str) -> Option<Mounted> {
         let dir = tempfile::tempdir().ok()?;
         let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
         std::fs::create_dir(&at).ok()?;
@@ -70,6 +71,11 @@ impl Mounted {
             "ext4" => {
                 run("truncate", &["-s", "8M", from])
                     && run("mkfs.ext4", &["-q", "-F", "-O", "^has_journal", from])
+                    && run("mount", &["-o", "loop", from, target])
+            }
+            "ext4_with_journal" => {
+                run("truncate", &["-s", "32M", from])
+                    && run("mkfs.ext4", &["-q", "-F", from])
                     && run("mount", &["-o", "loop", from, target])
             }
             // These have a larger minimum size.
@@ -81,8 +87,28 @@ impl Mounted {
             _ => mount_memory(&at),
         };
         // Create the guard only if the mount succeeded.
-        let mounted = mounted.then(|| Mounted { at, _dir: dir })?;
+        let mounted = mounted.then(|| Mounted { at, kind: kind.to_owned(), dir })?;
         mounted.leave(8 << 20).then_some(mounted)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.at
+    }
+
+    /// Mounts a copy of the image. The copy lacks all that this file system has not written to its
+    /// device, like the disk after a power failure.
+    pub fn after_power_failure(&self) -> Option<Mounted> {
+        let dir = tempfile::tempdir().ok()?;
+        let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
+        std::fs::create_dir(&at).ok()?;
+        let (from, target) = (image.to_str()?, at.to_str()?);
+        run("cp", &[self.dir.path().join("image").to_str()?, from]).then_some(())?;
+        if self.kind == "ext4" {
+            // Without a journal the bitmaps need a repair. The exit status is not 0 after one.
+            run("e2fsck", &["-f", "-y", from]);
+        }
+        let options = if self.kind == "xfs" { "loop,nouuid" } else { "loop" };
+        run("mount", &["-o", options, from, target]).then(|| Mounted { at, kind: self.kind.clone(), dir })
     }
 
     /// Removes a file or directory and syncs, because btrfs frees the space only at its next

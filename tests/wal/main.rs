@@ -21,6 +21,7 @@ mod groups_concurrency;
 mod groups_model;
 mod groups_repair;
 mod growing_segments;
+mod new_log;
 mod newest_segment;
 mod observers;
 mod read_buffers;

@@ -69,25 +69,31 @@ impl RealDisk {
     /// # Errors
     /// Any OS error.
     pub fn open_or_create(path: &Path) -> io::Result<Self> {
-        make_durable_dir(path)?;
-        Self::open(path)
+        #[cfg_attr(not(unix), allow(unused_variables))] // Windows always syncs every ancestor
+        let created = make_durable_dir(path)?;
+        let disk = Self::open(path)?;
+        #[cfg(unix)]
+        let disk = disk.with_synced_ancestors(created);
+        Ok(disk)
     }
 }
 
-fn make_durable_dir(path: &Path) -> io::Result<()> {
+/// Creates the missing directories of `path`, syncs the parent of each, and returns their number.
+fn make_durable_dir(path: &Path) -> io::Result<usize> {
     if path.as_os_str().is_empty() || path.is_dir() {
-        return Ok(());
+        return Ok(0);
     }
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    make_durable_dir(parent)?;
+    let above = make_durable_dir(parent)?;
     match fs::create_dir(path) {
         Ok(()) => {}
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return Err(io::ErrorKind::NotADirectory.into()),
         Err(e) => return Err(e),
     }
-    RealDisk::open(parent)?.sync()
+    RealDisk::open(parent)?.sync()?;
+    Ok(above + 1)
 }

@@ -416,8 +416,17 @@ impl Disk for Pair {
         self.standby.get().map_or(Ok(()), |standby| standby.disk.sync_path())
     }
 
+    fn sync_path_of_new_file(&self) -> io::Result<bool> {
+        if self.has_standby() { Ok(false) } else { self.at(Side::Primary).sync_path_of_new_file() }
+    }
+
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         self.at(Side::Primary).subdir(name)
+    }
+
+    /// With a standby, the next directory sync may go to the standby alone.
+    fn subdir_unsynced(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
+        if self.has_standby() { self.subdir(name) } else { self.at(Side::Primary).subdir_unsynced(name) }
     }
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {

@@ -424,8 +424,16 @@ impl Disk for TimedDisk {
         self.call(|disk| disk.sync_path())
     }
 
+    fn sync_path_of_new_file(&self) -> io::Result<bool> {
+        self.call(|disk| disk.sync_path_of_new_file())
+    }
+
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         self.disk.subdir(name)
+    }
+
+    fn subdir_unsynced(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
+        self.disk.subdir_unsynced(name)
     }
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {

@@ -57,7 +57,9 @@ impl SnapshotDir {
     /// The snapshots of a log that is being opened.
     pub(crate) fn beside(log: &FoundLog, chunk: usize) -> Result<Self, Error> {
         let path = log.disk().path().join(DIRECTORY);
-        let disk = log.disk().subdir(DIRECTORY).map_err(Error::at("open", path))?;
+        // A snapshot counts only once a record refers to it. That record goes into a segment that
+        // is prepared after this call, and preparing a segment syncs the log's directory.
+        let disk = log.disk().subdir_unsynced(DIRECTORY).map_err(Error::at("open", path))?;
         Ok(SnapshotDir { log: Some(Arc::clone(log.disk())), ..SnapshotDir::new(disk, log.uuid(), chunk) })
     }
 

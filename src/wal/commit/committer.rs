@@ -246,6 +246,7 @@ impl Pipeline {
             timed_out && newest == state.staging().newest() && state.idle_marker().idle_time() >= idle;
         if is_idle && !state.leader().is_held() && state.status().is_writable() {
             self.stage_marker(state);
+            self.segments.note_idle();
         }
     }
 

@@ -303,7 +303,10 @@ impl Pipeline {
                 return Ok(Staged::Blocked(Blocked::Segment));
             }
             return match state.staging_mut().append(batch) {
-                Some((seq, at)) => Ok(Staged::Assigned(Assigned { seq, at })),
+                Some((seq, at)) => {
+                    state.rotation_mut().request_second(at.end(), &*self.segments);
+                    Ok(Staged::Assigned(Assigned { seq, at }))
+                }
                 None => Err(self
                     .poison_internal(state, "a batch's record count does not match its contents")
                     .into()),

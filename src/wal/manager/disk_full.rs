@@ -44,6 +44,22 @@ impl SegmentManager {
         update_in_either_dir(superblock, &self.dirs, change, reclaim)
     }
 
+    /// Like [`SegmentManager::update_superblock`], for a change that no deletion of a file relies
+    /// on. In a new log it takes one sync instead of two.
+    pub(super) fn record_in_superblock(
+        &self,
+        superblock: &mut SuperblockFile,
+        change: impl Fn(&mut Superblock),
+    ) -> Result<()> {
+        if superblock.is_new() {
+            match superblock.update_with_one_sync(&change) {
+                Err(e) if e.is_full() => {}
+                done => return done,
+            }
+        }
+        self.update_superblock(superblock, change)
+    }
+
     /// Rewrites the superblock so that it shares no disk blocks with a reflink copy. This must
     /// precede turning the reserve file into a segment: afterwards no space would be left to record
     /// that segment.

@@ -52,7 +52,8 @@ struct Queue {
     discards: Vec<Arc<Segment>>,
     is_file_check_due: bool,
     jobs: VecDeque<Job>,
-    /// Footers that could not be written because their disk stalled or failed.
+    /// Footers that could not be written because their disk stalled or failed, and a new log's
+    /// first [`Job::RecordStart`].
     deferred: Vec<Job>,
     next_id: SegmentId,
     is_stopping: bool,
@@ -124,7 +125,10 @@ impl Jobs {
     pub(super) fn retry_all_deferred(&self) {
         let mut queue = self.queue.lock();
         let deferred = std::mem::take(&mut queue.deferred);
-        queue.jobs.extend(deferred);
+        if !deferred.is_empty() {
+            queue.jobs.extend(deferred);
+            self.changed.notify_all();
+        }
     }
 
     /// Drops the queued jobs.

@@ -101,7 +101,11 @@ impl SegmentManager {
                 }
             }
         };
-        mutant!(self.update_superblock(&mut superblock, record)?, ReadyName => ());
+        let mut update = || match segment.generation.before {
+            None => self.record_in_superblock(&mut superblock, record),
+            Some(_) => self.update_superblock(&mut superblock, record),
+        };
+        mutant!(update()?, ReadyName => ());
         self.preallocator.mark_recorded(segment);
         Ok(())
     }

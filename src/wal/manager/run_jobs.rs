@@ -26,12 +26,23 @@ impl SegmentSource for SegmentManager {
         let unlinked = self.preallocator.mark_started(segment.id());
         unlinked.iter().for_each(|segment| self.recycler.discard_unused(segment));
         let has_obsolete = self.discard_block_copies(segment) || !unlinked.is_empty();
+        let mut record_start = Some(Job::RecordStart { newest: segment.id(), durable: end });
+        if predecessor.segment.is_none() && self.can_defer_first_start(segment) {
+            record_start.take().into_iter().for_each(|job| self.jobs.defer(job));
+        }
         let jobs = [
-            Some(Job::RecordStart { newest: segment.id(), durable: end }),
+            record_start,
             predecessor.segment.map(|id| Job::WriteFooter { id, end, digest }),
             has_obsolete.then_some(Job::DeleteObsolete),
         ];
         self.jobs.push(jobs.into_iter().flatten());
+    }
+
+    fn note_idle(&self) {
+        // With a standby, the deferred jobs are footers, which wait for their disk to recover.
+        if self.dirs.pair().is_none() {
+            self.jobs.retry_all_deferred();
+        }
     }
 
     fn pause_preallocation(&self) -> MutexGuard<'_, ()> {
@@ -135,7 +146,7 @@ impl SegmentManager {
     pub(crate) fn finish(&self) -> Result<()> {
         self.check_files()?;
         let mut superblock = self.superblock.lock();
-        let finished = self.update_superblock(&mut superblock, |sb| {
+        let finished = self.record_in_superblock(&mut superblock, |sb| {
             self.record_progress(sb);
             // The prepared segment will never be used.
             sb.ready = None;
@@ -163,6 +174,13 @@ impl SegmentManager {
         let newest = self.table.newest_with_a_block().map(|(id, _)| id);
         sb.durable = sb.durable.max(self.progress.durable());
         sb.newest = sb.newest.max(newest);
+    }
+
+    /// Whether recording the start of the log's first segment can wait until the log falls idle,
+    /// prepares its second segment, or closes. The last two update the superblock anyway. A log
+    /// without threads never notices that it is idle.
+    fn can_defer_first_start(&self, segment: &Segment) -> bool {
+        self.options.threads && self.dirs.pair().is_none() && self.preallocator.last() == Some(segment.id())
     }
 
     /// Stops all work on the files, because the directory no longer holds this log.
@@ -193,7 +211,7 @@ impl SegmentManager {
         match *job {
             Job::DeleteObsolete => self.recycler.delete_obsolete(&self.monitor.background),
             Job::RecordStart { newest, durable } => {
-                self.update_superblock(&mut self.superblock.lock(), |sb| {
+                self.record_in_superblock(&mut self.superblock.lock(), |sb| {
                     sb.newest = sb.newest.max(Some(newest));
                     sb.durable = sb.durable.max(durable);
                 })

@@ -2,7 +2,7 @@
 //!
 //! | purpose | methods |
 //! |---|---|
-//! | rotation | `request`, `started`, `discard`, `discard_later` |
+//! | rotation | `request`, `started`, `note_idle`, `discard`, `discard_later` |
 //! | running the manager | `has_work`, `work`, `wait_for_work`, `stop` |
 //! | health checks | `watch_for_stalls`, `request_file_check`, `is_degraded` |
 //! | a failed or stalled disk | `fail_over`, `save_last_block`, `take_failback` |
@@ -30,6 +30,10 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
     /// Notes that the first block of `segment` is durable, which seals its predecessor. Called
     /// before the new durable LSN is published.
     fn started(&self, segment: &Arc<Segment>, predecessor: Tip);
+
+    /// Notes that the log has fallen idle. This does no I/O, so the caller may hold the commit
+    /// path's state lock.
+    fn note_idle(&self) {}
 
     /// Waits for the segment that is being prepared, and blocks further ones until the guard is
     /// dropped, so that none of them takes the space that is being freed for a block.

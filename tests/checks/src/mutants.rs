@@ -80,6 +80,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("Marker", "no marker block is written when the log falls idle or is closed", at("wal", &["basics::"])),
     ("Salt", "each generation of a file has the same salt", at("wal", &["basics::each_generation"])),
     ("SuperblockSlot", "a superblock slot that an earlier run may not have synced is trusted", SWEEP),
+    ("OneSyncSlot", "a new log overwrites its only durable superblock slot", at("wal", &["new_log::"])),
     ("ReadyName", "a segment is used before the superblock records it", at("wal", &["newest_segment::w4_lost_zeroed_or_short_file_is_detected"])),
     ("LockedFile", "only the lock file is locked, although it can be deleted", at("process", &["one_writer::w8_lock_"])),
     ("InPlace", "preallocated files stay copy-on-write on file systems that support it", at("wal", &["copy_on_write::preallocated_space_stays_writable"])),

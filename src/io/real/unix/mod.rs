@@ -11,6 +11,7 @@
 //! Calls are retried on `EINTR`. A handle belongs to the process that opened it, and refuses
 //! modifications in a forked child.
 
+mod ancestors;
 mod avoid_stdio_fds;
 mod ext4;
 mod lock;
@@ -43,6 +44,8 @@ pub struct RealDisk {
     process: Process,
     owner: Arc<FilesOwner>,
     is_ext4: bool,
+    /// The number of nearest ancestors that were synced when this directory was created.
+    synced_ancestors: usize,
 }
 
 /// Mode of new files and directories, before the process's umask.
@@ -62,7 +65,13 @@ impl RealDisk {
         let handle = Arc::new(handle);
         let owner = FilesOwner::of(Arc::clone(&handle));
         let is_ext4 = ext4::holds(&handle);
-        Ok(RealDisk { path: std::path::absolute(path)?, handle, process: Process::current(), owner, is_ext4 })
+        let (path, process) = (std::path::absolute(path)?, Process::current());
+        Ok(RealDisk { path, handle, process, owner, is_ext4, synced_ancestors: 0 })
+    }
+
+    /// Notes that the `count` nearest ancestors were synced after this directory was created.
+    pub(super) fn with_synced_ancestors(self, count: usize) -> Self {
+        RealDisk { synced_ancestors: count, ..self }
     }
 
     fn wrap(&self, file: fs::File, access: Access) -> Arc<dyn File> {
@@ -113,7 +122,28 @@ impl RealDisk {
         let handle = Arc::new(open_at(&self.handle, name, flags, Mode::empty())?);
         let owner = Arc::clone(&self.owner);
         let is_ext4 = ext4::holds(&handle);
-        Ok(RealDisk { path: self.path.join(name), handle, process: self.process, owner, is_ext4 })
+        Ok(RealDisk {
+            path: self.path.join(name),
+            handle,
+            process: self.process,
+            owner,
+            is_ext4,
+            synced_ancestors: 0,
+        })
+    }
+
+    /// Opens a subdirectory, and returns whether it had to be created.
+    fn open_or_create_child(&self, name: &str) -> io::Result<(RealDisk, bool)> {
+        only_in(self.process)?;
+        match retry_on_intr(|| rustix::fs::mkdirat(&self.handle, name, NEW_DIRECTORY)) {
+            Ok(()) => {
+                let made = self.child(name)?;
+                self.owner.give(&made.handle);
+                Ok((made, true))
+            }
+            Err(Errno::EXIST) => Ok((self.child(name)?, false)),
+            Err(e) => Err(e.into()),
+        }
     }
 
     fn is_directory(&self, name: &std::ffi::CStr, kind: FileType) -> io::Result<bool> {
@@ -143,41 +173,6 @@ pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
 /// Fails in a forked child. This is a backstop: the public handles check first.
 fn only_in(process: Process) -> io::Result<()> {
     if process.is_current() { Ok(()) } else { Err(io::Error::other("opened by the parent of this process")) }
-}
-
-/// Syncs the ancestors of `directory` up to its mount point, because the application may have just
-/// created any of them.
-fn sync_above(directory: &OwnedFd) -> io::Result<()> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-    let place = |of: &OwnedFd| rustix::fs::fstat(of).map(|stat| (stat.st_dev, stat.st_ino));
-    let mut below = place(directory)?;
-    let mut at = directory.try_clone()?;
-    loop {
-        let above = match open_at(&at, "..", flags, Mode::empty()) {
-            Ok(above) => above,
-            // The parent is searchable but not readable, so it cannot be synced on its own.
-            Err(Errno::ACCESS | Errno::PERM) => return sync_everything(directory),
-            Err(e) => return Err(e.into()),
-        };
-        let here = place(&above)?;
-        // Stop at the root, which is its own parent, or at a mount point.
-        if here == below || here.0 != below.0 {
-            return Ok(());
-        }
-        sync_directory(&above)?;
-        (at, below) = (above, here);
-    }
-}
-
-#[cfg(target_os = "linux")]
-fn sync_everything(on: &OwnedFd) -> io::Result<()> {
-    Ok(retry_on_intr(|| rustix::fs::syncfs(on))?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn sync_everything(_: &OwnedFd) -> io::Result<()> {
-    rustix::fs::sync();
-    Ok(())
 }
 
 impl Disk for RealDisk {
@@ -230,21 +225,27 @@ impl Disk for RealDisk {
     }
 
     fn sync_path(&self) -> io::Result<()> {
-        sync_above(&self.handle)
+        ancestors::sync_above(&self.handle, 0..usize::MAX)
+    }
+
+    fn sync_path_of_new_file(&self) -> io::Result<bool> {
+        let is_durable = ancestors::are_synced_with_new_file(&self.handle);
+        if is_durable {
+            ancestors::sync_above(&self.handle, self.synced_ancestors..ancestors::NEAREST)?;
+        }
+        Ok(is_durable)
     }
 
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        only_in(self.process)?;
-        match retry_on_intr(|| rustix::fs::mkdirat(&self.handle, name, NEW_DIRECTORY)) {
-            Ok(()) => {
-                let made = self.child(name)?;
-                self.owner.give(&made.handle);
-                self.sync()?;
-                Ok(Arc::new(made))
-            }
-            Err(Errno::EXIST) => self.open_dir(name),
-            Err(e) => Err(e.into()),
+        let (child, is_new) = self.open_or_create_child(name)?;
+        if is_new {
+            self.sync()?;
         }
+        Ok(Arc::new(child))
+    }
+
+    fn subdir_unsynced(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
+        Ok(Arc::new(self.open_or_create_child(name)?.0))
     }
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {

@@ -10,6 +10,10 @@ use crate::format::block::BLOCK_HEADER;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Segment, SegmentSource, SpacePool};
 
+/// A log requests its second segment once it has used this many bytes of its first. A log that
+/// stays smaller, as in most of an application's tests, never pays for a second segment.
+const SECOND_SEGMENT_AFTER: u64 = 64 << 10;
+
 /// The state of the segment after the current one.
 #[derive(Debug)]
 enum Next {
@@ -22,6 +26,8 @@ enum Next {
     /// The segment will be requested once the block in flight is written. An earlier request would
     /// compete with that block for disk space.
     Deferred,
+    /// The log is in its first segment, and requests the second when its records reach this LSN.
+    NotBefore(Lsn),
     /// Preparing the segment failed. No data is affected: the commit that needs the segment gets
     /// the error, and the request is repeated.
     Failed(Error),
@@ -140,7 +146,11 @@ impl Rotation {
         match std::mem::replace(&mut self.next, Next::Requested) {
             Next::Ready(segment) if pool.may_use(segment.pool) => {
                 let first = segment.first_lsn();
-                segments.request(segment.limit(), SpacePool::Ordinary);
+                if successor_can_wait(&segment) {
+                    self.next = Next::NotBefore(first.plus(SECOND_SEGMENT_AFTER));
+                } else {
+                    segments.request(segment.limit(), SpacePool::Ordinary);
+                }
                 self.current = Some(segment);
                 return Ok(Some(first));
             }
@@ -157,6 +167,7 @@ impl Rotation {
                 }
             }
             next @ (Next::Deferred | Next::Stale) => self.next = next,
+            Next::NotBefore(_) => segments.request(self.next_start(tail), SpacePool::Ordinary),
             Next::Requested => {}
         }
         self.blocked_since.get_or_insert_with(Instant::now);
@@ -188,7 +199,7 @@ impl Rotation {
         match std::mem::replace(&mut self.next, Next::Deferred) {
             Next::Ready(segment) => empty.push(segment),
             Next::Requested | Next::Stale => self.next = Next::Stale,
-            Next::Deferred | Next::Failed(_) => {}
+            Next::Deferred | Next::NotBefore(_) | Next::Failed(_) => {}
         }
         empty.extend(self.current.take().filter(|segment| segment.first_lsn() == tail));
         empty
@@ -201,6 +212,15 @@ impl Rotation {
         if matches!(self.next, Next::Deferred) {
             self.next = Next::Requested;
             segments.request(tail, SpacePool::Ordinary);
+        }
+    }
+
+    /// Requests the log's second segment if it is due, now that the records end at `end`.
+    #[inline]
+    pub(crate) fn request_second(&mut self, end: Lsn, segments: &dyn SegmentSource) {
+        if matches!(self.next, Next::NotBefore(due) if end >= due) {
+            self.next = Next::Requested;
+            segments.request(self.next_start(end), SpacePool::Ordinary);
         }
     }
 
@@ -219,7 +239,7 @@ impl Rotation {
                 segments.request(self.next_start(tail), SpacePool::Ordinary);
             }
             Next::Requested | Next::Stale => self.next = Next::Stale,
-            next @ (Next::Deferred | Next::Failed(_)) => self.next = next,
+            next @ (Next::Deferred | Next::NotBefore(_) | Next::Failed(_)) => self.next = next,
         }
     }
 
@@ -232,6 +252,15 @@ impl Rotation {
     pub(crate) fn suspend_attempts(&mut self, attempts: Attempts) {
         self.shared_attempts = attempts;
     }
+}
+
+/// Whether this is the log's first segment, and so large that seven eighths of it are left after
+/// [`SECOND_SEGMENT_AFTER`]. A log with a standby (whose calls have a timeout) does not wait,
+/// because it probes the standby whenever it has prepared a segment.
+fn successor_can_wait(segment: &Segment) -> bool {
+    segment.first_lsn() == Lsn::ZERO
+        && segment.generation.capacity >= 8 * SECOND_SEGMENT_AFTER
+        && !segment.file.has_timeout()
 }
 
 /// Whether an empty segment can hold a block with `len` bytes of records.

@@ -11,6 +11,8 @@
 //! slot is never written with content that the first already has, so if both read the same, the
 //! second is durable.
 //!
+//! A new log's first updates take one sync each: see [`SuperblockFile::update_with_one_sync`].
+//!
 //! A log with a standby has a superblock in each directory. An update goes to one of them, and the
 //! higher sequence number wins. That is sufficient because opening the log requires both
 //! directories. The exception is a log that was closed with an unused standby: it can be opened
@@ -43,6 +45,8 @@ pub(crate) struct SuperblockFile {
     standby_detached: bool,
     /// The highest sequence number of any attempted write, including failed ones.
     attempted: u64,
+    /// This process created the log, and has made no update with two syncs.
+    is_new: bool,
     /// Reports each I/O call to the stall detector.
     pub(crate) caller: Arc<CallTracker>,
 }
@@ -77,13 +81,17 @@ impl SlotFile {
         if is_safe { Ok(()) } else { self.settle(self.content, caller) }
     }
 
+    fn write_slot(&self, slot: Slot, content: &Superblock, caller: &CallTracker) -> Result<()> {
+        let page = content.encode();
+        caller.call("write", &self.path, || write_all_at(&*self.file, &page, slot.offset()))
+    }
+
     /// Writes and syncs the pending slots. After an error the rest stay pending, and `self.content`
     /// is the content that one slot certainly holds.
     fn settle(&mut self, content: Superblock, caller: &CallTracker) -> Result<()> {
         while let [slot, rest @ ..] = self.pending {
-            let (file, page) = (&*self.file, content.encode());
-            caller.call("write", &self.path, || write_all_at(file, &page, slot.offset()))?;
-            caller.call("fdatasync", &self.path, || file.sync_data())?;
+            self.write_slot(*slot, &content, caller)?;
+            caller.call("fdatasync", &self.path, || self.file.sync_data())?;
             (self.content, self.pending) = (content, rest);
         }
         if self.pending.is_empty() {
@@ -258,6 +266,7 @@ impl SuperblockFile {
             content,
             standby_detached: false,
             attempted,
+            is_new: false,
             caller: Arc::default(),
         }
     }
@@ -346,13 +355,31 @@ impl SuperblockFile {
         found.map(|file| file.content).ok_or_else(none)
     }
 
-    /// Writes the first superblock of a log. An earlier, unfinished one is overwritten.
+    /// Writes the first superblock of a new log. An earlier, unfinished one is overwritten.
+    pub(crate) fn create_log(dirs: &Dirs, content: Superblock) -> Result<Self> {
+        let disk = &dirs.at(Side::Primary);
+        let (file, is_new_file) = Self::write_first(FILE_NAME, disk, content)?;
+        let shortcut = || disk.sync_path_of_new_file().map_err(Error::at(SYNC_PATH, disk.path()));
+        if !(is_new_file && mutant!(shortcut()?, DirectoryPath => false)) {
+            sync_whole_path(disk)?;
+        }
+        Ok(SuperblockFile { is_new: true, ..file })
+    }
+
+    /// Writes a superblock into a directory that has no valid one.
     pub(crate) fn create(dirs: &Dirs, content: Superblock) -> Result<Self> {
         Self::create_as(FILE_NAME, &dirs.at(Side::Primary), content)
     }
 
     /// Like `create`, under another file name, so that the directory is not a log yet.
     pub(crate) fn create_as(name: &str, disk: &Arc<dyn Disk>, content: Superblock) -> Result<Self> {
+        let (file, _) = Self::write_first(name, disk, content)?;
+        sync_whole_path(disk)?;
+        Ok(file)
+    }
+
+    /// Writes both slots and syncs the file. Also returns whether the file had to be created.
+    fn write_first(name: &str, disk: &Arc<dyn Disk>, content: Superblock) -> Result<(Self, bool)> {
         let path = disk.path().join(name);
         let (file, is_new) = match disk.open(name, Access::ReadWrite) {
             Ok(file) => (file, false),
@@ -372,11 +399,7 @@ impl SuperblockFile {
         let durable = content.sequence;
         let active =
             SlotFile { file, path, side: Side::Primary, content, durable, pending: &[], is_half: false };
-        let this = Self::of(active, content);
-        sync_names(&**disk)?;
-        // The creator of the log's directory may not have synced its entry.
-        mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))?, DirectoryPath => ());
-        Ok(this)
+        Ok((Self::of(active, content), is_new))
     }
 
     /// Attaches `second` as the standby: first its own superblock is written, then the primary's.
@@ -389,6 +412,9 @@ impl SuperblockFile {
         };
         // Recreate the file: a process killed during an earlier attempt may have left it unsynced.
         if self.peer.is_none() || self.content.other.is_none() {
+            // From now on segments may be prepared on the standby alone, so the primary's pending
+            // directory entries (see `Disk::subdir_unsynced`) can no longer wait for the next one.
+            sync_names(&**first)?;
             let content = Superblock { other: Some(of(first, false)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
             self.peer = Some(SlotFile { side: Side::Standby, ..joined.active });
@@ -495,6 +521,52 @@ impl SuperblockFile {
         self.write_newer(content)
     }
 
+    /// Whether [`SuperblockFile::update_with_one_sync`] may be used.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Like [`SuperblockFile::update`], but syncs only one slot, and leaves the other in the page
+    /// cache. The caller must not delete a file that an earlier content refers to, because a crash
+    /// and a torn write during the next open can expose that content again.
+    ///
+    /// The slot that may be unsynced is written and synced first, while the other one is durable.
+    /// The file is then in a state that a process killed during an ordinary update leaves too:
+    ///
+    /// | synced slot | the other slot gets | so recovery rewrites first |
+    /// |---|---|---|
+    /// | second | the same sequence number | the first |
+    /// | first | a higher one | the second |
+    pub(crate) fn update_with_one_sync(&mut self, change: impl FnOnce(&mut Superblock)) -> Result<()> {
+        assert!(self.is_new, "an update with one sync follows an ordinary update");
+        let mut content = self.content;
+        change(&mut content);
+        if content == self.content {
+            return Ok(());
+        }
+        // After an error, only an ordinary update can tell which slot to rewrite.
+        self.is_new = false;
+        self.attempted += 1;
+        content.sequence = self.attempted;
+        let file = &mut self.active;
+        let slot = mutant!(*file.pending.first().unwrap_or(&Slot::Second), OneSyncSlot => Slot::Second);
+        file.pending = if slot == Slot::Second { ORDER } else { &[Slot::First] };
+        file.write_slot(slot, &content, &self.caller)?;
+        self.caller.call("fdatasync", &file.path, || file.file.sync_data())?;
+        (self.content, file.content) = (content, content);
+        if slot == Slot::Second {
+            file.pending = &[Slot::First];
+            file.write_slot(Slot::First, &content, &self.caller)?;
+        } else {
+            (file.pending, file.durable) = (ORDER, content.sequence);
+            self.attempted += 1;
+            let newer = Superblock { sequence: self.attempted, ..content };
+            file.write_slot(Slot::Second, &newer, &self.caller)?;
+        }
+        self.is_new = true;
+        Ok(())
+    }
+
     /// Records this directory's sequence number in the superblock of its peer (the standby for the
     /// primary, and vice versa). Until then, a stale copy of this directory would go undetected.
     pub(crate) fn update_inactive_copy(&mut self) -> Result<()> {
@@ -559,6 +631,7 @@ impl SuperblockFile {
     }
 
     fn write(&mut self, content: Superblock) -> Result<()> {
+        self.is_new = false;
         self.active.finish(&self.caller)?;
         self.active.pending = ORDER;
         let content = self.with_peer(content);
@@ -598,6 +671,12 @@ impl SlotFile {
             self.durable = self.content.sequence;
         }
     }
+}
+
+/// Syncs a directory and its ancestors, whose creator may not have synced their entries.
+fn sync_whole_path(disk: &Arc<dyn Disk>) -> Result<()> {
+    sync_names(&**disk)?;
+    mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path())), DirectoryPath => Ok(()))
 }
 
 fn too_long(path: &Path) -> String {
