@@ -5,7 +5,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::server_process::Server;
+use crate::server_process::{Server, peer_addresses};
 use crate::{Failure, arguments};
 
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
@@ -62,12 +62,17 @@ fn observe(what: &str, event: Instant, servers: &mut [Server], groups: u64) -> R
 pub(crate) fn measure() -> Result<(), Failure> {
     let (groups, dir) = (arguments::number("--groups", 10_000_u64)?, tempfile::tempdir()?);
     let (program, count) = (std::env::current_exe()?, groups.to_string());
-    let start = || Server::start_three(&program, &["member", "--groups", &count], dir.path());
+    let arguments = ["member", "--groups", &count];
+    let start = || Server::start_three(&program, &arguments, dir.path());
     println!("after        all have leaders   idle: CPU   sent by each member   groups led");
     let (begun, mut servers) = (Instant::now(), start()?);
     observe("first start", begun, &mut servers, groups)?;
+    let addresses = peer_addresses(&servers);
     servers.pop();
     observe("a kill", Instant::now(), &mut servers, groups)?;
+    let begun = Instant::now();
+    servers.push(Server::restart_third(&program, &arguments, dir.path(), &addresses)?);
+    observe("its return", begun, &mut servers, groups)?;
     servers.clear();
     let (begun, mut servers) = (Instant::now(), start()?);
     observe("restart", begun, &mut servers, groups)

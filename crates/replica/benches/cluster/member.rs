@@ -18,7 +18,8 @@ type Counter = Replica<InMemory<u64, Vec<u8>, ()>>;
 pub(crate) async fn serve() -> Result<(), Failure> {
     let (id, groups) = (arguments::number("--id", 1)?, arguments::number("--groups", 1)?);
     let log = RaftOptions::new().node_id(id).open(arguments::text("--dir").ok_or("--dir is missing")?)?;
-    let (peers, clients) = (Tcp::listen("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
+    let peers = Tcp::listen(arguments::text("--listen").as_deref().unwrap_or("127.0.0.1:0")).await?;
+    let clients = TcpListener::bind("127.0.0.1:0").await?;
     let addresses = exchange_addresses(&peers.local_addr()?.to_string(), &clients.local_addr()?.to_string())?;
     let host = HostOptions::new().transport(peers).start(log, (1..).zip(addresses)).await?;
     let replicas = Arc::new(Mutex::new(Vec::<Counter>::new()));

@@ -14,6 +14,7 @@ pub(crate) struct Server {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
+    peer_address: String,
     client_address: String,
 }
 
@@ -31,22 +32,38 @@ impl Server {
         arguments: &[&str],
         dir: &Path,
     ) -> Result<Vec<Server>, Failure> {
-        let (mut servers, mut addresses) = (Vec::new(), Vec::new());
-        for id in ["1", "2", "3"] {
-            let mut command = Command::new(program);
-            command.args(arguments).args(["--id", id, "--dir"]).arg(dir.join(id));
-            let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-            let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or("no pipes")?;
-            let mut server =
-                Server { child, input, output: BufReader::new(output), client_address: String::new() };
-            addresses.push(server.read_line()?);
-            server.client_address = server.read_line()?;
-            servers.push(server);
-        }
-        for server in &mut servers {
-            writeln!(server.input, "{}", addresses.join(" "))?;
-        }
+        let start = |id| Server::spawn(Command::new(program).args(arguments), id, dir);
+        let mut servers = ["1", "2", "3"].map(start).into_iter().collect::<Result<Vec<_>, _>>()?;
+        let addresses = peer_addresses(&servers);
+        servers.iter_mut().try_for_each(|server| writeln!(server.input, "{}", addresses.join(" ")))?;
         Ok(servers)
+    }
+
+    /// Starts the third server again, under the last of the three `addresses`.
+    pub(crate) fn restart_third(
+        program: &Path,
+        arguments: &[&str],
+        dir: &Path,
+        addresses: &[String],
+    ) -> Result<Server, Failure> {
+        let mut server = Server::spawn(
+            Command::new(program).args(arguments).arg("--listen").args(addresses.last()),
+            "3",
+            dir,
+        )?;
+        writeln!(server.input, "{}", addresses.join(" "))?;
+        Ok(server)
+    }
+
+    fn spawn(command: &mut Command, id: &str, dir: &Path) -> Result<Server, Failure> {
+        command.args(["--id", id, "--dir"]).arg(dir.join(id));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or("no pipes")?;
+        let (peer_address, client_address) = (String::new(), String::new());
+        let mut server =
+            Server { child, input, output: BufReader::new(output), peer_address, client_address };
+        (server.peer_address, server.client_address) = (server.read_line()?, server.read_line()?);
+        Ok(server)
     }
 
     pub(crate) fn client_address(&self) -> &str {
@@ -95,6 +112,10 @@ impl Drop for Server {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+pub(crate) fn peer_addresses(servers: &[Server]) -> Vec<String> {
+    servers.iter().map(|server| server.peer_address.clone()).collect()
 }
 
 /// In a server: announces its addresses, and returns the addresses of all three for peers.
