@@ -4,8 +4,8 @@
 //! half of the episodes only committed entries of one process rot, and the nodes must repair them.
 //! In the others every copy may rot, so only safety is checked until the bytes return at the end.
 
-use raft::Storage as _;
 use raft::eraftpb::{Message, MessageType};
+use raft::{GetEntriesContext, Storage as _};
 use seawall::io::sim::CrashStyle;
 use seawall::raft::{Node, NodeError, RepairMessage};
 
@@ -113,6 +113,32 @@ impl Cluster {
         stranded.map_or(Ok(()), |id| {
             self.down(id, End::Kill);
             self.up(id)
+        })
+    }
+
+    /// Whether a group rightly waits for an entry that a node names as lost. Flipped bits cannot
+    /// return to a corrupt segment that was deleted on a full disk. That must have happened to
+    /// every member's copy, and the voters that never had the entry must not be a quorum.
+    pub(super) fn has_lost_entry_for_good(&self, group: u64) -> bool {
+        let node_of = |id: &u64| Some(&self.processes[id].running.as_ref()?.replicas.get(&group)?.node);
+        let is_gone = |node: &Node, index: u64, term: u64| {
+            let has = |id: &u64| node_of(id).is_some_and(|peer| peer.storage().term(index) == Ok(term));
+            let is_destroyed = |peer: &Node| {
+                let read = peer.storage().entries(index, index + 1, None, GetEntriesContext::empty(false));
+                self.faulty.may_have_been_full(peer.id()) && read.is_err()
+            };
+            let can_help =
+                |peer: &Node| peer.status().first > index || (has(&peer.id()) && !is_destroyed(peer));
+            let blocks = |voters: &[u64]| {
+                !voters.is_empty() && 2 * voters.iter().filter(|id| has(id)).count() >= voters.len()
+            };
+            let conf = node.conf_state();
+            let members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
+            !members.filter_map(node_of).any(can_help)
+                && (blocks(&conf.voters) || blocks(&conf.voters_outgoing))
+        };
+        self.processes.keys().filter_map(node_of).any(|node| {
+            node.status().corrupt.iter().any(|entry| entry.is_lost && is_gone(node, entry.index, entry.term))
         })
     }
 }
