@@ -109,6 +109,7 @@ enum Work {
 }
 
 /// A snapshot whose content no longer depends on the state machine.
+#[allow(clippy::large_enum_variant)] // Short-lived: one value per snapshot.
 enum Captured {
     Written(SnapshotSink),
     View(SnapshotWriter, SnapshotView),
@@ -292,7 +293,7 @@ impl<M: StateMachine> Applier<M> {
         Ok((elapsed, count))
     }
 
-    /// Replaces the state with the leader's snapshot.
+    /// Replaces the state with another member's snapshot.
     async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), String> {
         let (this, index) = (Arc::clone(self), snapshot.index());
         self.is_save_superseded.store(true, Ordering::Relaxed);

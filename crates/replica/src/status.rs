@@ -29,7 +29,7 @@ pub struct Status {
     pub uncommitted: u64,
     /// Entries that are committed and not applied here.
     pub unapplied: u64,
-    /// Snapshots that this replica has installed from a leader since it started.
+    /// Snapshots that this replica has installed from another member since it started.
     pub snapshots_received: u64,
     /// The members, including this one.
     pub members: Vec<MemberStatus>,
