@@ -345,7 +345,7 @@ fn a_crash_at_any_call_of_a_repair_loses_nothing() {
     }
 }
 
-/// What member 1 of [`without_a_possible_leader`] cannot read.
+/// The data that member 1 of [`without_a_possible_leader`] cannot read.
 #[derive(Clone, Copy, Debug)]
 enum Loss {
     /// Its snapshot. Member 2 has none, and knows that the entries up to `commit` are committed.
