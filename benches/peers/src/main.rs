@@ -48,8 +48,9 @@ struct Args {
     /// In workloads a, c and i, only the subjects whose names end with one of these words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
-    /// In workloads c and i, only the settings whose descriptions contain all of these phrases
-    #[arg(long, value_delimiter = ',')]
+    /// In workloads c and i, only the settings whose descriptions contain this phrase; repeat the
+    /// flag to require several
+    #[arg(long = "setting")]
     settings: Vec<String>,
     /// Directory for the logs
     #[arg(long, default_value_os_t = std::env::temp_dir())]

@@ -29,7 +29,8 @@ pub const LOGS: &[Subject] = &[
 ];
 
 /// A bare group-commit loop, as an upper bound for any log with blocking writers.
-pub const SHARED_SYNC: Subject = Subject { name: "shared syncs alone", open: shared_sync::open, shared: true };
+pub const SHARED_SYNC: Subject =
+    Subject { name: "shared syncs alone", open: shared_sync::open, shared: true };
 
 /// The sync interval for logs that write without waiting for a sync.
 const SYNC_EVERY: Duration = Duration::from_millis(100);

@@ -24,7 +24,8 @@ pub fn blocking(plan: &Plan) -> Vec<Row> {
                 if writers > 1 && plan.has_subject(SHARED_SYNC.name) {
                     row.add(SHARED_SYNC.name, subject_rate(plan, &SHARED_SYNC, writers, size));
                 }
-                for subject in LOGS.iter().filter(|s| (s.shared || writers == 1) && plan.has_subject(s.name)) {
+                for subject in LOGS.iter().filter(|s| (s.shared || writers == 1) && plan.has_subject(s.name))
+                {
                     row.add(subject.name, subject_rate(plan, subject, writers, size));
                 }
             }

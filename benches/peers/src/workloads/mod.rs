@@ -34,7 +34,7 @@ pub struct Plan {
     /// How many blocking writers there are, and the bytes of their records.
     pub writers: Vec<usize>,
     pub sizes: Vec<usize>,
-    /// The filters of `--subjects` and `--settings`. An empty filter selects everything.
+    /// The filters of `--subjects` and `--setting`. An empty filter selects everything.
     pub subjects: Vec<String>,
     pub settings: Vec<String>,
 }

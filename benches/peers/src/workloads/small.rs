@@ -7,7 +7,7 @@ use super::Plan;
 use super::tail::{disk_use, timed};
 use crate::measure::{Pool, Row, payload, percentile};
 use crate::subject::Log;
-use crate::subjects::{Device, GROUP_STORES, LOGS, padded};
+use crate::subjects::{Device, GROUP_STORES, LOGS, RECYCLING, padded};
 
 const DATA: usize = 256;
 /// 10 KiB.
@@ -24,7 +24,8 @@ fn short_life(plan: &Plan) -> Row {
     let mut row = Row::new("m", "a new log: open, one append, close", "us", false);
     let data = Pool::new(DATA);
     for _ in 0..plan.rounds {
-        for subject in LOGS.iter().filter(|subject| subject.shared) {
+        // With recycling, raft-engine preallocates its files for about a second at each open.
+        for subject in LOGS.iter().filter(|subject| subject.shared && subject.name != RECYCLING.name) {
             let place = plan.place();
             let life = |n: usize| {
                 let dir = place.path().join(n.to_string());

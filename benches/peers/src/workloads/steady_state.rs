@@ -79,7 +79,9 @@ impl Rows {
 
 pub fn at_work(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
-    for setting in SETTINGS.into_iter().take(if plan.quick { 2 } else { SETTINGS.len() }) {
+    for setting in
+        SETTINGS.into_iter().take(if plan.quick && plan.settings.is_empty() { 2 } else { SETTINGS.len() })
+    {
         let Setting { groups, writing, entries, .. } = setting;
         for content in [Content::Random, Content::Typical] {
             if !plan.has_setting(&setting.describe(content)) {
