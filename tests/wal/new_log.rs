@@ -82,8 +82,8 @@ fn states_of(disk: &SimDisk, run: impl FnOnce()) -> Vec<(u64, SimDisk)> {
     before.chain([(disk.calls(), disk.kill())]).collect()
 }
 
-/// The superblock's updates leave a slot unsynced. The power fails, or the process is killed, before
-/// each call; then the power fails before each call of the next open.
+/// The superblock's updates leave a slot unsynced. The power fails, or the process is killed,
+/// before each call; then the power fails before each call of the next open.
 #[test]
 fn w1_crash_at_any_point_and_again_in_recovery() {
     for (threads, appends) in [(false, 0), (false, 1), (true, 0), (true, 1)] {

@@ -166,8 +166,8 @@ fn is_worth_it(took: Duration, piece: u64, block: u64) -> bool {
     took.as_nanos() * u128::from(block) <= SAVED.as_nanos() * u128::from(piece)
 }
 
-/// Whether a chunk of [`FAST_PIECE`] bytes would delay a commit by at most a millisecond, given that
-/// `piece` bytes took `took`: half a millisecond for the sync, and the rest for the data at 1 GB/s.
+/// Whether a chunk of [`FAST_PIECE`] bytes would delay a commit by at most a millisecond, given
+/// that `piece` bytes took `took`: half of it for the sync, and the rest for the data at 1 GB/s.
 fn is_fast(took: Duration, piece: u64) -> bool {
     took <= Duration::from_micros(500) + Duration::from_nanos(piece)
 }
