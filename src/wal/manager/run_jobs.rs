@@ -105,11 +105,12 @@ impl SegmentSource for SegmentManager {
                 self.jobs.take_discards().into_iter().for_each(|segment| self.discard(segment));
                 let prepared = self.prepare_requested(id, first_lsn, pool);
                 self.errors.record(&prepared);
+                // Of the footers that could not be written earlier, retry only one for each
+                // prepared segment, because the footer's disk may still be unhealthy. This precedes
+                // the offer, or it could pick up the job that this segment's first block defers.
+                self.jobs.retry_one_deferred();
                 offer(prepared.clone());
                 drop(exclusive);
-                // Of the footers that could not be written earlier, retry only one for each
-                // prepared segment, because the footer's disk may still be unhealthy.
-                self.jobs.retry_one_deferred();
                 self.progress.set_urgent(false);
                 self.report_prepared(&prepared);
                 self.probe_inactive_dir();
