@@ -18,7 +18,7 @@ pub(crate) struct Server {
     client_address: String,
 }
 
-/// What a process has used so far.
+/// The resources that a process has used so far.
 #[derive(Clone, Copy)]
 pub(crate) struct Usage {
     pub(crate) cpu: Duration,

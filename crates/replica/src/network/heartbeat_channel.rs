@@ -35,7 +35,7 @@ struct Incoming {
     progress: Received,
 }
 
-/// What has arrived from a peer so far.
+/// The progress of a peer's heartbeat frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Received {
     pub(crate) epoch: u64,
