@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
-//! [quiescent](crate::quiescence) members, apart from a few that are checked in rotation, and all of
-//! them when a peer or the log has changed.
+//! [quiescent](crate::quiescence) members, apart from a few that are checked in rotation, and all
+//! of them when a peer or the log has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -133,7 +133,8 @@ impl Driver {
                 () = &mut notices_due, if !self.with_notices.is_empty() => self.send_notices(),
             }
             // Clients that were just answered are likely to propose again. Let them run first, so
-            // that their proposals share one sync. A lone client would only pay for the system call.
+            // that their proposals share one sync. A lone client would only pay for the system
+            // call.
             if self.has_concurrent_work {
                 tokio::task::yield_now().await;
             }

@@ -20,7 +20,8 @@ pub(crate) struct Outbox {
     cluster_id: u64,
     /// At most one for each follower.
     notices: Vec<Message>,
-    /// By follower, the index of its last forwarded command, until it is told that this is committed.
+    /// By follower, the index of its last forwarded command, until it is told that this is
+    /// committed.
     awaited: BTreeMap<u64, u64>,
 }
 
@@ -51,7 +52,8 @@ impl Outbox {
     }
 
     /// Sends a Raft message. A commit notice is held if `may_delay`, and a leader's heartbeat is
-    /// sent as `kind_of_request`. Returns false if an append was dropped, which Raft should be told.
+    /// sent as `kind_of_request`. Returns false if an append was dropped, which Raft should be
+    /// told.
     pub(crate) fn send_message(
         &mut self,
         message: Message,

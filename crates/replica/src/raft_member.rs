@@ -37,7 +37,8 @@ const STOP_TICKS: u64 = 30;
 /// Ticks without a leader for which a member that is slow to apply leaves the election to others.
 const DEFER_CAMPAIGN_TICKS: u64 = 50;
 
-/// A peer whose message arrived within this many ticks gets heartbeats even if its host seems silent.
+/// A peer whose message arrived within this many ticks gets heartbeats even if its host seems
+/// silent.
 const HEARD_TICKS: u64 = 3;
 
 /// Ticks between updates of the gauges.

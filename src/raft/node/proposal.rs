@@ -418,9 +418,9 @@ impl Node {
         self.propose_entry(data.len(), timeout, |raft, context| raft.propose(context, data))
     }
 
-    /// Like [`Node::propose`], for an application that recognizes its commands when it applies them.
-    /// Returns the entry's index. The node keeps no record of the proposal and the entry has no
-    /// [`ProposalId`], which saves time on every member.
+    /// Like [`Node::propose`], for an application that recognizes its commands when it applies
+    /// them. Returns the entry's index. The node keeps no record of the proposal and the entry has
+    /// no [`ProposalId`], which saves time on every member.
     ///
     /// # Errors
     /// As [`Node::propose`].

@@ -159,7 +159,8 @@ impl Raw {
 
     /// Appends an entry to the log of a leader, like `RawNode::propose`. That method sends each
     /// entry in a message of its own; here the entries wait for the next Ready and share messages.
-    // Later versions of raft have more fields, and `data` and `context` are `Bytes` under one codec.
+    // Later versions of raft have more fields, and `data` and `context` are `Bytes` under one
+    // codec.
     #[allow(clippy::field_reassign_with_default, clippy::useless_conversion)]
     pub(super) fn propose(&mut self, context: Vec<u8>, data: Vec<u8>) -> NodeResult<::raft::Result<()>> {
         let mut entry = Entry::default();

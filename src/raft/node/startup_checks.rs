@@ -7,9 +7,9 @@ use super::error::{NodeError, NodeResult};
 use crate::Batch;
 use crate::raft::{Error, GroupStorage, SnapshotPolicy};
 
-/// Waits until the group is durable, because raft assumes that its initial state is. An earlier node
-/// on the same open log may have left a batch in flight. An untouched group does not wait for the
-/// writes of others, or a host would pay a sync for each group that it starts.
+/// Waits until the group is durable, because raft assumes that its initial state is. An earlier
+/// node on the same open log may have left a batch in flight. An untouched group does not wait for
+/// the writes of others, or a host would pay a sync for each group that it starts.
 pub(super) fn wait_until_durable(storage: &GroupStorage) -> NodeResult<()> {
     let wal = storage.shared().wal();
     let durable = wal.durable_lsn();
