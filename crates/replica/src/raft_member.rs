@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::{EntryType, Message, MessageType};
-use seawall::raft::{Apply, Node, NodeError, NodeResult, Output};
+use seawall::raft::{Apply, Forgotten, Node, NodeError, NodeResult, Output};
 use tokio::time::Instant;
 
 use crate::admin_request::{Operation, Reply, Request};
@@ -107,6 +107,9 @@ pub(crate) struct Member {
     network_generation: u64,
     /// The identity file says that this replica has lost its data, and the Raft node has been told.
     is_recovering: bool,
+    /// The loss that the status reports until the identity file durably records its end. Before
+    /// that, a restart would keep this member from voting again.
+    unrecorded_loss: Option<Forgotten>,
     /// The node started below the state machine's applied index. It rereads the entries in between,
     /// and applies their membership changes without reporting them in its output.
     is_rereading: bool,
@@ -155,6 +158,7 @@ impl Member {
             identity_generation: None,
             network_generation: 0,
             is_recovering: false,
+            unrecorded_loss: None,
             stop_at: None,
             sample_at: 0,
         });
@@ -257,6 +261,7 @@ impl Member {
             self.is_recovering = true;
             let declared = self.node.declare_data_loss();
             self.check(declared);
+            self.unrecorded_loss = self.node.status().forgotten;
             self.mailbox.troubles().record(
                 "this member's directory is not the one that its peers remember: it has lost its data, and does not \
                  vote until it has caught up",
@@ -352,6 +357,8 @@ impl Member {
         }
         if self.is_recovering {
             self.check_recovery();
+        } else if self.unrecorded_loss.is_some() && self.context().identity.is_synced() {
+            self.unrecorded_loss = None;
         }
         if self.is_rereading && self.node.status().applied >= self.applied {
             self.is_rereading = false;
@@ -461,6 +468,7 @@ impl Member {
 
     fn report(&self) -> Report {
         let mut node = self.node.status();
+        node.forgotten = node.forgotten.or(self.unrecorded_loss);
         for peer in node.peers.iter_mut().filter(|peer| peer.id != self.node.id()) {
             peer.recent_active = self.liveness.is_active(peer.id, self.now);
         }
@@ -696,7 +704,7 @@ impl Member {
         self.metadata.cluster_id != 0
             && self.unapplied.is_empty()
             && self.stop_at.is_none()
-            && !(self.is_recovering || self.is_rereading)
+            && !(self.is_recovering || self.unrecorded_loss.is_some() || self.is_rereading)
             && !self.leader.as_ref().is_some_and(|leader| leader.has_requests())
             && self.reads.is_empty()
             && self.mailbox.is_idle()

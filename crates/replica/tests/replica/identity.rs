@@ -295,3 +295,24 @@ async fn a_member_whose_committed_entry_is_contradicted_fails_loudly() {
         "{why}"
     );
 }
+
+/// An operator who sees that one member has recovered may go on to wipe the next.
+#[tokio::test(start_paused = true)]
+async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
+    let mut cluster = Cluster::of_three(1).await;
+    let (wiped, _) = others(cluster.settle().await);
+    cluster.kill(wiped, CrashStyle::LoseAll);
+    cluster.start(wiped, SimDisk::new(), How::Create(3)).await;
+    for is_forgotten in [true, false] {
+        let begun = tokio::time::Instant::now();
+        while cluster.replica(wiped).status().await.unwrap().node.forgotten.is_some() != is_forgotten {
+            assert!(begun.elapsed() < Duration::from_secs(60));
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+    sleep(Duration::from_millis(5)).await;
+    let disk = cluster.kill(wiped, CrashStyle::LoseAll);
+    cluster.mesh.cut(&address(wiped));
+    cluster.start(wiped, disk, How::Open).await;
+    assert_eq!(cluster.replica(wiped).status().await.unwrap().node.forgotten, None);
+}

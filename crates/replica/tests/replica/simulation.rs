@@ -221,7 +221,6 @@ impl Simulation {
 
     /// Waits until every running member serves reads and may vote. Returns the leader.
     async fn await_health(&mut self) -> Checked<u64> {
-        let mut problem = String::new();
         'attempts: for _ in 0..30 {
             self.run(1).await;
             let mut leader = None;
@@ -229,7 +228,6 @@ impl Simulation {
                 let status =
                     server.replica.status().await.map_err(|e| format!("member {id} has ended: {e}"))?;
                 if status.node.forgotten.is_some() || server.replica.read(|_| ()).await.is_err() {
-                    problem = status.to_string();
                     continue 'attempts;
                 }
                 leader = status.leader.filter(|leader| self.servers.contains_key(leader));
@@ -238,7 +236,12 @@ impl Simulation {
                 return Ok(leader);
             }
         }
-        Err(format!("unavailable although a majority is up: {problem}"))
+        let mut statuses = String::new();
+        for server in self.servers.values() {
+            statuses
+                .extend(server.replica.status().await.map(|status| format!("\n{status}\n  {}", status.node)));
+        }
+        Err(format!("unavailable although a majority is up:{statuses}"))
     }
 
     async fn play(&mut self, episode: Episode) -> Checked {
