@@ -301,3 +301,22 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
     assert_eq!(cluster.journal().await, [3]);
     once(bystander, 4).await.unwrap();
 }
+
+/// Raft discards a snapshot that does not list its receiver. Only a member that joins without a
+/// configuration asks for a later one by itself.
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_from_the_absence_of_a_member_is_replaced_for_it() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new().snapshot_every(20)).with_three().await;
+    let id = cluster.settle().await;
+    let (leader, absent) = (cluster.replica(id).clone(), 1 + id % 3);
+    let disk = cluster.kill(absent, CrashStyle::KeepAll);
+    leader.remove(absent).await.unwrap();
+    let mut commands = 0;
+    while leader.status().await.unwrap().node.first < 20 {
+        commands += 1;
+        once(leader.clone(), commands).await.unwrap();
+    }
+    leader.add_learner(absent).await.unwrap();
+    cluster.start(absent, disk, How::Open).await;
+    assert_eq!(cluster.journal().await.len() as u64, commands);
+}

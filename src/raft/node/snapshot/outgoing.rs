@@ -142,6 +142,9 @@ pub(in crate::raft::node) struct Outgoing {
     pub(in crate::raft::node) awaited: Option<u64>,
     /// The snapshot at this index could not be read.
     unreadable: Option<u64>,
+    /// The snapshot at this index was sent to a member that it does not list, because the member
+    /// was added later. Raft discards such a snapshot, so the member needs a later one.
+    predates_member: Option<u64>,
     /// The index of a snapshot that a transfer has found to be corrupt, or 0.
     corrupt: Arc<AtomicU64>,
     /// Ticks of this node so far.
@@ -163,6 +166,12 @@ struct Transfer {
 impl Outgoing {
     /// Registers a new transfer.
     pub(in crate::raft::node) fn send(&mut self, message: Message, data: SnapshotData) -> OutgoingSnapshot {
+        let meta = message.get_snapshot().get_metadata();
+        let conf = meta.get_conf_state();
+        let lists = [conf.get_voters(), conf.get_learners(), conf.get_voters_outgoing()];
+        if lists.iter().all(|ids| !ids.contains(&message.to)) {
+            self.predates_member = Some(meta.index);
+        }
         let snapshot = self.untracked(message, data);
         self.transfers.insert(
             snapshot.to(),
@@ -310,7 +319,8 @@ impl Node {
         // Ask for a replacement of an unreadable snapshot. The replacement needs a higher index, so
         // wait until an entry after the unreadable snapshot is applied.
         let unreadable = self.outgoing.unreadable.filter(|index| *index < self.applying.applied);
-        let index = self.outgoing.awaited?.max(unreadable.map_or(0, |index| index + 1));
+        let awaited = self.outgoing.awaited.map(|index| index.max(unreadable.map_or(0, |index| index + 1)));
+        let index = awaited.max(self.outgoing.predates_member.map(|index| index + 1))?;
         let is_there = self.storage.recovered().snapshot.is_some_and(|(newest, _)| newest >= index);
         (self.storage.snapshot_policy() == SnapshotPolicy::Kept && !is_there).then_some(index)
     }
