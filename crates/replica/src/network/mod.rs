@@ -7,6 +7,8 @@
 //! ```
 //!
 //! Delivery is not guaranteed. A full queue drops new frames, so a slow peer blocks nobody.
+//! The heartbeats of all groups for one peer share frames, which `heartbeat_channel` numbers so
+//! that the peer notices a loss.
 
 mod cluster_id_check;
 mod duplicate_member;
