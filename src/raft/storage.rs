@@ -29,8 +29,13 @@ const CAPACITY: usize = 256;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// The last entry known to be applied; for `raft::Config::applied`. Entries after it are
-    /// applied again.
+    /// The last index that was stored as applied. The state machine may be at another index: one in
+    /// memory restarts from its snapshot, and a durable one may be ahead.
+    ///
+    /// **Do not pass this to `raft::Config::applied`.** Raft would not deliver the entries up to it
+    /// again, so an in-memory state machine would lose those after its snapshot. Pass the state
+    /// machine's own position to [`GroupStorage::start_from`], or to
+    /// [`NodeConfig::applied`](super::NodeConfig::applied).
     pub applied: u64,
     /// Its term.
     pub applied_term: u64,
