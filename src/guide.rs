@@ -10,30 +10,26 @@
 #[cfg(doc)]
 #[rustfmt::skip]
 macro_rules! links { () => { "
-[`RawNode`]: raw_node
 [a full disk]: operating#a-full-disk
 [acknowledged entries are gone]: slow_disk#acknowledged-entries-are-gone
 [archives]: archive
 [asynchronous programs]: asynchronous
-[by time and by size]: streams#by-time-and-by-size
 [CLI]: cli
 [codecs]: codec
-[compatibility]: compatibility
 [disk usage]: operating#disk-usage
 [durability]: durability
 [errors]: errors
 [ext4]: systems#when-ext4s-journal-aborts
 [freeing space]: operating#freeing-space
-[glossary]: glossary
 [from its peers]: healing
+[glossary]: glossary
 [health]: observing#health
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
-[many groups]: many_groups
 [members]: membership
 [migration]: from_another_store
 [observing]: observing
-[operation]: operating
+[`RawNode`]: raw_node
 [repair]: repair
 [replace the member]: membership#replacing-a-member
 [second disk]: second_disk

@@ -53,14 +53,14 @@
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 #[cfg(any(doc, doctest))]
-/// [replicated service]: crate::guide
 /// [lost quorums]: seawall::guide::lost_quorum
+/// [replicated service]: crate::guide
 ///
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
 #[cfg(any(doc, doctest))]
-/// [running a cluster]: crate::cluster
 /// [lost quorums]: seawall::guide::lost_quorum
+/// [running a cluster]: crate::cluster
 /// [slow or dying disk]: seawall::guide::slow_disk
 /// [state machines]: seawall::guide::state_machine
 ///
