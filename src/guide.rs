@@ -11,11 +11,20 @@
 #[rustfmt::skip]
 macro_rules! links { () => { "
 [a full disk]: operating#a-full-disk
+[a member that lost data]: lost_data
 [acknowledged entries are gone]: slow_disk#acknowledged-entries-are-gone
+[after a crash]: durability#after-a-crash
 [archives]: archive
 [asynchronous programs]: asynchronous
+[backups]: operating#backups
+[by time and by size]: streams#by-time-and-by-size
 [CLI]: cli
+[cluster members]: cluster#members
 [codecs]: codec
+[command that fails on every member]: cluster#a-command-that-fails-on-every-member
+[commands and errors]: replica#commands-and-errors
+[compatibility]: compatibility
+[corruption]: recovery#corruption
 [disk usage]: operating#disk-usage
 [durability]: durability
 [errors]: errors
@@ -24,23 +33,32 @@ macro_rules! links { () => { "
 [from its peers]: healing
 [glossary]: glossary
 [health]: observing#health
+[identity]: cluster#identity
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
+[many groups]: many_groups
 [members]: membership
 [migration]: from_another_store
 [observing]: observing
+[operation]: operating
 [`RawNode`]: raw_node
+[recovery]: recovery
 [repair]: repair
 [replace the member]: membership#replacing-a-member
+[replicated service]: replica
+[running a cluster]: cluster
 [second disk]: second_disk
 [slow or dying disk]: slow_disk
 [snapshots]: snapshots
 [state machines]: state_machine
 [streams]: streams
 [systems]: systems
+[testing]: testing
 [the bytes]: compatibility#the-bytes
 [the first start]: mod@raft#the-first-start
 [the promises]: durability#the-promises
+[the whole cluster]: lost_quorum#from-backups
+[upgrading the application]: cluster#upgrading-the-application
 [written now, synced soon]: durability#written-now-synced-soon
 " } }
 
@@ -70,6 +88,14 @@ pub mod operating {}
 /// The `seawall` command: verifying and inspecting a log, exit statuses and JSON output.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/cli.md"))]
 pub mod cli {}
+
+/// What to do after a failure, by symptom and layer; the remedies for corruption.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/recovery.md"))]
+pub mod recovery {}
+
+/// Restoring or replacing a Raft member that has lost acknowledged data.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_data.md"))]
+pub mod lost_data {}
 
 /// Salvaging a corrupt log when there is no replica or backup.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/repair.md"))]
@@ -151,6 +177,24 @@ pub mod lost_quorum {}
 /// Importing a log from `raft::Storage`, raft-engine or the legacy format.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/from_another_store.md"))]
 pub mod from_another_store {}
+
+// The doctests of their own packages compile the code of the next four chapters.
+
+/// Writing a replicated service with `seawall-replica`.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replica.md"))]
+pub mod replica {}
+
+/// Operating a replicated service: identity, members, overload, upgrades, TLS and metrics.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
+pub mod cluster {}
+
+/// The log stores for openraft.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/openraft.md"))]
+pub mod openraft {}
+
+/// Moving an openraft service to Seawall.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replace_your_store.md"))]
+pub mod replace_your_store {}
 
 /// See [`from_another_store`], which covers raft-engine.
 pub mod from_raft_engine {}

@@ -52,6 +52,9 @@ mod codec;
 mod copy;
 mod error;
 #[cfg(any(doc, doctest))]
+/// [a member that lost data]: seawall::guide::lost_data
+/// [CLI]: seawall::guide::cli
+/// [corruption]: seawall::guide::recovery#corruption
 /// [operation]: seawall::guide::operating
 /// [testing]: seawall::guide::testing
 ///

@@ -53,15 +53,19 @@
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 #[cfg(any(doc, doctest))]
+/// [a member that lost data]: seawall::guide::lost_data
+/// [archives]: seawall::guide::archive
+/// [corruption]: seawall::guide::recovery#corruption
+/// [from its peers]: seawall::guide::healing
 /// [lost quorums]: seawall::guide::lost_quorum
+/// [recovery]: seawall::guide::recovery
 /// [replicated service]: crate::guide
+/// [the whole cluster]: seawall::guide::lost_quorum#from-backups
 ///
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
 #[cfg(any(doc, doctest))]
-/// [lost quorums]: seawall::guide::lost_quorum
 /// [running a cluster]: crate::cluster
-/// [slow or dying disk]: seawall::guide::slow_disk
 /// [state machines]: seawall::guide::state_machine
 ///
 #[doc = include_str!("../guide.md")]
