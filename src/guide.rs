@@ -150,10 +150,6 @@ pub mod state_machine {}
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/membership.md"))]
 pub mod membership {}
 
-/// Saving snapshots, compacting the log, and catching up lagging members.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/snapshots.md"))]
-pub mod snapshots {}
-
 /// Ten thousand groups in one log: batching their writes and freeing space.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/many_groups.md"))]
 pub mod many_groups {}
@@ -198,3 +194,6 @@ pub mod replace_your_store {}
 
 /// See [`from_another_store`], which covers raft-engine.
 pub mod from_raft_engine {}
+
+/// See [`state_machine`], which covers snapshots and compaction.
+pub mod snapshots {}
