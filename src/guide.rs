@@ -36,10 +36,10 @@ macro_rules! links { () => { "
 [identity]: cluster#identity
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
-[many groups]: many_groups
 [members]: membership
 [migration]: from_another_store
 [observing]: observing
+[openraft]: openraft#a-slow-or-failing-disk
 [operation]: operating
 [`RawNode`]: raw_node
 [recovery]: recovery
@@ -49,7 +49,6 @@ macro_rules! links { () => { "
 [running a cluster]: cluster
 [second disk]: second_disk
 [slow or dying disk]: slow_disk
-[snapshots]: snapshots
 [state machines]: state_machine
 [streams]: streams
 [systems]: systems
@@ -59,6 +58,7 @@ macro_rules! links { () => { "
 [the promises]: durability#the-promises
 [the whole cluster]: lost_quorum#from-backups
 [upgrading the application]: cluster#upgrading-the-application
+[when a write fails]: durability#when-a-write-fails
 [written now, synced soon]: durability#written-now-synced-soon
 " } }
 
@@ -150,16 +150,12 @@ pub mod state_machine {}
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/membership.md"))]
 pub mod membership {}
 
-/// Ten thousand groups in one log: batching their writes and freeing space.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/many_groups.md"))]
-pub mod many_groups {}
-
 /// Writing your own Ready loop around `RawNode`, and the differences from `MemStorage`.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raw_node.md"))]
 pub mod raw_node {}
 
-/// How a Raft node reacts to a disk that stalls, is slow, or has lost data.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
+/// How the log and a Raft node react to a disk that stalls or is slow.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
 pub mod slow_disk {}
 
 /// Scrubbing, and repairing corrupt entries and snapshots from other members.
@@ -197,3 +193,6 @@ pub mod from_raft_engine {}
 
 /// See [`state_machine`], which covers snapshots and compaction.
 pub mod snapshots {}
+
+/// See [`raft`](mod@raft), which covers many groups in one log.
+pub mod many_groups {}
