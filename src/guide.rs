@@ -41,6 +41,7 @@ macro_rules! links { () => { "
 [observing]: observing
 [openraft]: openraft#a-slow-or-failing-disk
 [operation]: operating
+[options]: options
 [`RawNode`]: raw_node
 [recovery]: recovery
 [repair]: repair
@@ -117,6 +118,10 @@ pub mod archive {}
 /// Causes and remedies that the error messages leave out.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/errors.md"))]
 pub mod errors {}
+
+/// All options and their defaults.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/options.md"))]
+pub mod options {}
 
 /// Platform behaviour, limits and test coverage.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/systems.md"))]

@@ -233,3 +233,56 @@ fn the_program_in_the_guide_is_the_example() {
     let (_, example) = example.split_once("\n\n").unwrap();
     assert_eq!(program, example);
 }
+
+/// The builders whose methods are options, by their paths in the API lists.
+const BUILDERS: [&str; 7] = [
+    "seawall::Options",
+    "seawall::groups::GroupOptions",
+    "seawall::raft::RaftOptions",
+    "seawall::raft::NodeConfig",
+    "seawall_replica::HostOptions",
+    "seawall_openraft::LogOptions",
+    "seawall_archive::Archiver",
+];
+
+/// The methods that the table of options lists for a builder. A row in bold names the builders of
+/// the rows after it.
+fn documented_options<'a>(page: &'a str, builder: &str) -> BTreeSet<&'a str> {
+    let mut options = BTreeSet::new();
+    let mut applies = false;
+    for first_cell in page.lines().filter_map(|row| row.strip_prefix("| ")?.split('|').next()) {
+        let mut names = first_cell.split('`').skip(1).step_by(2);
+        if first_cell.starts_with("**") {
+            applies = names.any(|name| name == builder);
+        } else if applies {
+            options.extend(names);
+        }
+    }
+    options
+}
+
+/// The methods of a builder that consume it and are not deprecated, except those that open a log or
+/// start a host, and `wal`, which passes on another builder.
+fn options_in_api<'a>(lists: &'a str, builder: &str) -> BTreeSet<&'a str> {
+    let option = |line: &'a str| {
+        let (name, declaration) = line.strip_prefix(builder)?.strip_prefix("::")?.split_once(": ")?;
+        let is_setter = declaration.contains("(self") && !declaration.contains("#[deprecated]");
+        let is_excepted = name.starts_with("open") || ["migrate", "migrate_on", "start", "wal"].contains(&name);
+        (is_setter && !is_excepted).then_some(name)
+    };
+    lists.lines().filter_map(option).collect()
+}
+
+#[test]
+fn the_table_of_options_has_every_option() {
+    let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap();
+    let page = read("docs/guide/options.md");
+    let packages = ["seawall", "seawall-replica", "seawall-openraft", "seawall-archive"];
+    let lists = packages.map(|package| read(&format!("tests/api/{package}.txt"))).concat();
+    for path in BUILDERS {
+        let name = path.rsplit("::").next().unwrap();
+        let options = options_in_api(&lists, path);
+        assert!(options.len() > 2, "the API lists have no options of {path}");
+        assert_eq!(documented_options(&page, name), options, "docs/guide/options.md differs for {name}");
+    }
+}

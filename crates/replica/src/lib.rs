@@ -58,6 +58,7 @@
 /// [corruption]: seawall::guide::recovery#corruption
 /// [from its peers]: seawall::guide::healing
 /// [lost quorums]: seawall::guide::lost_quorum
+/// [options]: seawall::guide::options
 /// [recovery]: seawall::guide::recovery
 /// [replicated service]: crate::guide
 /// [the whole cluster]: seawall::guide::lost_quorum#from-backups
@@ -65,6 +66,7 @@
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
 #[cfg(any(doc, doctest))]
+/// [options]: seawall::guide::options
 /// [running a cluster]: crate::cluster
 /// [state machines]: seawall::guide::state_machine
 ///
