@@ -46,6 +46,7 @@ macro_rules! links { () => { "
 [recovery]: recovery
 [repair]: repair
 [replace the member]: membership#replacing-a-member
+[replace your store]: replace_your_store
 [replicated service]: replica
 [running a cluster]: cluster
 [second disk]: second_disk
