@@ -40,6 +40,7 @@ macro_rules! links { () => { "
 [migration]: from_another_store
 [observing]: observing
 [openraft]: openraft#a-slow-or-failing-disk
+[openraft stores]: openraft
 [operation]: operating
 [options]: options
 [`RawNode`]: raw_node

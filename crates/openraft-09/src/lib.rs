@@ -19,6 +19,8 @@ mod codec;
 mod copy;
 mod error;
 #[cfg(any(doc, doctest))]
+/// [openraft stores]: seawall::guide::openraft
+///
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 mod log;
