@@ -1,8 +1,16 @@
-//! The guide, for developers and operators. Begin with [`start`]; the [`glossary`] defines the
-//! terms.
+//! The guide, for developers and operators. The [table of layers](crate#which-layer-do-i-need) says
+//! where to begin, and [`recovery`] what to do after a failure.
 //!
-//! Each module below is a chapter, included from `docs/guide`, and its code is compiled with the
-//! tests. The packages `seawall-replica` and `seawall-openraft` have their own guides.
+//! | task | chapters |
+//! |---|---|
+//! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`codec`], [`testing`] |
+//! | a replicated service | [`replica`], [`cluster`] |
+//! | your own Raft server | [`raft`](mod@raft), [`state_machine`], [`membership`], [`raw_node`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
+//! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`] |
+//! | recovery | [`recovery`], [`healing`], [`repair`], [`lost_data`], [`lost_quorum`] |
+//! | reference | [`options`], [`errors`], [`cli`], [`systems`], [`compatibility`], [`glossary`] |
+//!
+//! Each module is a chapter, included from `docs/guide`, and its code is compiled with the tests.
 
 /// Link targets for rustdoc, where chapters are modules. Each chapter ends with definitions that
 /// point to files instead; this macro's definitions come first, and Markdown uses the first
@@ -66,7 +74,8 @@ macro_rules! links { () => { "
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
-// only when the documentation is built.
+// only when the documentation is built. A chapter with `not(doctest)` needs another package, whose
+// doctests compile it.
 
 /// Opening a log, appending, reading and releasing.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/start.md"))]
@@ -76,58 +85,13 @@ pub mod start {}
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/durability.md"))]
 pub mod durability {}
 
-/// Many logical logs in one, without Raft: partitions, outboxes, journals.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/streams.md"))]
-pub mod streams {}
-
 /// Futures, backpressure, callbacks, and the calls that block.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/async.md"))]
 pub mod asynchronous {}
 
-/// Disk usage, full and stalled disks, and backups.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/operating.md"))]
-pub mod operating {}
-
-/// The `seawall` command: verifying and inspecting a log, exit statuses and JSON output.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/cli.md"))]
-pub mod cli {}
-
-/// What to do after a failure, by symptom and layer; the remedies for corruption.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/recovery.md"))]
-pub mod recovery {}
-
-/// Restoring or replacing a Raft member that has lost acknowledged data.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_data.md"))]
-pub mod lost_data {}
-
-/// Salvaging a corrupt log when there is no replica or backup.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/repair.md"))]
-pub mod repair {}
-
-/// Failover to a standby directory when a disk stalls, fails or fills up.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/second_disk.md"))]
-pub mod second_disk {}
-
-/// Statistics, health, metrics, traces and observers.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/observing.md"))]
-pub mod observing {}
-
-/// Point-in-time recovery of a log, a member or a cluster.
-// This chapter's code needs `seawall-archive`, whose doctests compile it.
-#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
-pub mod archive {}
-
-/// Causes and remedies that the error messages leave out.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/errors.md"))]
-pub mod errors {}
-
-/// All options and their defaults.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/options.md"))]
-pub mod options {}
-
-/// Platform behaviour, limits and test coverage.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/systems.md"))]
-pub mod systems {}
+/// Many logical logs in one, without Raft: partitions, outboxes, journals.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/streams.md"))]
+pub mod streams {}
 
 /// Compression and encryption.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/codec.md"))]
@@ -137,19 +101,19 @@ pub mod codec {}
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/testing.md"))]
 pub mod testing {}
 
-/// Format versions and API stability.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/compatibility.md"))]
-pub mod compatibility {}
+/// Writing a replicated service with `seawall-replica`.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replica.md"))]
+pub mod replica {}
 
-/// The project's terms, and public names that differ from the standard term.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/glossary.md"))]
-pub mod glossary {}
+/// Operating a replicated service: identity, members, overload, upgrades, TLS and metrics.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
+pub mod cluster {}
 
-/// `RaftLog` and `Node` in your own server.
+/// `RaftLog` and `Node` in your own server, with one group or many.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raft.md"))]
 pub mod raft {}
 
-/// State machines in memory, or in their own database.
+/// State machines in memory or in a database; saving and sending snapshots, and compaction.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/state_machine.md"))]
 pub mod state_machine {}
 
@@ -161,32 +125,6 @@ pub mod membership {}
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raw_node.md"))]
 pub mod raw_node {}
 
-/// How the log and a Raft node react to a disk that stalls or is slow.
-#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
-pub mod slow_disk {}
-
-/// Scrubbing, and repairing corrupt entries and snapshots from other members.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/healing.md"))]
-pub mod healing {}
-
-/// Forcing a new membership after a majority of a group is permanently lost.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_quorum.md"))]
-pub mod lost_quorum {}
-
-/// Importing a log from `raft::Storage`, raft-engine or the legacy format.
-#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/from_another_store.md"))]
-pub mod from_another_store {}
-
-// The doctests of their own packages compile the code of the next four chapters.
-
-/// Writing a replicated service with `seawall-replica`.
-#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replica.md"))]
-pub mod replica {}
-
-/// Operating a replicated service: identity, members, overload, upgrades, TLS and metrics.
-#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
-pub mod cluster {}
-
 /// The log stores for openraft.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/openraft.md"))]
 pub mod openraft {}
@@ -194,6 +132,76 @@ pub mod openraft {}
 /// Moving an openraft service to Seawall.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replace_your_store.md"))]
 pub mod replace_your_store {}
+
+/// Importing a log from `raft::Storage`, raft-engine or the legacy format.
+#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/from_another_store.md"))]
+pub mod from_another_store {}
+
+/// The directory, disk usage, a full disk, and backups.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/operating.md"))]
+pub mod operating {}
+
+/// Statistics, health, metrics, traces and observers.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/observing.md"))]
+pub mod observing {}
+
+/// How the log and a Raft node react to a disk that stalls or is slow.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/slow_disk.md"))]
+pub mod slow_disk {}
+
+/// Failover to a standby directory when a disk stalls, fails or fills up.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/second_disk.md"))]
+pub mod second_disk {}
+
+/// Point-in-time recovery of a log, a member or a cluster.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
+pub mod archive {}
+
+/// What to do after a failure, by symptom and layer; the remedies for corruption.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/recovery.md"))]
+pub mod recovery {}
+
+/// Scrubbing, and repairing corrupt entries and snapshots from other members.
+#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/healing.md"))]
+pub mod healing {}
+
+/// Salvaging a corrupt log when there is no replica or backup.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/repair.md"))]
+pub mod repair {}
+
+/// Restoring or replacing a Raft member that has lost acknowledged data.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_data.md"))]
+pub mod lost_data {}
+
+/// Forcing a new membership after a majority of a group is permanently lost.
+#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/lost_quorum.md"))]
+pub mod lost_quorum {}
+
+/// All options and their defaults.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/options.md"))]
+pub mod options {}
+
+/// Causes and remedies that the error messages leave out.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/errors.md"))]
+pub mod errors {}
+
+/// The `seawall` command: verifying and inspecting a log, exit statuses and JSON output.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/cli.md"))]
+pub mod cli {}
+
+/// Platform behaviour, limits and test coverage.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/systems.md"))]
+pub mod systems {}
+
+/// Format versions and API stability.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/compatibility.md"))]
+pub mod compatibility {}
+
+/// The project's terms, and public names that differ from the standard term.
+#[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/glossary.md"))]
+pub mod glossary {}
+
+// Chapters that were merged into others. Their paths stay valid.
 
 /// See [`from_another_store`], which covers raft-engine.
 pub mod from_raft_engine {}
