@@ -1,9 +1,32 @@
-//! Seawall is a write-ahead log storage engine: a segmented, append-only log of checksummed records
-//! that acknowledges nothing before it is durable, and a store for
-//! [tikv/raft](https://docs.rs/raft) (`raft` 0.7) that keeps the entries, HardState, ConfState and
-//! snapshots of any number of groups on one such log, with one fsync for all of them.
+//! An embedded write-ahead log, and durable storage for one Raft group or ten thousand.
+//!
+//! # Which layer do I need?
+//!
+//! | you need | begin with | chapter |
+//! |---|---|---|
+//! | records in one log, addressed by LSN | [`Wal`] | [start here](guide::start) |
+//! | many named logs in one: partitions, outboxes | [`streams::Streams`] | [streams](guide::streams) |
+//! | many indexed logs, for your own protocol | [`groups::GroupLog`] | [groups](guide::streams#groups) |
+//! | a replicated service, of which you write only the state machine | the package `seawall-replica` | [a replicated service](guide::replica) |
+#![cfg_attr(
+    any(feature = "raft-protobuf", feature = "raft-prost-only"),
+    doc = " | tikv/raft with your own network and timers | [`raft::Node`] | [Raft in an afternoon](mod@guide::raft) |",
+    doc = " | storage for your own `RawNode` loop | [`raft::RaftLog`] | [driving `RawNode`](guide::raw_node) |"
+)]
+#![cfg_attr(
+    not(any(feature = "raft-protobuf", feature = "raft-prost-only")),
+    doc = " | storage and a driver for tikv/raft | the feature `raft`, which this build does not have | |"
+)]
+//! | a log store for openraft 0.10 or 0.9 | the package `seawall-openraft` or `seawall-openraft-09` | [openraft](guide::openraft) |
+//!
+//! All layers store their data in one [`Wal`], so their groups share each fsync. The package
+//! `seawall-archive` adds [point-in-time recovery](guide::archive), and `seawall-cli` is the
+//! [command-line tool](guide::cli).
 //!
 //! # The log
+//!
+//! Five types are enough to begin: [`Options`] opens a [`Wal`], a [`Batch`] makes records atomic, a
+//! [`Ticket`] resolves when they are durable, and an [`Lsn`] addresses each of them.
 //!
 //! ```
 //! # fn main() -> seawall::Result<()> {
@@ -29,36 +52,14 @@
 //! # }
 //! ```
 //!
-//! # Many logs in one
-//!
-//! [`groups::GroupLog`] multiplexes any number of logs (groups) onto one. Each group has indexed
-//! entries and a small state, can be truncated and purged, and is not tied to a consensus protocol.
-//! One fsync covers the appends of all groups. [`streams::Streams`] offers the same without terms,
-//! for partitions and outboxes.
-//!
-//! # Raft
-//!
-#![cfg_attr(
-    any(feature = "raft-protobuf", feature = "raft-prost-only"),
-    doc = "See [`raft`](mod@raft): [`raft::RaftLog`] keeps the groups, [`raft::GroupStorage`] is one group's \
-           `raft::Storage`, and [`raft::Node`] drives one so that the usual mistakes around `Ready` and `advance` \
-           cannot be written."
-)]
-#![cfg_attr(
-    not(any(feature = "raft-protobuf", feature = "raft-prost-only")),
-    doc = "The Raft layer is behind the feature `raft`, which this build does not have."
-)]
-//!
 //! # Guarantees
 //!
 //! Acknowledged data survives any crash, batches are atomic, and corruption is reported and never
 //! skipped. The chapter on [durability](guide::durability) lists the guarantees in full. They
 //! assume a device that honours fsync.
 //!
-//! The [`guide`] has chapters on usage, durability, Raft, operation and testing. In the repository
-//! they are in `docs/guide`.
-//!
-//! The `seawall` command-line tool is in a separate package, `seawall-cli`.
+//! The [`guide`] also lists [all options and their defaults](guide::options), and says
+//! [what to do after a failure](guide::recovery).
 //!
 //! # Features
 //!

@@ -1,10 +1,20 @@
-//! Storage and a driver for tikv/raft 0.7, built on [`groups`](crate::groups): all groups of one
-//! node share one log.
+//! Storage and a driver for tikv/raft 0.7. All groups of a node share one log, and each fsync.
 //!
-//! A [`RaftLog`] keeps the entries, HardState, ConfState and snapshots of any number of groups. A
-//! [`GroupStorage`] is the view of one group and implements `raft::Storage` of raft 0.7. Everything
-//! is written through a [`WriteBatch`], which is checked against the stored state before anything
-//! is staged, and becomes durable as a whole or not at all.
+//! # Which layer do I need?
+//!
+//! | you write | begin with | chapter |
+//! |---|---|---|
+//! | only a state machine | the package `seawall-replica` | [a replicated service](crate::guide::replica) |
+//! | also the network and the timers | [`Node`], [`NodeConfig`] and [`Output`] | [Raft in an afternoon](mod@crate::guide::raft) |
+//! | also the Ready loop around `RawNode` | [`WriteBatch`] and [`SafeStorage`] | [driving `RawNode`](crate::guide::raw_node) |
+//! | a service on openraft instead | the package `seawall-openraft` or `seawall-openraft-09` | [openraft](crate::guide::openraft) |
+//!
+//! # The storage
+//!
+//! [`RaftOptions`] opens a [`RaftLog`], which keeps the entries, HardState, ConfState and snapshots
+//! of any number of groups. A [`GroupStorage`] is one group's `raft::Storage`. Every write goes
+//! through a [`WriteBatch`], which is atomic, and is checked against the stored state before
+//! anything is staged.
 //!
 //! ```text
 //!   raft ── Ready ──> WriteBatch ── submit ──> Wal            one block, one sync, any number of groups
@@ -52,7 +62,7 @@
 //! Batches are applied, and become visible to readers, in [the order defined by
 //! `groups`](crate::groups#order).
 //!
-//! # Layers
+//! # Source files
 //!
 //! [`crate::groups`] implements entries, the index, space accounting, purging, replay and offline
 //! inspection. This module uses its public API and `groups::raft_interface`, and adds:
