@@ -8,42 +8,35 @@
 //!
 //! # Files
 //!
-//! `version`, `traits`, `machine` and `adaptor` are specific to openraft 0.9. The other files are
-//! copies from `seawall-openraft`: edit them there and run `.ci/copy`.
+//! `version`, `traits`, `machine` and `adaptor` are specific to openraft 0.9. The files in
+//! `generated` are copies from `seawall-openraft`: edit them there and run `.ci/copy`.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 mod adaptor;
-mod codec;
-mod copy;
-mod error;
+mod generated;
 #[cfg(any(doc, doctest))]
 /// [openraft stores]: seawall::guide::openraft
 ///
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
-mod log;
 mod machine;
-mod migrate;
-mod options;
-mod purge_gate;
-mod raw;
-mod snapshots;
-mod store;
-mod threads;
 mod traits;
 mod version;
 
+// The copies refer to each other by the paths that they have in `seawall-openraft`.
+use generated::{codec, copy, error, log, options, purge_gate, raw, snapshots, store, threads};
+
 pub use adaptor::Adaptor;
-pub use codec::{Codec, MessagePack};
-pub use error::{Error, Result};
-pub use log::Log;
+pub use generated::codec::{Codec, MessagePack};
+pub use generated::error::{Error, Result};
+pub use generated::log::Log;
+pub use generated::options::LogOptions;
+pub use generated::snapshots::SnapshotBytes;
+pub use generated::store::{GroupReader, GroupStore};
 pub use machine::DurableSnapshots;
-pub use options::LogOptions;
 pub use seawall;
-pub use snapshots::SnapshotBytes;
-pub use store::{GroupReader, GroupStore};
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]
