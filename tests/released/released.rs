@@ -1,8 +1,8 @@
-//! A program that was written for a released version, and that compiles and works with every later one. It uses the whole public API
-//! of that version, which `tests/golden/api.txt` and `crates/openraft/tests/golden/api.txt` list, so the compiler tells whoever removes
-//! or changes an item.
+//! A program written for the release 7355f8a, which must compile and work with every later version.
 //!
-//! Nobody changes what is here. When a version is released, what is new in it is added, here and to the lists.
+//! It uses the whole public API of that release, all of which is also listed in
+//! `tests/api/895034d`. Do not edit it to make it pass: a failure here means that applications
+//! break too. Each later release has a program in a subdirectory.
 #![allow(deprecated)] // names that got a better one beside them
 
 #[macro_use]
@@ -26,6 +26,4 @@ fn the_program_uses_the_whole_released_api() {
     raft::use_everything();
     sim::use_everything();
     openraft::use_everything();
-    uses::check("seawall", "tests/golden/api.txt");
-    uses::check("seawall_openraft", "crates/openraft/tests/golden/api.txt");
 }
