@@ -2,14 +2,15 @@
 //!
 //! `tests/api/<package>.txt` lists the current API by public path, so that a change is visible in
 //! review and moving a private module changes nothing. Each subdirectory of `tests/api` holds the
-//! frozen lists of a release, with which the current API must stay compatible.
+//! frozen lists of a release, with which the current API must stay compatible. Those of 895034d are
+//! complete, and later ones have only the lines that are new.
 //!
 //! The lists are made from the sources. They leave out `#[doc(hidden)]` items, except deprecated
 //! aliases. They cannot show auto traits such as `Send`, or implementations that a macro generates;
 //! `tests/released` checks those.
 //!
 //! To update the lists: `SEAWALL_API=write cargo test -p seawall-project public_api::`. To freeze
-//! a release, copy them into a new subdirectory.
+//! a release, copy the lines that no frozen list has into a new subdirectory.
 
 mod attributes;
 mod line;
