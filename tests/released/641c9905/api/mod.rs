@@ -1,0 +1,18 @@
+//! Uses every new item of the release as an application could, with one file for each package.
+
+// The signatures mirror those of the libraries, and most of the functions only have to compile.
+#![allow(dead_code, clippy::type_complexity)]
+
+mod archive;
+mod library;
+mod openraft;
+mod openraft_09;
+mod replica;
+
+pub fn check() {
+    archive::check();
+    library::check();
+    openraft::check();
+    openraft_09::check();
+    replica::check();
+}
