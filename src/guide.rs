@@ -157,7 +157,7 @@ pub mod second_disk {}
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
 pub mod archive {}
 
-/// What to do after a failure, by symptom and layer; the remedies for corruption.
+/// The first steps after a failure, by symptom and layer; the remedies for corruption.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/recovery.md"))]
 pub mod recovery {}
 
