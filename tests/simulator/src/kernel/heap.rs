@@ -1,0 +1,67 @@
+//! Counts the heap memory of each simulated process.
+
+#![allow(unsafe_code)]
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::scheduler::{Pid, current_process, replace_current_process};
+
+const MAX_PROCESSES: usize = 1 << 14;
+
+static BYTES: [AtomicUsize; MAX_PROCESSES] = [const { AtomicUsize::new(0) }; MAX_PROCESSES];
+
+/// The bytes that a process has allocated and nobody has freed.
+pub fn heap_bytes(pid: Pid) -> usize {
+    BYTES[pid.0].load(Ordering::Relaxed)
+}
+
+/// Runs code whose memory stands for something outside the process, such as its disk.
+pub fn unaccounted<T>(call: impl FnOnce() -> T) -> T {
+    let caller = replace_current_process(Pid::default());
+    let result = call();
+    replace_current_process(caller);
+    result
+}
+
+/// Stores the owner of each allocation in a header before it.
+struct CountingAllocator;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+fn header_size(layout: Layout) -> usize {
+    layout.align().max(size_of::<Pid>())
+}
+
+fn with_header(layout: Layout) -> Option<Layout> {
+    Layout::from_size_align(layout.size() + header_size(layout), header_size(layout)).ok()
+}
+
+// SAFETY: the header is a multiple of the alignment, so the caller gets an aligned block of the
+// requested size, inside a block of the system's allocator that is freed with its own layout.
+unsafe impl GlobalAlloc for CountingAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: a layout with a header is not empty.
+        let block = with_header(layout).map_or(std::ptr::null_mut(), |whole| unsafe { System.alloc(whole) });
+        if block.is_null() {
+            return block;
+        }
+        let owner = current_process();
+        BYTES[owner.0].fetch_add(layout.size(), Ordering::Relaxed);
+        // SAFETY: the block begins with a header that is large and aligned enough for a `Pid`.
+        unsafe {
+            block.cast::<Pid>().write(owner);
+            block.add(header_size(layout))
+        }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        // SAFETY: `alloc` returned this pointer for this layout, after writing the header.
+        unsafe {
+            let block = pointer.sub(header_size(layout));
+            BYTES[block.cast::<Pid>().read().0].fetch_sub(layout.size(), Ordering::Relaxed);
+            System.dealloc(block, with_header(layout).unwrap_unchecked());
+        }
+    }
+}
