@@ -1,0 +1,54 @@
+//! The storage of a machine: the log's directory, and the application's own data beside it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use seawall::io::sim::{CrashStyle, SimDisk};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VolumeId(u64);
+
+impl VolumeId {
+    fn next() -> VolumeId {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        VolumeId(COUNT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Volume {
+    pub id: VolumeId,
+    pub disk: SimDisk,
+    /// By group, the number of the incarnation that the application has started here.
+    pub incarnations: BTreeMap<u64, usize>,
+    /// By group, the last transaction of a durable state machine.
+    pub databases: BTreeMap<u64, Vec<u8>>,
+    /// The groups in which this volume pretends to have kept its member's promises: it is a restored
+    /// copy, or `create` is called on it again. A majority of such volumes would be a new cluster.
+    pub impersonates: BTreeSet<u64>,
+    pub has_bit_rot: bool,
+}
+
+impl Volume {
+    pub fn empty() -> Volume {
+        Volume {
+            id: VolumeId::next(),
+            disk: SimDisk::new(),
+            incarnations: BTreeMap::new(),
+            databases: BTreeMap::new(),
+            impersonates: BTreeSet::new(),
+            has_bit_rot: false,
+        }
+    }
+
+    /// A snapshot of the block device.
+    pub fn image(&self) -> Volume {
+        Volume { id: VolumeId::next(), disk: self.disk.crash(CrashStyle::KeepAll), ..self.clone() }
+    }
+
+    /// The total size of the files in the log's directory.
+    pub fn used_bytes(&self) -> u64 {
+        let files = self.disk.files();
+        files.iter().filter_map(|name| self.disk.contents(name)).map(|bytes| bytes.len() as u64).sum()
+    }
+}
