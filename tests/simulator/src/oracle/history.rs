@@ -1,0 +1,243 @@
+//! The one sequence of commands that all members of a group must apply.
+//!
+//! A state is a count of commands and a hash of their order. Whichever member first applies a
+//! command at a position fixes that position for all. A command is unique and is applied during
+//! its call or later, so the history is linearizable exactly if no member contradicts the sequence,
+//! each answer is the command's position, and each read includes all that was applied before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::kernel;
+use crate::report::{Property, fail};
+
+/// The state of a state machine, and the answer to the command that led to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    pub commands: u64,
+    pub hash: u64,
+}
+
+/// Commands are numbered in the order in which they are submitted to their group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommandId(pub u64);
+
+/// One lifetime of one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Proposer(pub u64);
+
+struct Submitted {
+    proposer: Proposer,
+    position: Option<Position>,
+    is_acknowledged: bool,
+    has_no_effect: bool,
+    /// If the proposal was dropped, the id that the next command got.
+    dropped_before: Option<CommandId>,
+}
+
+struct Applied {
+    command: CommandId,
+    hash: u64,
+    log_index: u64,
+    at: Duration,
+}
+
+/// The knowledge at the start of a read.
+#[derive(Clone, Copy)]
+pub struct ReadStart {
+    at_least: u64,
+    forks: u64,
+}
+
+#[derive(Default)]
+pub struct History {
+    /// For messages, such as "group 3".
+    name: String,
+    submitted: Vec<Submitted>,
+    applied: Vec<Applied>,
+    /// By proposer, its latest command that has been applied.
+    latest: BTreeMap<Proposer, CommandId>,
+    /// By member, the commands in its state.
+    progress: BTreeMap<u64, u64>,
+    bytes: u64,
+    /// The number of times that an operator has discarded the end of the history.
+    forks: u64,
+    /// The members that may still hold a discarded end.
+    stranded: BTreeSet<u64>,
+}
+
+impl History {
+    pub fn new(name: String) -> History {
+        History { name, ..History::default() }
+    }
+
+    pub fn len(&self) -> u64 {
+        self.applied.len() as u64
+    }
+
+    /// The total size of all commands that were submitted.
+    pub fn submitted_bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// An upper bound of the commands that any member has yet to apply.
+    pub fn backlog(&self) -> u64 {
+        let admitted = self.submitted.iter().filter(|command| !command.has_no_effect).count() as u64;
+        admitted.saturating_sub(self.progress.values().copied().min().unwrap_or(0))
+    }
+
+    /// The number of commands in a member's state.
+    pub fn progress_of(&self, member: u64) -> Option<u64> {
+        self.progress.get(&member).copied()
+    }
+
+    pub fn forks(&self) -> u64 {
+        self.forks
+    }
+
+    pub fn is_stranded(&self, member: u64) -> bool {
+        self.stranded.contains(&member)
+    }
+
+    pub fn submit(&mut self, proposer: Proposer, bytes: u64) -> CommandId {
+        self.bytes += bytes;
+        self.submitted.push(Submitted {
+            proposer,
+            position: None,
+            is_acknowledged: false,
+            has_no_effect: false,
+            dropped_before: None,
+        });
+        CommandId(self.submitted.len() as u64 - 1)
+    }
+
+    /// Records that a member's state machine was created or loaded with this state.
+    pub fn load(&mut self, member: u64, state: Position) {
+        self.progress.insert(member, state.commands);
+        if !self.is_stranded(member) && !self.contains(state) {
+            fail(
+                Property::EqualStates,
+                format!("{}: member {member} loads unknown state {state:?}", self.name),
+            );
+        }
+    }
+
+    /// Records that a member has applied a command, and has reached `state`.
+    pub fn apply(&mut self, member: u64, command: CommandId, log_index: u64, state: Position) {
+        self.progress.insert(member, state.commands);
+        if self.is_stranded(member) {
+            return;
+        }
+        let what = || format!("{}: member {member} applies {command:?} at index {log_index}", self.name);
+        match self.applied.get(state.commands as usize - 1) {
+            Some(first) if first.hash == state.hash && first.log_index == log_index => {}
+            Some(first) => {
+                let mut replaced = self.applied[state.commands as usize - 1..].iter();
+                let lost = replaced.find(|old| self.submitted[old.command.0 as usize].is_acknowledged);
+                match lost.filter(|_| first.command != command) {
+                    Some(lost) => fail(
+                        Property::NoLostWrite,
+                        format!("{}, so the acknowledged {:?} is lost", what(), lost.command),
+                    ),
+                    None => fail(
+                        Property::EqualStates,
+                        format!("{}, unlike one with {:?} at {}", what(), first.command, first.log_index),
+                    ),
+                }
+            }
+            None => self.extend(command, log_index, state, &what()),
+        }
+    }
+
+    fn extend(&mut self, command: CommandId, log_index: u64, state: Position, what: &str) {
+        let submitted = &mut self.submitted[command.0 as usize];
+        if let Some(earlier) = submitted.position.replace(state) {
+            fail(Property::ExactlyOnce, format!("{what}, although it is command {}", earlier.commands));
+        }
+        if submitted.has_no_effect {
+            fail(Property::NoEffect, format!("{what}, although its error said that it had no effect"));
+        }
+        let latest = self.latest.entry(submitted.proposer).or_insert(command);
+        if submitted.dropped_before.is_some_and(|next| *latest >= next) {
+            let why = format!("{what}, after {latest:?}, which was submitted when it had been dropped");
+            fail(Property::DroppedProposalOrder, why);
+        }
+        *latest = command.max(*latest);
+        self.applied.push(Applied { command, hash: state.hash, log_index, at: kernel::now() });
+    }
+
+    /// Records a command's answer; `None` if the answer says only that it was applied.
+    pub fn acknowledge(&mut self, command: CommandId, answer: Option<Position>) {
+        let submitted = &mut self.submitted[command.0 as usize];
+        submitted.is_acknowledged = true;
+        if submitted.position.is_none_or(|position| answer.is_some_and(|answer| answer != position)) {
+            let applied = submitted.position;
+            fail(
+                Property::ExactlyOnce,
+                format!("{}: {command:?} got {answer:?}, not {applied:?}", self.name),
+            );
+        }
+    }
+
+    pub fn refuse(&mut self, command: CommandId, bytes: u64, error: &str) {
+        self.bytes -= bytes;
+        let submitted = &mut self.submitted[command.0 as usize];
+        submitted.has_no_effect = true;
+        if submitted.position.is_some() {
+            fail(Property::NoEffect, format!("{}: {command:?} was applied, but got: {error}", self.name));
+        }
+    }
+
+    pub fn drop_proposal(&mut self, command: CommandId) {
+        let next = CommandId(self.submitted.len() as u64);
+        self.submitted[command.0 as usize].dropped_before = Some(next);
+    }
+
+    /// Begins a read of a state that may be `age` out of date.
+    pub fn begin_read(&self, age: Duration) -> ReadStart {
+        let due = kernel::now().checked_sub(age);
+        let at_least = self.applied.partition_point(|applied| Some(applied.at) <= due) as u64;
+        ReadStart { at_least, forks: self.forks }
+    }
+
+    pub fn end_read(&self, member: u64, start: ReadStart, state: Position) {
+        let what = || format!("{}: member {member} reads {} commands", self.name, state.commands);
+        if start.forks != self.forks {
+            return;
+        }
+        if !self.contains(state) {
+            fail(Property::EqualStates, format!("{}, which are not those of the other members", what()));
+        }
+        let missed = self.applied.get(state.commands as usize..start.at_least as usize).unwrap_or_default();
+        if let Some(lost) = missed.iter().find(|old| self.submitted[old.command.0 as usize].is_acknowledged) {
+            fail(Property::NoLostWrite, format!("{}, without the acknowledged {:?}", what(), lost.command));
+        }
+        if !missed.is_empty() {
+            fail(Property::FreshReads, format!("{}, but {} had been applied", what(), start.at_least));
+        }
+    }
+
+    fn contains(&self, state: Position) -> bool {
+        let last = (state.commands as usize).checked_sub(1);
+        last.is_none_or(|last| self.applied.get(last).is_some_and(|applied| applied.hash == state.hash))
+    }
+
+    /// Accepts the loss of what the one remaining copy lacks. It has the entries up to `log_index`,
+    /// and at least `commands` commands. The `stranded` members may keep the lost ones.
+    pub fn fork(&mut self, log_index: u64, commands: u64, stranded: BTreeSet<u64>) {
+        let kept = self.applied.partition_point(|applied| applied.log_index <= log_index);
+        for lost in self.applied.split_off(kept.max(commands as usize)) {
+            let submitted = &mut self.submitted[lost.command.0 as usize];
+            submitted.position = None;
+            submitted.is_acknowledged = false;
+        }
+        self.latest.clear();
+        self.forks += 1;
+        self.stranded = stranded;
+    }
+
+    /// Records that a member starts without any data of the group.
+    pub fn start_empty(&mut self, member: u64) {
+        self.stranded.remove(&member);
+    }
+}

@@ -1,0 +1,97 @@
+//! One lifetime of a group, from its creation to its deletion on all hosts.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{History, Membership};
+
+static INCARNATIONS: Mutex<Vec<&'static Incarnation>> = Mutex::new(Vec::new());
+
+pub struct Incarnation {
+    pub group: u64,
+    /// Unique among the incarnations of all groups and clusters.
+    pub number: usize,
+    /// The voters that the group is created with.
+    pub founders: BTreeSet<u64>,
+    history: Mutex<History>,
+    membership: Mutex<Membership>,
+    placement: Mutex<Placement>,
+}
+
+/// The operator's intentions for a group.
+#[derive(Default)]
+pub struct Placement {
+    /// The hosts that are to run it.
+    pub hosts: BTreeSet<u64>,
+    /// The founders that have yet to call `create`.
+    pub unstarted: BTreeSet<u64>,
+    /// The group is being deleted everywhere, and no promise holds for it any more.
+    pub is_retired: bool,
+    /// A command was proposed on which every state machine panics.
+    pub is_poisoned: bool,
+    /// The member whose state machine is to get a command wrong.
+    pub diverged: Option<u64>,
+    /// The members that have had its wrong state.
+    pub tainted: BTreeSet<u64>,
+}
+
+impl Incarnation {
+    pub fn new(group: u64, founders: BTreeSet<u64>) -> &'static Incarnation {
+        let mut all = INCARNATIONS.lock();
+        let placement =
+            Placement { hosts: founders.clone(), unstarted: founders.clone(), ..Placement::default() };
+        let incarnation = Box::leak(Box::new(Incarnation {
+            group,
+            number: all.len(),
+            history: Mutex::new(History::new(format!("group {group}"))),
+            membership: Mutex::new(Membership::new(founders.clone())),
+            placement: Mutex::new(placement),
+            founders,
+        }));
+        all.push(incarnation);
+        incarnation
+    }
+
+    pub fn numbered(number: usize) -> &'static Incarnation {
+        INCARNATIONS.lock()[number]
+    }
+
+    pub fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock()
+    }
+
+    /// The history, for the checks that end when the group is retired.
+    pub fn live_history(&self) -> Option<MutexGuard<'_, History>> {
+        (!self.is_retired()).then(|| self.history())
+    }
+
+    pub fn membership(&self) -> MutexGuard<'_, Membership> {
+        self.membership.lock()
+    }
+
+    pub fn placement(&self) -> MutexGuard<'_, Placement> {
+        self.placement.lock()
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.placement().is_retired
+    }
+
+    pub fn is_placed_on(&self, host: u64) -> bool {
+        self.placement().hosts.contains(&host)
+    }
+
+    pub fn unplace(&self, host: u64) {
+        let mut placement = self.placement();
+        placement.hosts.remove(&host);
+        placement.unstarted.remove(&host);
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "group {}", self.group)
+    }
+}

@@ -1,0 +1,180 @@
+//! The members of a group as their statuses show them, and whether each still has its data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use seawall::raft::Membership as Role;
+use seawall_replica::Status;
+
+use crate::environment::VolumeId;
+use crate::kernel;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Configuration {
+    /// The applied index at which a member showed this configuration.
+    index: u64,
+    pub voters: BTreeSet<u64>,
+    pub learners: BTreeSet<u64>,
+}
+
+impl Configuration {
+    pub fn of(status: &Status) -> Configuration {
+        let ids =
+            |votes| status.members.iter().filter(move |member| member.votes == votes).map(|member| member.id);
+        Configuration {
+            index: status.node.applied,
+            voters: ids(true).collect(),
+            learners: ids(false).collect(),
+        }
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub fn has(&self, member: u64) -> bool {
+        self.members().any(|id| id == member)
+    }
+
+    pub fn has_majority(&self, counts: impl Fn(u64) -> bool) -> bool {
+        2 * self.voters.iter().filter(|id| counts(**id)).count() > self.voters.len()
+    }
+}
+
+/// Whether a member can keep the promises that it has made to the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// This volume has all of them.
+    Intact(VolumeId),
+    /// Another volume, or an empty replica, has run as this member since. The member counts again
+    /// when its status shows that it has caught up.
+    Doubtful,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    AddLearner(u64),
+    Promote(u64),
+    Remove(u64),
+}
+
+#[derive(Default)]
+pub struct Membership {
+    newest: Configuration,
+    standings: BTreeMap<u64, Standing>,
+    /// Whether all members were seen up to date with the newest protocol. The guide promises
+    /// nothing about lost directories before that.
+    is_established: bool,
+    changes_begun: u64,
+    /// The changes that were requested, and neither confirmed nor refused.
+    undecided: Vec<Change>,
+    /// By member, when its last removal was confirmed.
+    removed_at: BTreeMap<u64, Duration>,
+    /// By member, when a status first named it as diverged.
+    named_at: BTreeMap<u64, Duration>,
+}
+
+impl Membership {
+    pub fn new(voters: BTreeSet<u64>) -> Membership {
+        Membership { newest: Configuration { voters, ..Configuration::default() }, ..Membership::default() }
+    }
+
+    pub fn newest(&self) -> &Configuration {
+        &self.newest
+    }
+
+    pub fn observe(&mut self, status: &Status) {
+        let seen = Configuration::of(status);
+        if seen.index > self.newest.index && !seen.voters.is_empty() {
+            self.newest = seen;
+        }
+        for member in status.members.iter().filter(|member| member.diverged_at.is_some()) {
+            self.named_at.entry(member.id).or_insert_with(kernel::now);
+        }
+    }
+
+    /// Records that a member is about to run the group, on a volume that `has_data` of it or not.
+    pub fn start(&mut self, member: u64, volume: VolumeId, has_data: bool) {
+        let standing = self.standings.entry(member).or_insert(Standing::Intact(volume));
+        if *standing != Standing::Intact(volume) || !has_data {
+            *standing = Standing::Doubtful;
+        }
+    }
+
+    /// Records the start of a member that has never made a promise.
+    pub fn start_first(&mut self, member: u64, volume: VolumeId) {
+        self.standings.insert(member, Standing::Intact(volume));
+    }
+
+    pub fn is_intact(&self, member: u64, volume: VolumeId) -> bool {
+        self.standings.get(&member) == Some(&Standing::Intact(volume))
+    }
+
+    /// Whether a status says that its member has caught up.
+    pub fn shows_health(status: &Status) -> bool {
+        let node = &status.node;
+        status.leader.is_some()
+            && node.forgotten.is_none()
+            && node.membership != Role::None
+            && status.uncommitted + status.unapplied == 0
+    }
+
+    pub fn set_intact(&mut self, member: u64, volume: VolumeId) {
+        self.standings.insert(member, Standing::Intact(volume));
+    }
+
+    pub fn is_established(&self) -> bool {
+        self.is_established
+    }
+
+    pub fn set_established(&mut self) {
+        self.is_established = true;
+    }
+
+    pub fn changes_begun(&self) -> u64 {
+        self.changes_begun
+    }
+
+    pub fn has_undecided_change(&self) -> bool {
+        !self.undecided.is_empty()
+    }
+
+    pub fn begin_change(&mut self, change: Change) {
+        self.changes_begun += 1;
+        self.undecided.push(change);
+    }
+
+    /// Records that the leader has confirmed or refused a change.
+    pub fn end_change(&mut self, change: Change) {
+        if let Some(at) = self.undecided.iter().position(|other| *other == change) {
+            self.undecided.remove(at);
+        }
+        if let Change::Remove(member) = change {
+            self.removed_at.insert(member, kernel::now());
+        }
+    }
+
+    /// Whether a removal of this member may have taken effect after a time.
+    pub fn may_be_removed_after(&self, member: u64, time: Duration) -> bool {
+        self.undecided.contains(&Change::Remove(member)) || self.removed_at.get(&member) >= Some(&time)
+    }
+
+    pub fn named_as_diverged_at(&self, member: u64) -> Option<Duration> {
+        self.named_at.get(&member).copied()
+    }
+
+    /// Starts over with one voter, as a forced recovery does.
+    pub fn force(&mut self, survivor: u64, volume: VolumeId) {
+        for member in self.newest.members().filter(|member| *member != survivor) {
+            self.removed_at.insert(member, kernel::now());
+        }
+        self.rewind(Configuration { voters: [survivor].into(), index: u64::MAX, learners: BTreeSet::new() });
+        self.set_intact(survivor, volume);
+    }
+
+    /// Accepts that the log continues from an earlier index.
+    pub fn rewind(&mut self, configuration: Configuration) {
+        self.changes_begun += 1;
+        self.newest = Configuration { index: 0, ..configuration };
+    }
+}

@@ -1,0 +1,85 @@
+//! Puts the product's trace events and panics into the timeline.
+
+use std::fmt::{self, Write as _};
+
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Level, Metadata, Subscriber};
+
+use crate::application::INJECTED;
+use crate::environment::network;
+use crate::kernel;
+use crate::report::{self, Property};
+
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize,
+)]
+pub enum Verbosity {
+    /// The replica's events, and the warnings of the layers below.
+    #[default]
+    Events,
+    /// Also Raft's log and every Raft message.
+    Messages,
+}
+
+pub fn install(verbosity: Verbosity) {
+    tracing::subscriber::set_global_default(TimelineSubscriber(verbosity)).expect("a run installs one");
+    std::panic::set_hook(Box::new(|panic| {
+        let message = panic.to_string().replace('\n', " ");
+        if !message.contains(INJECTED) {
+            report::fail(Property::NoPanic, message);
+        }
+    }));
+}
+
+struct TimelineSubscriber(Verbosity);
+
+#[derive(Default)]
+struct Line {
+    message: String,
+    fields: String,
+}
+
+impl Visit for Line {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        match field.name() {
+            "message" => write!(self.message, "{value:?}"),
+            name => write!(self.fields, " {name}={value:?}"),
+        }
+        .expect("a string accepts all text");
+    }
+}
+
+impl Subscriber for TimelineSubscriber {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let is_wanted = match (self.0, metadata.target()) {
+            (Verbosity::Messages, "seawall::node" | "seawall::raft" | "seawall::replica") => true,
+            (_, "seawall::raft") => false,
+            (_, "seawall::replica") => *metadata.level() <= Level::INFO,
+            _ => *metadata.level() <= Level::WARN,
+        };
+        metadata.is_event() && is_wanted
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut line = Line::default();
+        event.record(&mut line);
+        if *event.metadata().level() <= Level::INFO && event.metadata().target() != "seawall::raft" {
+            report::reached(&line.message);
+        }
+        let site = network::site_of(kernel::current_process());
+        report::note(format_args!("    {site}: {}{}", line.message, line.fields));
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
