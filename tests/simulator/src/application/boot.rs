@@ -1,0 +1,41 @@
+//! The configuration and the hardware that a process starts with.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+
+use crate::environment::network::Site;
+use crate::environment::{SharedConditions, Volume};
+use crate::oracle::Incarnation;
+use crate::scenario::{Release, Scenario};
+
+/// The call with which a process starts a group that it should have, but that its log lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnMissingGroup {
+    /// The call fails, and the process runs no group at all.
+    Open,
+    Join,
+    /// As a program does that calls `create` at every start.
+    Create,
+}
+
+/// A command for `HostOptions::skip_command`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SkippedCommand {
+    pub group: u64,
+    pub index: u64,
+}
+
+pub struct Boot {
+    pub scenario: &'static Scenario,
+    pub site: Site,
+    pub id: u64,
+    /// By member id.
+    pub addresses: Vec<(u64, String)>,
+    pub release: Release,
+    pub skipped: BTreeSet<SkippedCommand>,
+    pub volume: &'static Mutex<Volume>,
+    pub conditions: &'static SharedConditions,
+    pub groups: Vec<&'static Incarnation>,
+    pub on_missing_group: OnMissingGroup,
+}

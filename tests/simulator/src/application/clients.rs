@@ -1,0 +1,167 @@
+//! The clients of a replica. They run in its process, and show the oracle what they get.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use seawall_replica::{Error, Proposal};
+
+use super::journal::{Command, Journal};
+use super::{CommandKind, Handle};
+use crate::kernel;
+use crate::oracle::Position;
+use crate::report::{self, Property, fail};
+
+/// The longest time, in microseconds, that any state machine has needed for one command.
+static SLOWEST_APPLY: AtomicU64 = AtomicU64::new(0);
+
+/// Tells the oracle that applying one command may take this long from now on.
+pub fn expect_apply_time(time: Duration) {
+    SLOWEST_APPLY.fetch_max(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+}
+
+/// A command that has no outcome yet. Dropping it tells the oracle that its proposal is dropped, so
+/// it must outlive the proposal.
+struct Call<'a> {
+    handle: &'a Handle,
+    command: Command,
+    forks: u64,
+}
+
+impl<'a> Call<'a> {
+    fn begin(handle: &'a Handle, kind: CommandKind, padding: u64) -> Call<'a> {
+        let mut history = handle.incarnation.history();
+        let id = kernel::unaccounted(|| history.submit(handle.proposer, padding));
+        let command = Command { incarnation: handle.incarnation.number, id, kind, padding };
+        Call { handle, command, forks: history.forks() }
+    }
+
+    fn end(&self, outcome: &Result<Position, Error>) {
+        let Some(mut history) = self.handle.incarnation.live_history() else { return };
+        match outcome {
+            _ if history.forks() != self.forks => {}
+            Ok(answer) => history.acknowledge(self.command.id, Some(*answer)),
+            Err(Error::NoAnswer { .. }) => history.acknowledge(self.command.id, None),
+            Err(e) if e.had_no_effect() => {
+                let message = e.to_string();
+                history.refuse(self.command.id, self.command.padding, &message);
+                if message.contains("overloaded") {
+                    report::reached("a command is refused as overload");
+                    check_refusal(self.handle, history.backlog(), &message);
+                }
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.handle.incarnation.history().drop_proposal(self.command.id);
+    }
+}
+
+fn check_refusal(handle: &Handle, backlog: u64, message: &str) {
+    let scenario = handle.boot.scenario;
+    let each =
+        Duration::from_micros(SLOWEST_APPLY.load(Ordering::Relaxed)).saturating_add(scenario.sync_time);
+    let wait = each.saturating_mul(backlog as u32);
+    if message.contains("apply") && wait < scenario.timeout / 10 {
+        let timeout = scenario.timeout;
+        fail(
+            Property::JustifiedRefusal,
+            format!("a backlog of {wait:?}, with a timeout of {timeout:?}: {message}"),
+        );
+    }
+}
+
+/// A proposal from `Replica::submit`.
+pub struct Submission<'a> {
+    // Declared first, so that it is dropped first.
+    proposal: Proposal<Journal>,
+    call: Call<'a>,
+}
+
+impl Submission<'_> {
+    /// Waits for the answer, through up to `timeouts` timeouts.
+    pub async fn answer(mut self, timeouts: u32) -> Result<Position, Error> {
+        report::called("Proposal::answer");
+        let mut outcome = self.proposal.answer().await;
+        for _ in 1..timeouts {
+            if outcome.as_ref().is_err_and(Error::is_transient) {
+                outcome = self.proposal.answer().await;
+            }
+        }
+        self.call.end(&outcome);
+        outcome
+    }
+}
+
+pub fn submit(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Submission<'_>, Error> {
+    report::called("Replica::submit");
+    let call = Call::begin(handle, kind, padding);
+    match handle.replica.submit(call.command) {
+        Ok(proposal) => Ok(Submission { proposal, call }),
+        Err(e) => {
+            call.end(&Err(e.clone()));
+            Err(e)
+        }
+    }
+}
+
+pub async fn propose(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Position, Error> {
+    report::called("Replica::propose");
+    let call = Call::begin(handle, kind, padding);
+    let outcome = handle.replica.propose(call.command).await;
+    call.end(&outcome);
+    if let Ok(answer) = outcome
+        && let Some(local) = local_state(handle).await
+        && local.commands < answer.commands
+    {
+        fail(
+            Property::FreshReads,
+            format!("{}: the proposer's state lacks its own command", handle.incarnation),
+        );
+    }
+    outcome
+}
+
+/// The state of the member, however stale.
+pub async fn local_state(handle: &Handle) -> Option<Position> {
+    handle.replica.read_within(Duration::MAX, Journal::position).await.ok()
+}
+
+/// Reads a state that may be `age` out of date; a linearizable read if that is zero.
+pub async fn read(handle: &Handle, age: Duration) -> Result<Position, Error> {
+    let start = handle.incarnation.history().begin_read(age);
+    let state = if age.is_zero() {
+        report::called("Replica::read");
+        handle.replica.read(Journal::position).await?
+    } else {
+        report::called("Replica::read_within");
+        handle.replica.read_within(age, Journal::position).await?
+    };
+    let member = handle.boot.id;
+    if let Some(history) = handle.incarnation.live_history()
+        && (age.is_zero() || !history.is_stranded(member))
+    {
+        history.end_read(member, start, state);
+    }
+    Ok(state)
+}
+
+/// Submits many commands at once, and checks that those admitted fit into the host's limit.
+pub async fn flood(handle: &Handle, commands: u64, padding: u64) {
+    let admitted: Vec<_> =
+        (0..commands).filter_map(|_| submit(handle, CommandKind::Plain, padding).ok()).collect();
+    let bytes = (admitted.len() as u64).saturating_sub(1) * padding;
+    let limit = handle.boot.scenario.max_pending_bytes;
+    if bytes > limit {
+        fail(
+            Property::BoundedMemory,
+            format!("{bytes} bytes of commands are pending, and the limit is {limit}"),
+        );
+    }
+    for submission in admitted {
+        drop(submission.answer(1).await);
+    }
+}

@@ -1,0 +1,174 @@
+//! A running replica, and the task that shows its statuses and its end to the oracle.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use seawall_replica::{Error, Replica, Status};
+use tokio::time::sleep;
+
+use super::journal::Journal;
+use super::{Boot, INJECTED, SkippedCommand};
+use crate::environment::network::Site;
+use crate::kernel;
+use crate::oracle::{Incarnation, Membership, Proposer};
+use crate::report::{self, Property, fail, note};
+
+/// The interval at which a status is read while the oracle has an open question.
+const POLL: Duration = Duration::from_millis(500);
+
+/// A status is believed after this many polls in a row have shown the same.
+const CONFIRMATIONS: u32 = 3;
+
+/// The fault that explains why a replica has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    TransientPanic,
+    Poison(SkippedCommand),
+    OldApplication,
+    DiskError,
+    FullDisk,
+    Corruption,
+    /// The replica holds entries that an operator has discarded.
+    Stranded,
+}
+
+impl Cause {
+    pub fn of(boot: &Boot, incarnation: &Incarnation, message: &str) -> Option<Cause> {
+        let conditions = boot.conditions.with(|now| now.clone());
+        Some(if message.contains(INJECTED) && message.contains("poisoned command") {
+            let (_, rest) = message.split_once("at index ")?;
+            let index = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
+            Cause::Poison(SkippedCommand { group: incarnation.group, index })
+        } else if message.contains(INJECTED) {
+            Cause::TransientPanic
+        } else if message.contains("requires application version") && boot.release.application_version < 2 {
+            Cause::OldApplication
+        } else if conditions.had_disk_error {
+            Cause::DiskError
+        } else if conditions.had_full_disk {
+            Cause::FullDisk
+        } else if boot.volume.lock().has_bit_rot {
+            Cause::Corruption
+        } else if incarnation.history().is_stranded(boot.id) {
+            Cause::Stranded
+        } else {
+            return None;
+        })
+    }
+}
+
+#[derive(Clone)]
+pub struct Handle {
+    pub boot: &'static Boot,
+    pub incarnation: &'static Incarnation,
+    pub replica: Replica<Journal>,
+    pub proposer: Proposer,
+    /// Removals before this time are not the replica's own, because it started empty.
+    empty_at: Duration,
+}
+
+#[derive(Default)]
+struct Confirmations {
+    healthy: u32,
+    established: u32,
+}
+
+impl Handle {
+    pub(super) fn new(
+        boot: &'static Boot,
+        incarnation: &'static Incarnation,
+        replica: Replica<Journal>,
+        is_empty: bool,
+    ) -> Handle {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let proposer = Proposer(COUNT.fetch_add(1, Ordering::Relaxed));
+        // A late founder starts with the first configuration, and may have been removed since.
+        let is_joining = is_empty && replica.watch().borrow().voters.is_empty();
+        let empty_at = if is_joining { kernel::now() } else { Duration::ZERO };
+        Handle { boot, incarnation, replica, proposer, empty_at }
+    }
+
+    pub async fn status(&self) -> Option<Status> {
+        report::called("Replica::status");
+        let status = self.replica.status().await.ok()?;
+        if !self.incarnation.history().is_stranded(self.boot.id) {
+            self.incarnation.membership().observe(&status);
+        }
+        Some(status)
+    }
+
+    /// Watches the replica until it ends, and returns why it did.
+    pub(super) async fn watch(&self) -> Error {
+        report::called("Replica::watch");
+        report::called("Replica::ended");
+        let watching = async {
+            let mut view = self.replica.watch();
+            let mut confirmations = Confirmations::default();
+            loop {
+                tokio::select! {
+                    _ = view.changed() => drop(self.status().await),
+                    () = sleep(POLL) => self.poll(&mut confirmations).await,
+                }
+            }
+        };
+        let why = tokio::select! {
+            why = self.replica.ended() => why,
+            never = watching => never,
+        };
+        self.check_end(&why);
+        why
+    }
+
+    async fn poll(&self, confirmations: &mut Confirmations) {
+        let Boot { id, volume, site, release, .. } = self.boot;
+        let incarnation = self.incarnation;
+        let volume_id = volume.lock().id;
+        let is_intact = incarnation.membership().is_intact(*id, volume_id);
+        let is_established = incarnation.membership().is_established();
+        if matches!(site, Site::Clone(_))
+            || (is_intact && is_established && incarnation.placement().diverged.is_none())
+        {
+            return;
+        }
+        let Some(status) = self.status().await else { return };
+        let is_healthy = Membership::shows_health(&status);
+        if confirm(&mut confirmations.healthy, is_healthy) {
+            incarnation.membership().set_intact(*id, volume_id);
+            volume.lock().impersonates.remove(&incarnation.group);
+        }
+        let own_protocol = status.members.iter().find(|member| member.id == *id).and_then(|own| own.protocol);
+        let are_all_current = status.members.iter().all(|member| {
+            let is_up = member.id == *id || member.is_active == Some(true);
+            is_up && member.lacks == Some(0) && member.protocol == own_protocol && member.apply_lag.is_none()
+        });
+        let is_final = status.cluster_id.is_some() && release.old_protocol.is_none();
+        if confirm(&mut confirmations.established, is_healthy && are_all_current && is_final) {
+            incarnation.membership().set_established();
+        }
+    }
+
+    fn check_end(&self, why: &Error) {
+        let what = format!("{}: {why}", self.boot.site);
+        match why {
+            _ if self.incarnation.is_retired() => {}
+            Error::Stopped { .. } => {}
+            Error::Removed { .. } => {
+                note(&what);
+                report::reached("a replica learns of its removal");
+                if !self.incarnation.membership().may_be_removed_after(self.boot.id, self.empty_at) {
+                    fail(Property::Removal, format!("{what}, but nobody has removed it since it joined"));
+                }
+            }
+            _ => match Cause::of(self.boot, self.incarnation, &why.to_string()) {
+                Some(Cause::Poison(_)) => report::reached("a replica fails: Poison"),
+                Some(cause) => report::reached(format_args!("a replica fails: {cause:?}")),
+                None => fail(Property::ExplainedFailure, what),
+            },
+        }
+    }
+}
+
+fn confirm(count: &mut u32, holds: bool) -> bool {
+    *count = if holds { *count + 1 } else { 0 };
+    *count >= CONFIRMATIONS
+}

@@ -1,0 +1,161 @@
+//! One lifetime of the service on one machine.
+
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
+use seawall::raft::{RaftLog, RaftOptions};
+use seawall_replica::Host;
+use tokio::sync::{oneshot, watch};
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::Boot;
+use super::replicas::Replicas;
+use crate::environment::Device;
+use crate::environment::network::{self, Death, Endpoint, Site};
+use crate::kernel::{self, Pid};
+use crate::report::{self, note};
+
+/// The handles that the application keeps while it runs.
+#[derive(Clone)]
+pub struct Service {
+    pub host: Host,
+    pub log: RaftLog,
+}
+
+/// A process is never freed, because its destructors must not run after its death.
+pub struct Process {
+    pub pid: Pid,
+    pub boot: Boot,
+    pub replicas: Replicas,
+    runtime: OnceLock<tokio::runtime::Handle>,
+    service: Mutex<Option<Service>>,
+    is_up: watch::Sender<bool>,
+    tasks: Mutex<JoinSet<()>>,
+    startup_error: OnceLock<String>,
+}
+
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Process {
+    pub fn start(boot: Boot) -> &'static Process {
+        let process: &Process = Box::leak(Box::new(Process {
+            pid: network::begin_process(boot.site),
+            boot,
+            replicas: Replicas::default(),
+            runtime: OnceLock::new(),
+            service: Mutex::default(),
+            is_up: watch::Sender::new(false),
+            tasks: Mutex::default(),
+            startup_error: OnceLock::new(),
+        }));
+        kernel::run_as(process.pid, move || process.main());
+        process
+    }
+
+    fn main(&'static self) {
+        let mut builder = match self.boot.scenario.workers {
+            0 => tokio::runtime::Builder::new_current_thread(),
+            _ => tokio::runtime::Builder::new_multi_thread(),
+        };
+        let runtime =
+            builder.worker_threads(self.boot.scenario.workers.max(1)).enable_time().build().unwrap();
+        self.runtime.get_or_init(|| runtime.handle().clone());
+        runtime.block_on(async {
+            match self.start_service().await {
+                Ok(service) => *self.service.lock() = Some(service),
+                Err(e) => {
+                    note(format_args!("{} cannot start: {e}", self.boot.site));
+                    self.startup_error.get_or_init(|| e.to_string());
+                    network::end_process(self.pid, Death::Kill);
+                }
+            }
+            self.spawn(self.start_replicas());
+            self.is_up.send_replace(true);
+            std::future::pending().await
+        })
+    }
+
+    async fn start_service(&self) -> Result<Service, Box<dyn std::error::Error>> {
+        let Boot { scenario, site, id, addresses, release, skipped, volume, conditions, .. } = &self.boot;
+        let disk = Device::mount(volume.lock().disk.clone(), conditions, scenario.sync_time);
+        let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options()).open_on(disk)?;
+        let (_, address) = addresses.iter().find(|(member, _)| member == id).ok_or("no address")?;
+        let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
+        let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
+        let options =
+            skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
+        report::called("Host::start");
+        let host = options.start(log.clone(), addresses.clone()).await?;
+        report::called("Host::id");
+        assert_eq!(host.id(), *id);
+        Ok(Service { host, log })
+    }
+
+    pub fn id(&self) -> u64 {
+        self.boot.id
+    }
+
+    pub fn is_alive(&self) -> bool {
+        network::death_of(self.pid).is_none()
+    }
+
+    pub fn startup_error(&self) -> Option<&str> {
+        self.startup_error.get().map(String::as_str)
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        *self.is_up.borrow() && self.service.lock().is_none()
+    }
+
+    /// Only for the process's own tasks, which may be the last to drop the handles.
+    pub fn service(&self) -> Option<Service> {
+        self.service.lock().clone()
+    }
+
+    /// Runs a task in the process, whose host must have started.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn_on(task, self.runtime.get().expect("the process is up"))
+    }
+
+    /// Runs `work` in the process once its host has started. Returns `None` if the process ends
+    /// first. Dropping the future cancels the work.
+    pub async fn call<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        let calling = async {
+            self.is_up.subscribe().wait_for(|is_up| *is_up).await.ok()?;
+            let (reply, result) = oneshot::channel();
+            let _task = AbortOnDrop(self.spawn(async move { drop(reply.send(work.await)) }));
+            result.await.ok()
+        };
+        tokio::select! {
+            biased;
+            () = network::died(self.pid) => None,
+            result = calling => result,
+        }
+    }
+
+    /// Calls `Host::shutdown`.
+    pub async fn shut_down(&'static self) {
+        let service = self.service.lock().take();
+        if let Some(Service { host, log }) = service {
+            drop(log);
+            report::called("Host::shutdown");
+            host.shutdown().await;
+        }
+    }
+
+    /// Drops every handle on the host and its replicas, which also ends the calling task.
+    pub fn drop_handles(&self) {
+        self.tasks.lock().abort_all();
+        self.replicas.forget_all();
+        let service = self.service.lock().take();
+        drop(service);
+    }
+}

@@ -1,0 +1,245 @@
+//! Starts, stops and deletes the replicas of a process.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use seawall_replica::{Error, Replica};
+use tokio::sync::OwnedMutexGuard;
+
+use super::journal::Journal;
+use super::process::{Process, Service};
+use super::{Handle, OnMissingGroup};
+use crate::environment::network::Site;
+use crate::oracle::Incarnation;
+use crate::report::{self, Property, fail, note};
+
+#[derive(Default)]
+struct Slot {
+    /// Held during a call that starts, stops or deletes the group. A cancelled call releases it
+    /// early, so such calls overlap only in the ways that cancellation allows.
+    busy: Arc<tokio::sync::Mutex<()>>,
+    handle: Option<Handle>,
+    /// The reason why the last replica has ended, or did not start.
+    error: Option<Error>,
+    /// Whether `error` is that of a replica that ran.
+    has_run: bool,
+}
+
+/// The replicas of a process, by group.
+#[derive(Default)]
+pub struct Replicas(Mutex<BTreeMap<u64, Slot>>);
+
+impl Replicas {
+    /// Only for the process's own tasks, which may be the last to drop the handle.
+    pub fn handle(&self, group: u64) -> Option<Handle> {
+        self.0.lock().get(&group)?.handle.clone()
+    }
+
+    pub fn runs(&self, incarnation: &Incarnation) -> bool {
+        let slots = self.0.lock();
+        let handle = slots.get(&incarnation.group).and_then(|slot| slot.handle.as_ref());
+        handle.is_some_and(|handle| handle.incarnation.number == incarnation.number)
+    }
+
+    pub fn leads(&self, group: u64) -> bool {
+        report::called("Replica::is_leader");
+        self.0
+            .lock()
+            .get(&group)
+            .and_then(|slot| slot.handle.as_ref())
+            .is_some_and(|it| it.replica.is_leader())
+    }
+
+    pub fn knows_no_members(&self, group: u64) -> bool {
+        let slots = self.0.lock();
+        let handle = slots.get(&group).and_then(|slot| slot.handle.as_ref());
+        handle.is_some_and(|handle| handle.replica.watch().borrow().voters.is_empty())
+    }
+
+    pub fn error(&self, group: u64) -> Option<Error> {
+        self.0.lock().get(&group)?.error.clone()
+    }
+
+    /// Whether the last replica of a group ended while it ran, rather than at its start.
+    pub fn has_failed(&self, group: u64) -> bool {
+        self.0.lock().get(&group).is_some_and(|slot| slot.has_run)
+    }
+
+    pub(super) fn ended(&self, handle: &Handle, why: Error) {
+        let mut slots = self.0.lock();
+        let slot = slots.entry(handle.incarnation.group).or_default();
+        if slot.handle.take_if(|current| current.proposer == handle.proposer).is_some() {
+            slot.error = Some(why);
+            slot.has_run = true;
+        }
+    }
+
+    pub(super) fn forget_all(&self) {
+        let slots = std::mem::take(&mut *self.0.lock());
+        drop(slots);
+    }
+
+    fn set(&self, group: u64, replica: Result<Handle, Error>) {
+        let mut slots = self.0.lock();
+        let slot = slots.entry(group).or_default();
+        slot.error = replica.as_ref().err().cloned();
+        slot.has_run = false;
+        slot.handle = replica.ok();
+    }
+
+    async fn lock(&self, group: u64) -> OwnedMutexGuard<()> {
+        let busy = Arc::clone(&self.0.lock().entry(group).or_default().busy);
+        busy.lock_owned().await
+    }
+}
+
+impl Process {
+    /// Starts all groups of the host at once, and deletes those that it should not have.
+    pub(super) async fn start_replicas(&'static self) {
+        let Some(service) = self.service() else { return };
+        for &incarnation in &self.boot.groups {
+            self.spawn(async move { _ = self.start_replica(incarnation).await });
+        }
+        for group in service.log.groups() {
+            if self.boot.groups.iter().all(|incarnation| incarnation.group != group) {
+                self.spawn(async move { _ = self.delete_unplaced(group).await });
+            }
+        }
+    }
+
+    /// Returns whether the replica runs.
+    pub async fn start_replica(&'static self, incarnation: &'static Incarnation) -> bool {
+        let group = incarnation.group;
+        let _busy = self.replicas.lock(group).await;
+        let Some(service) = self.service() else { return false };
+        if self.replicas.runs(incarnation) || !incarnation.is_placed_on(self.id()) {
+            return self.replicas.runs(incarnation);
+        }
+        let is_stale =
+            self.stored_incarnation(&service, group).is_some_and(|old| old.number != incarnation.number);
+        if is_stale && !self.delete(&service, group).await {
+            return false;
+        }
+        let is_empty = service.log.group(group).is_none();
+        let started = self.create_join_or_open(&service, incarnation).await;
+        let started = started.map(|replica| Handle::new(&self.boot, incarnation, replica, is_empty));
+        self.replicas.set(group, started.clone());
+        match started {
+            Ok(handle) => {
+                incarnation.placement().unstarted.remove(&self.id());
+                self.spawn(async move { self.replicas.ended(&handle, handle.watch().await) });
+                true
+            }
+            Err(e) => {
+                note(format_args!("{} cannot start {incarnation}: {e}", self.boot.site));
+                // After a cancelled start, the group may run without a handle.
+                service.host.stop_group(group).await;
+                false
+            }
+        }
+    }
+
+    async fn create_join_or_open(
+        &'static self,
+        service: &Service,
+        incarnation: &'static Incarnation,
+    ) -> Result<Replica<Journal>, Error> {
+        let group = incarnation.group;
+        let has_data = service.log.group(group).is_some();
+        let is_first = incarnation.placement().unstarted.contains(&self.id());
+        let can_create = incarnation.founders.contains(&self.id()) && incarnation.founders.len() > 1;
+        let call = match self.boot.on_missing_group {
+            OnMissingGroup::Open => OnMissingGroup::Open,
+            _ if is_first => OnMissingGroup::Create,
+            OnMissingGroup::Create if can_create && self.boot.volume.lock().impersonates.contains(&group) => {
+                OnMissingGroup::Create
+            }
+            _ if has_data => OnMissingGroup::Open,
+            _ => OnMissingGroup::Join,
+        };
+        if has_data || call != OnMissingGroup::Open {
+            self.record_start(incarnation, has_data);
+        }
+        let journal = Journal::new(&self.boot, incarnation);
+        report::called(&format!("Host::{}", format!("{call:?}").to_lowercase()));
+        match call {
+            OnMissingGroup::Open => service.host.open(group, journal).await,
+            OnMissingGroup::Join => service.host.join(group, journal).await,
+            OnMissingGroup::Create => service.host.create(group, incarnation.founders.clone(), journal).await,
+        }
+    }
+
+    fn record_start(&self, incarnation: &Incarnation, has_data: bool) {
+        let mut volume = self.boot.volume.lock();
+        volume.incarnations.insert(incarnation.group, incarnation.number);
+        if !has_data {
+            volume.databases.remove(&incarnation.group);
+            incarnation.history().start_empty(self.id());
+        }
+        match self.boot.site {
+            Site::Clone(_) => {}
+            _ if incarnation.placement().unstarted.contains(&self.id()) => {
+                incarnation.membership().start_first(self.id(), volume.id);
+            }
+            _ => incarnation.membership().start(self.id(), volume.id, has_data),
+        }
+    }
+
+    fn stored_incarnation(&self, service: &Service, group: u64) -> Option<&'static Incarnation> {
+        service.log.group(group)?;
+        Some(Incarnation::numbered(self.boot.volume.lock().incarnations[&group]))
+    }
+
+    pub async fn stop_replica(&'static self, group: u64) {
+        let _busy = self.replicas.lock(group).await;
+        if let Some(service) = self.service() {
+            self.replicas.set(group, Err(Error::Stopped { group }));
+            report::called("Host::stop_group");
+            service.host.stop_group(group).await;
+        }
+    }
+
+    /// Deletes a group unless it is placed on this host. Returns whether the log lacks it now.
+    pub async fn delete_unplaced(&'static self, group: u64) -> bool {
+        let _busy = self.replicas.lock(group).await;
+        let Some(service) = self.service() else { return false };
+        match self.stored_incarnation(&service, group) {
+            Some(stored) => !stored.is_placed_on(self.id()) && self.delete(&service, group).await,
+            None => true,
+        }
+    }
+
+    /// Deletes a group even if it is placed on this host. Returns whether the log lacks it now.
+    pub async fn delete_replica(&'static self, group: u64) -> bool {
+        let _busy = self.replicas.lock(group).await;
+        let Some(service) = self.service() else { return false };
+        self.delete(&service, group).await
+    }
+
+    async fn delete(&'static self, service: &Service, group: u64) -> bool {
+        let Some(stored) = self.stored_incarnation(service, group) else { return true };
+        let running = self.replicas.handle(group);
+        if running.is_none() {
+            // Only a group that has been started can be deleted. It may be running already.
+            drop(service.host.open(group, Journal::new(&self.boot, stored)).await);
+        }
+        let was_running = match &running {
+            Some(handle) => handle.replica.status().await.is_ok(),
+            None => false,
+        };
+        self.replicas.set(group, Err(Error::Stopped { group }));
+        report::called("Host::delete_group");
+        let Err(e) = service.host.delete_group(group).await else {
+            self.boot.volume.lock().impersonates.remove(&group);
+            return true;
+        };
+        note(format_args!("{} cannot delete {stored}: {e}", self.boot.site));
+        if let Some(handle) = running.filter(|_| was_running && e.had_no_effect())
+            && let Err(Error::Stopped { .. }) = handle.replica.status().await
+        {
+            fail(Property::NoEffect, format!("`delete_group` has stopped {stored}, but says: {e}"));
+        }
+        false
+    }
+}

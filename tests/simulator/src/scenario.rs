@@ -1,0 +1,115 @@
+//! The options of one run, which its seed decides.
+
+use std::time::Duration;
+
+use seawall::raft::RaftOptions;
+use seawall::{Compression, Options};
+use seawall_replica::{Guard, HostOptions};
+
+use crate::random::Random;
+
+/// The software that a host runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// `None` for the newest protocol.
+    pub old_protocol: Option<u8>,
+    pub application_version: u32,
+}
+
+impl Release {
+    pub const NEWEST: Release = Release { old_protocol: None, application_version: 2 };
+}
+
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    pub hosts: u64,
+    pub groups: u64,
+    /// The most voters that a group is created with.
+    pub voters: usize,
+    pub latency: Duration,
+    pub sync_time: Duration,
+    pub segment_size: u64,
+    pub largest_command: u64,
+    /// The most bytes of commands that a state machine retains.
+    pub state_bytes: u64,
+    /// Groups whose id is a multiple of this have durable state machines.
+    pub durable_every: u64,
+    pub has_snapshot_views: bool,
+    pub has_digests: bool,
+    pub snapshot_every: Option<u64>,
+    pub timeout: Duration,
+    pub max_pending_bytes: u64,
+    pub drivers: usize,
+    /// The worker threads of each tokio runtime; with 0 it has only its main thread.
+    pub workers: usize,
+    pub has_cluster_name: bool,
+    pub first_release: Release,
+    /// A check of the product that is turned off, to show that the oracle notices.
+    pub disabled_guard: Option<Guard>,
+}
+
+impl Scenario {
+    pub fn draw(random: &mut Random, disabled_guard: Option<Guard>) -> Scenario {
+        let largest_command: u64 = random.one_of([16, 16, 16, 1000, 1000, 20_000, 20_000, 200_000, 2 << 20]);
+        Scenario {
+            hosts: random.one_of([1, 2, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7]),
+            groups: if random.one_in(8) { random.magnitude(4..=50) } else { random.one_of([1, 1, 1, 2, 3]) },
+            voters: random.one_of([1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7]),
+            latency: Duration::from_millis(random.one_of([0, 0, 1, 1, 5, 20, 40, 100])),
+            sync_time: Duration::from_micros(random.one_of([100, 1000, 1000, 10_000])),
+            segment_size: (4 * largest_command).next_power_of_two().max(random.one_of([64 << 10, 256 << 10])),
+            largest_command,
+            state_bytes: random.one_of([0, 0, 10_000, 600_000]),
+            durable_every: random.one_of([1, 2, u64::MAX, u64::MAX]),
+            has_snapshot_views: random.one_in(2),
+            has_digests: random.one_in(2),
+            snapshot_every: random.one_of([None, None, Some(3), Some(10), Some(50)]),
+            timeout: Duration::from_secs(random.one_of([1, 5, 5, 5, 60])),
+            max_pending_bytes: random.one_of([128 << 20, 16 * largest_command + 10_000]),
+            drivers: random.one_of([1, 2, 2, 3]),
+            workers: random.one_of([0, 0, 2]),
+            has_cluster_name: random.one_in(2),
+            first_release: Release {
+                old_protocol: random.one_of([None, None, None, None, None, None, Some(1), Some(2)]),
+                application_version: random.one_of([1, 2, 2, 2]),
+            },
+            disabled_guard,
+        }
+    }
+
+    pub fn is_durable(&self, group: u64) -> bool {
+        group.is_multiple_of(self.durable_every)
+    }
+
+    /// The options of a log, without its member id.
+    pub fn wal_options(&self) -> Options {
+        // Bit rot is aimed at a command by its bytes, which compression would hide.
+        Options::new().segment_size(self.segment_size).compression(Compression::Never)
+    }
+
+    /// The options of a tool that works on a stopped member's log.
+    pub fn offline_options(&self, member: u64) -> RaftOptions {
+        RaftOptions::new().node_id(member).wal(self.wal_options().threads(false))
+    }
+
+    pub fn host_options(&self, release: Release, cluster_name: &str) -> HostOptions {
+        let mut options = HostOptions::new()
+            .timeout(self.timeout)
+            .drivers(self.drivers)
+            .max_pending_bytes(self.max_pending_bytes)
+            .digest_interval(Duration::from_secs(2))
+            .scrub(8 << 20, Duration::from_secs(15))
+            .application_version(release.application_version)
+            .disable_guard(self.disabled_guard);
+        if let Some(protocol) = release.old_protocol {
+            options = options.max_protocol(protocol);
+        }
+        if let Some(entries) = self.snapshot_every {
+            options = options.snapshot_every(entries);
+        }
+        if self.has_cluster_name {
+            options = options.cluster_name(cluster_name);
+        }
+        options
+    }
+}
