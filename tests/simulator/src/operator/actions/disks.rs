@@ -1,0 +1,124 @@
+//! Disks that fill up, slow down, stall, fail or rot.
+
+use std::time::Duration;
+
+use seawall::io::sim::{Call, Fault, FaultPlan, SECTOR, SimDisk, SyncFailure, Trigger};
+use seawall::io::{Access, Disk as _};
+use tokio::time::sleep;
+
+use super::Step;
+use crate::application::clients::expect_apply_time;
+use crate::application::{COMMAND_MARKER, Process};
+use crate::operator::server::Server;
+use crate::report::{self, note};
+
+/// After this time without a write, the log has proof that its newest block is durable.
+const SETTLED: Duration = Duration::from_millis(500);
+
+impl Step {
+    pub(super) async fn full_disk(&mut self) -> Option<()> {
+        let server = self.hit_server();
+        let volume = server.state().volume;
+        let headroom = self.random.one_of([0, 0, 10_000, 3 * self.world.scenario.segment_size]);
+        let limit = volume.lock().used_bytes() + headroom;
+        volume.lock().disk.set_space(Some(limit));
+        server.conditions.with(|now| now.had_full_disk = true);
+        self.fault_lasts().await;
+        note(format_args!("{} has disk space again", server.site));
+        volume.lock().disk.set_space(None);
+        Some(())
+    }
+
+    pub(super) async fn slow_disk(&mut self) -> Option<()> {
+        let server = self.hit_server();
+        let delay = self.random.millis(10..=1500);
+        server.conditions.with(|now| now.sync_delay = delay);
+        self.fault_lasts().await;
+        server.conditions.with(|now| now.sync_delay = Duration::ZERO);
+        Some(())
+    }
+
+    pub(super) async fn stall_disk(&mut self) -> Option<()> {
+        let server = self.hit_server();
+        expect_apply_time(Duration::MAX);
+        server.conditions.with(|now| now.is_disk_stalled = true);
+        self.fault_lasts().await;
+        note(format_args!("the disk of {} responds again", server.site));
+        server.conditions.with(|now| now.is_disk_stalled = false);
+        Some(())
+    }
+
+    pub(super) async fn disk_error(&mut self) -> Option<()> {
+        let server = self.hit_server();
+        let process = server.process()?;
+        let nth = self.random.magnitude(1..=20) - 1;
+        let plan = match self.random.between(0..=3) {
+            0 => FaultPlan::none().with(Trigger::Nth(Call::Sync, nth), Fault::Sync(SyncFailure::DropsPages)),
+            1 => FaultPlan::none().with(Trigger::Nth(Call::Write, nth), Fault::Os(libc::EIO)),
+            2 => FaultPlan::none().with(Trigger::Nth(Call::Rename, 0), Fault::Os(libc::EIO)),
+            _ => FaultPlan::none().with(Trigger::From(Call::Create, 0), Fault::Os(libc::EMFILE)),
+        };
+        server.conditions.with(|now| now.had_disk_error = true);
+        server.volume().disk.plan(plan);
+        self.fault_lasts().await;
+        process.is_alive().then(|| self.world.restart(server))
+    }
+
+    /// Picks a host for bit rot. All rot of a run hits one host, so that an intact copy remains.
+    async fn rotting_server(&mut self) -> Option<(&'static Server, &'static Process)> {
+        let server = self.world.favourite_server();
+        let process = server.process().filter(|_| self.world.may_lose_data(server))?;
+        let calls = |server: &Server| server.volume().disk.fingerprint();
+        let before = calls(server);
+        sleep(SETTLED).await;
+        let conditions = server.conditions.with(|now| now.clone());
+        let is_slow = conditions.is_disk_stalled || !conditions.sync_delay.is_zero();
+        let is_faulty = is_slow || conditions.had_full_disk || conditions.had_disk_error;
+        // Corruption of a block that nothing proves durable looks like a torn write.
+        let is_settled = process.is_alive() && calls(server) == before && !is_faulty;
+        is_settled.then_some((server, process))
+    }
+
+    pub(super) async fn rot_sealed_data(&mut self) -> Option<()> {
+        let (server, process) = self.rotting_server().await?;
+        let sealed = process.call(async move {
+            let segments = process.service()?.log.wal().segments();
+            let with_footer = segments.iter().filter(|segment| segment.footer_bytes > 0);
+            Some(with_footer.map(|segment| format!("{:020}", segment.id.get())).collect::<Vec<_>>())
+        });
+        let sealed = sealed.await??;
+        let disk = server.volume().disk.clone();
+        let is_candidate =
+            |name: &String| name.ends_with(".snap") || sealed.iter().any(|id| name.starts_with(id));
+        let name = self.random.choose(disk.files().into_iter().filter(is_candidate))?;
+        let bytes = disk.contents(&name)?;
+        let offset = match name.ends_with(".snap") {
+            true => self.random.choose(0..bytes.len().min(SECTOR))?,
+            false => {
+                let windows = bytes.windows(COMMAND_MARKER.len()).enumerate();
+                self.random.choose(windows.filter(|(_, window)| window == COMMAND_MARKER))?.0
+            }
+        };
+        self.flip_bit(server, &disk, &name, offset)
+    }
+
+    pub(super) async fn rot_any_file(&mut self) -> Option<()> {
+        let (server, _) = self.rotting_server().await?;
+        let disk = server.volume().disk.clone();
+        let name = self.random.choose(disk.files())?;
+        let bytes = disk.contents(&name)?;
+        let offset = self.random.choose((0..bytes.len().min(1 << 20)).filter(|at| bytes[*at] != 0))?;
+        self.flip_bit(server, &disk, &name, offset)
+    }
+
+    fn flip_bit(&mut self, server: &Server, disk: &SimDisk, name: &str, offset: usize) -> Option<()> {
+        // The flip syncs the file, which must not make any other write durable.
+        disk.unsynced().is_empty().then_some(())?;
+        self.begin(format_args!("{}, byte {offset} of {name}", server.site));
+        report::reached("bit rot");
+        server.volume().has_bit_rot = true;
+        let file = disk.open(name, Access::ReadWrite).ok()?;
+        let byte = disk.contents(name)?[offset] ^ (1 << self.random.between(0..=7));
+        file.write_at(&[byte], offset as u64).and_then(|_| file.sync_data()).ok()
+    }
+}

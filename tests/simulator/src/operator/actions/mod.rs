@@ -1,0 +1,234 @@
+//! The steps of a run. An action never waits for a healthy cluster, and the next one begins while
+//! it is still in progress.
+
+mod clients;
+mod disks;
+mod members;
+mod networks;
+mod processes;
+mod state_machines;
+mod volumes;
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+pub use self::processes::shut_down;
+pub use self::volumes::remount;
+use super::server::Server;
+use super::world::World;
+use crate::random::Random;
+use crate::report::{self, note};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+pub enum Action {
+    Propose,
+    Submit,
+    DropProposal,
+    Read,
+    ReadWithin,
+    /// Clients that each wait for their answer before they send the next command.
+    Clients,
+    Flood,
+
+    AddLearner,
+    Promote,
+    Remove,
+    ForceRemove,
+    TransferLeader,
+    MoveReplica,
+    ReplaceMember,
+    StopGroup,
+    /// Deletes a member's replica without removing the member, and joins again.
+    DeleteReplica,
+    DeleteGroup,
+    RecreateGroup,
+    CreateGroup,
+
+    Kill,
+    PowerFailure,
+    PowerFailureAtWrite,
+    Blackout,
+    ShortLives,
+    Shutdown,
+    DropHost,
+    Pause,
+    ClockJump,
+    Upgrade,
+    RollBackLibrary,
+    RollBackApplication,
+
+    ReplaceDisk,
+    MissingVolume,
+    Backup,
+    RestoreBackup,
+    RollBackImage,
+    CloneHost,
+
+    FullDisk,
+    SlowDisk,
+    StallDisk,
+    DiskError,
+    /// Flips a bit in a snapshot, or in a command in a sealed segment.
+    RotSealedData,
+    RotAnyFile,
+
+    SlowStateMachine,
+    HangStateMachine,
+    PanicStateMachine,
+    DivergeStateMachine,
+    PoisonedCommand,
+
+    Isolate,
+    OneWayPartition,
+    SlowLink,
+    ResetConnections,
+    MoveAddress,
+    CrossAddress,
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(clap::ValueEnum::to_possible_value(self).expect("no action is hidden").get_name())
+    }
+}
+
+/// One action in progress. Its methods return `None` when the action ends early.
+struct Step {
+    world: &'static World,
+    action: Action,
+    random: Random,
+}
+
+impl Action {
+    pub fn is_client(self) -> bool {
+        self <= Action::Flood
+    }
+
+    /// Whether the action can keep two running hosts from meeting, or from remembering that.
+    fn hides_hosts(self) -> bool {
+        use Action::*;
+        let of_processes =
+            matches!(self, Pause | DropHost | Shutdown | StopGroup | DeleteReplica | MissingVolume);
+        of_processes || self >= FullDisk
+    }
+
+    pub(super) fn starts_empty_replicas(self) -> bool {
+        (Action::AddLearner..=Action::CreateGroup).contains(&self)
+            || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
+    }
+
+    pub async fn perform(self, world: &'static World, random: Random) {
+        let step = &mut Step { world, action: self, random };
+        let _: Option<()> = match self {
+            Action::Propose => step.propose().await,
+            Action::Submit => step.submit().await,
+            Action::DropProposal => step.drop_proposal().await,
+            Action::Read => step.read(Duration::ZERO).await,
+            Action::ReadWithin => step.read_within().await,
+            Action::Clients => step.clients().await,
+            Action::Flood => step.flood().await,
+            Action::AddLearner => step.add_learner().await,
+            Action::Promote => step.promote().await,
+            Action::Remove => step.remove().await,
+            Action::ForceRemove => step.force_remove().await,
+            Action::TransferLeader => step.transfer_leader().await,
+            Action::MoveReplica => step.move_replica().await,
+            Action::ReplaceMember => step.replace_member().await,
+            Action::StopGroup => step.stop_group().await,
+            Action::DeleteReplica => step.delete_replica().await,
+            Action::DeleteGroup => step.delete_group().await.map(drop),
+            Action::RecreateGroup => step.recreate_group().await,
+            Action::CreateGroup => step.create_group().await,
+            Action::Kill => step.kill().await,
+            Action::PowerFailure => step.power_failure().await,
+            Action::PowerFailureAtWrite => step.power_failure_at_write().await,
+            Action::Blackout => step.blackout().await,
+            Action::ShortLives => step.short_lives().await,
+            Action::Shutdown => step.shutdown().await,
+            Action::DropHost => step.drop_host().await,
+            Action::Pause => step.pause().await,
+            Action::ClockJump => step.clock_jump(),
+            Action::Upgrade => step.upgrade().await,
+            Action::RollBackLibrary => step.roll_back_library().await,
+            Action::RollBackApplication => step.roll_back_application().await,
+            Action::ReplaceDisk => step.replace_disk().await,
+            Action::MissingVolume => step.missing_volume().await,
+            Action::Backup => step.backup().await.map(drop),
+            Action::RestoreBackup => step.restore_backup().await,
+            Action::RollBackImage => step.roll_back_image().await,
+            Action::CloneHost => step.clone_host().await,
+            Action::FullDisk => step.full_disk().await,
+            Action::SlowDisk => step.slow_disk().await,
+            Action::StallDisk => step.stall_disk().await,
+            Action::DiskError => step.disk_error().await,
+            Action::RotSealedData => step.rot_sealed_data().await,
+            Action::RotAnyFile => step.rot_any_file().await,
+            Action::SlowStateMachine => step.slow_state_machine().await,
+            Action::HangStateMachine => step.hang_state_machine().await,
+            Action::PanicStateMachine => step.panic_state_machine().await,
+            Action::DivergeStateMachine => step.diverge_state_machine().await,
+            Action::PoisonedCommand => step.poisoned_command().await,
+            Action::Isolate => step.isolate().await,
+            Action::OneWayPartition => step.one_way_partition().await,
+            Action::SlowLink => step.slow_link().await,
+            Action::ResetConnections => step.reset_connections(),
+            Action::MoveAddress => step.move_address().await,
+            Action::CrossAddress => step.cross_address().await,
+        };
+    }
+}
+
+impl Step {
+    /// Records that the action's preconditions hold, and what it hits.
+    fn begin(&self, target: impl fmt::Display) {
+        note(format_args!("{}: {target}", self.action.to_string().to_uppercase()));
+        report::acted(self.action);
+        self.world.begun.lock().insert(self.action);
+    }
+
+    fn pick_server(&mut self) -> &'static Server {
+        self.world.pick_server(&mut self.random)
+    }
+
+    /// Picks a server, and begins the action there.
+    fn hit_server(&mut self) -> &'static Server {
+        let server = self.pick_server();
+        self.begin(server.site);
+        server
+    }
+
+    /// Waits for as long as a fault lasts. Some last until all faults stop.
+    async fn fault_lasts(&mut self) {
+        match self.random.one_in(12) {
+            true => std::future::pending().await,
+            false => sleep(self.random.millis(20..=20_000)).await,
+        }
+    }
+
+    /// Starts a stopped server again, after an outage.
+    async fn return_later(&mut self, server: &'static Server) -> Option<()> {
+        self.fault_lasts().await;
+        self.world.start_server(server);
+        Some(())
+    }
+
+    /// The time after which a caller abandons its call. Most never do.
+    fn patience(&mut self) -> Duration {
+        match self.random.one_in(5) {
+            true => Duration::from_micros(self.random.magnitude(1..=2_000_000)),
+            false => Duration::from_secs(3600),
+        }
+    }
+}
+
+/// Runs a call, and cancels it when the caller's patience ends.
+async fn cancellable<T>(patience: Duration, call: impl Future<Output = T>) -> Option<T> {
+    let result = timeout(patience, call).await.ok();
+    if result.is_none() {
+        report::reached("a call is cancelled");
+    }
+    result
+}

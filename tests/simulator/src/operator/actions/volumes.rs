@@ -1,0 +1,215 @@
+//! Volumes that are replaced, missing, restored or cloned.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::io::sim::SimDisk;
+use tokio::time::sleep;
+
+use super::{Action, Step};
+use crate::application::{Boot, OnMissingGroup, Process};
+use crate::environment::network::{self, Death, Site};
+use crate::environment::{SharedConditions, Volume, VolumeId};
+use crate::kernel::Pid;
+use crate::operator::runbooks::survey;
+use crate::operator::server::{Server, SharedVolume, VolumeCopy, share};
+use crate::oracle::Incarnation;
+use crate::report::{self, note};
+
+const IDENTITY_FILE: &str = "replica/identity";
+
+/// Hosts that are up and connected for this long have met.
+const MEETING: Duration = Duration::from_secs(4);
+
+impl Step {
+    /// Gives a server an empty volume, and decides how its program treats the missing groups.
+    fn mount_empty_volume(&mut self, server: &'static Server, call: OnMissingGroup) -> SharedVolume {
+        let mut volume = Volume::empty();
+        if call == OnMissingGroup::Create {
+            volume.impersonates = self.world.groups_on(server).iter().map(|group| group.group).collect();
+        }
+        self.begin(format_args!("{}, which then calls {call:?}", server.site));
+        let old = server.swap_volume(share(volume));
+        server.state().on_missing_group = call;
+        old
+    }
+
+    fn draw_join_or_create(&mut self, server: &Server) -> Option<OnMissingGroup> {
+        if self.random.one_in(2) && self.world.may_impersonate(server) {
+            return Some(OnMissingGroup::Create);
+        }
+        self.world.may_lose_data(server).then_some(OnMissingGroup::Join)
+    }
+
+    pub(super) async fn replace_disk(&mut self) -> Option<()> {
+        let server = self.pick_server();
+        let call = self.draw_join_or_create(server)?;
+        self.mount_empty_volume(server, call);
+        self.return_later(server).await
+    }
+
+    pub(super) async fn missing_volume(&mut self) -> Option<()> {
+        let server = self.pick_server();
+        server.state().unmounted.is_none().then_some(())?;
+        let call = self.draw_join_or_create(server).filter(|_| !self.random.one_in(3));
+        let real = self.mount_empty_volume(server, call.unwrap_or(OnMissingGroup::Open));
+        server.state().unmounted = Some(real);
+        self.world.start_server(server);
+        self.fault_lasts().await;
+        remount(server);
+        self.return_later(server).await
+    }
+
+    pub(super) async fn backup(&mut self) -> Option<&'static Server> {
+        let server = self.pick_server();
+        let process = server.process().filter(|_| self.world.may_impersonate(server))?;
+        self.begin(server.site);
+        let changes = self.changes();
+        let original = server.volume().clone();
+        let disk = SimDisk::new();
+        let target = Arc::new(disk.clone());
+        let backing_up = async move {
+            let log = process.service()?.log;
+            tokio::task::spawn_blocking(move || log.backup_on(target).ok()).await.ok()?
+        };
+        process.call(backing_up).await??;
+        (original.incarnations == server.volume().incarnations && self.world.may_impersonate(server))
+            .then_some(())?;
+        let volume = Volume {
+            disk,
+            incarnations: original.incarnations,
+            has_bit_rot: original.has_bit_rot,
+            ..Volume::empty()
+        };
+        server.state().backup = Some(VolumeCopy { volume, changes });
+        Some(server)
+    }
+
+    fn changes(&self) -> BTreeMap<usize, u64> {
+        self.world.groups().iter().map(|group| (group.number, group.membership().changes_begun())).collect()
+    }
+
+    pub(super) async fn restore_backup(&mut self) -> Option<()> {
+        let with_backup = self.world.servers.iter().filter(|server| server.state().backup.is_some());
+        let server = match self.random.choose(with_backup) {
+            Some(server) => server,
+            None => self.backup().await?,
+        };
+        sleep(self.random.millis(100..=10_000)).await;
+        let backup = server.state().backup.take()?;
+        self.restore(server, backup, "a backup")?;
+        self.return_later(server).await
+    }
+
+    /// The guide says to delete the identity file from an image. An operator who forgets that is
+    /// safe only if all other hosts have met the member since, in a later run.
+    pub(super) async fn roll_back_image(&mut self) -> Option<()> {
+        let world = self.world;
+        let server = self.pick_server();
+        world.may_impersonate(server).then_some(())?;
+        let image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
+        note(format_args!("an image is taken of {}", server.site));
+        world.restart(server);
+        let later_run = self.calm_processes();
+        sleep(MEETING + 8 * world.scenario.latency).await;
+        let witnesses =
+            later_run.filter(|pids| Some(pids) == self.calm_processes().as_ref()).map(|_| self.volume_ids());
+        sleep(self.random.millis(100..=10_000)).await;
+        let has_peers = |group: &&Incarnation| group.membership().newest().voters.len() > 1;
+        let is_noticeable = witnesses == Some(self.volume_ids())
+            && image.changes == self.changes()
+            && world.groups_on(server).iter().all(has_peers);
+        if is_noticeable {
+            self.restore(server, image, "an image with its identity file")?;
+            report::reached("an image is restored with its identity file");
+        } else {
+            image.volume.disk.take(IDENTITY_FILE);
+            self.restore(server, image, "an image")?;
+        }
+        self.return_later(server).await
+    }
+
+    /// The processes of all hosts, if none has met a fault that could keep it from its peers.
+    fn calm_processes(&self) -> Option<Vec<Pid>> {
+        let is_calm = !self.world.has_begun(Action::hides_hosts);
+        let running = |server: &Server| server.process().filter(|_| is_calm).map(|process| process.pid);
+        self.world.servers.iter().map(running).collect()
+    }
+
+    fn volume_ids(&self) -> Vec<VolumeId> {
+        self.world.servers.iter().map(|server| server.volume().id).collect()
+    }
+
+    fn restore(&mut self, server: &'static Server, copy: VolumeCopy, what: &str) -> Option<()> {
+        let world = self.world;
+        let VolumeCopy { mut volume, changes } = copy;
+        world.may_impersonate(server).then_some(())?;
+        let mut forks = Vec::new();
+        for group in volume.incarnations.values().map(|number| Incarnation::numbered(*number)) {
+            let Some((_, replica)) = survey(world, server.id, &volume, group) else { continue };
+            let voters = [&replica.members.voters, &replica.state.conf_state.voters];
+            if voters.iter().any(|voters| voters[..] == [server.id]) {
+                // The only voter takes its group back in time, which is consistent only if it has
+                // stayed the only one.
+                let membership = group.membership();
+                let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun());
+                (is_unchanged && !membership.has_undecided_change() && !group.placement().is_poisoned)
+                    .then_some(())?;
+                forks.push((group, replica.state.last_index));
+            }
+        }
+        self.begin(format_args!("{} from {what}", server.site));
+        server.stop(Death::PowerFailure);
+        for (group, last_index) in &forks {
+            report::reached("the only voter is restored");
+            let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
+            group.history().fork(*last_index, 0, others.collect());
+            let configuration = group.membership().newest().clone();
+            group.membership().rewind(configuration);
+            world.discard_copies();
+        }
+        volume.impersonates = volume.incarnations.keys().copied().collect();
+        server.swap_volume(share(volume));
+        Some(())
+    }
+
+    /// Runs a second process with a copy of a host's volume, at an address that no peer knows.
+    pub(super) async fn clone_host(&mut self) -> Option<()> {
+        let world = self.world;
+        let server = self.pick_server();
+        // The clone of an only voter is a cluster by itself.
+        let has_peers = |group: &&Incarnation| {
+            let membership = group.membership();
+            group.founders.len() > 1 && membership.changes_begun() == 0
+        };
+        (world.may_impersonate(server) && world.groups_on(server).iter().all(has_peers))
+            .then(|| self.begin(server.site))?;
+        let volume = server.volume().image();
+        if self.random.one_in(2) {
+            volume.disk.take(IDENTITY_FILE);
+        }
+        let mut boot = Boot {
+            site: Site::Clone(server.id),
+            volume: share(volume),
+            conditions: Box::leak(Box::<SharedConditions>::default()),
+            ..world.boot(server)
+        };
+        boot.addresses[server.id as usize - 1].1 = format!("clone-of-{}", server.id);
+        let clone = Process::start(boot);
+        world.clones.lock().push(clone);
+        self.fault_lasts().await;
+        note(format_args!("{} ends", clone.boot.site));
+        network::end_process(clone.pid, Death::Kill);
+        Some(())
+    }
+}
+
+/// Stops a server that runs without its volume, and gives the volume back.
+pub fn remount(server: &Server) {
+    let real = server.state().unmounted.take();
+    if let Some(real) = real {
+        note(format_args!("{} gets its volume back", server.site));
+        server.swap_volume(real);
+    }
+}

@@ -1,0 +1,102 @@
+//! One machine of the cluster, with its volume and its process.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use seawall::io::sim::CrashStyle;
+
+use crate::application::{OnMissingGroup, Process};
+use crate::environment::network::{self, Death, Site};
+use crate::environment::{SharedConditions, Volume};
+use crate::kernel;
+use crate::report::note;
+use crate::scenario::Release;
+
+pub type SharedVolume = &'static Mutex<Volume>;
+
+pub fn share(volume: Volume) -> SharedVolume {
+    Box::leak(Box::new(Mutex::new(volume)))
+}
+
+/// A copy of a volume that the operator keeps.
+pub struct VolumeCopy {
+    pub volume: Volume,
+    /// By incarnation, the number of membership changes that had been requested.
+    pub changes: BTreeMap<usize, u64>,
+}
+
+pub struct ServerState {
+    pub address: String,
+    pub release: Release,
+    pub volume: SharedVolume,
+    /// The real volume, while the machine runs without it.
+    pub unmounted: Option<SharedVolume>,
+    pub backup: Option<VolumeCopy>,
+    pub on_missing_group: OnMissingGroup,
+    /// The latest process, which may be dead.
+    pub process: Option<&'static Process>,
+    /// Since when the operator has had the machine stopped.
+    pub stopped_at: Option<Duration>,
+}
+
+pub struct Server {
+    pub id: u64,
+    pub site: Site,
+    pub conditions: SharedConditions,
+    state: Mutex<ServerState>,
+}
+
+impl Server {
+    pub fn new(id: u64, site: Site, release: Release) -> Server {
+        let state = ServerState {
+            address: site.to_string().replace(' ', "-"),
+            release,
+            volume: share(Volume::empty()),
+            unmounted: None,
+            backup: None,
+            on_missing_group: OnMissingGroup::Join,
+            process: None,
+            stopped_at: Some(Duration::ZERO),
+        };
+        Server { id, site, conditions: SharedConditions::default(), state: Mutex::new(state) }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, ServerState> {
+        self.state.lock()
+    }
+
+    pub fn volume(&self) -> MutexGuard<'static, Volume> {
+        let volume = self.state().volume;
+        volume.lock()
+    }
+
+    /// The process, if it is alive.
+    pub fn process(&self) -> Option<&'static Process> {
+        self.state().process.filter(|process| process.is_alive())
+    }
+
+    /// Ends the process, and leaves the volume as its death does.
+    pub fn stop(&self, death: Death) {
+        let mut state = self.state();
+        let Some(process) = state.process.filter(|_| state.stopped_at.is_none()) else { return };
+        if process.is_alive() {
+            note(format_args!("{} ends: {death:?}", self.site));
+        }
+        network::end_process(process.pid, death);
+        state.stopped_at = Some(kernel::now());
+        let mut volume = state.volume.lock();
+        volume.disk = match network::death_of(process.pid) {
+            Some(Death::PowerFailure) => volume.disk.crash(CrashStyle::Chaos(kernel::schedule_hash())),
+            _ => volume.disk.kill(),
+        };
+    }
+
+    /// Stops the machine and gives it another volume. Returns the old one.
+    pub fn swap_volume(&self, volume: SharedVolume) -> SharedVolume {
+        self.stop(Death::PowerFailure);
+        let mut state = self.state();
+        state.on_missing_group = OnMissingGroup::Join;
+        std::mem::replace(&mut state.volume, volume)
+    }
+}
