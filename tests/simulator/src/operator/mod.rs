@@ -1,0 +1,13 @@
+//! The simulator's own side of a run: it injects the faults, and plays the operators.
+
+mod actions;
+mod assessment;
+mod membership_calls;
+mod recovery;
+mod runbooks;
+mod server;
+mod world;
+
+pub use self::actions::Action;
+pub use self::recovery::check_recovery;
+pub use self::world::World;

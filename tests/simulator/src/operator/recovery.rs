@@ -1,0 +1,415 @@
+//! The liveness phase: the faults stop, and the cluster must come back.
+//!
+//! 1. A minority of the hosts stays broken. Each group with a healthy majority must settle without
+//!    a client, and then serve.
+//! 2. All hosts become healthy, and the same must hold. A group that has lost its quorum for good
+//!    must say so, and must come back after a forced recovery.
+//! 3. A restart must be quick, and disk space and memory must come back.
+//!
+//! Meanwhile the operator does only what an error or a status asks for.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use seawall::io::sim::FaultPlan;
+use seawall_replica::Error;
+use tokio::time::{sleep, timeout};
+
+use super::actions::{Action, remount, shut_down};
+use super::assessment::{Assessment, assess, observe};
+use super::runbooks;
+use super::server::Server;
+use super::world::{World, with_replica};
+use crate::application::{Cause, CommandKind, Process, clients};
+use crate::environment::Conditions;
+use crate::environment::network::{self, Death, Link, NetworkFaults};
+use crate::kernel;
+use crate::oracle::Incarnation;
+use crate::random::Random;
+use crate::report::{self, Property, fail, note};
+use crate::scenario::Release;
+
+const POLL: Duration = Duration::from_secs(1);
+
+/// The time within which a group must settle, or a call must succeed.
+const SOON: Duration = Duration::from_secs(75);
+
+/// A group that has no healthy majority for this long is not expected to get one.
+const NO_QUORUM_WAIT: Duration = Duration::from_secs(25);
+
+/// The time within which a healthy member must serve after a restart, besides its round trips.
+const RESTART: Duration = Duration::from_secs(8);
+
+/// The bytes of commands since its last snapshot, and below it, that a group may keep in its log.
+const LOG_ALLOWANCE: u64 = 12 << 20;
+
+pub async fn check_recovery(world: &'static World, random: &mut Random) {
+    world.interrupt_actions().await;
+    world.clones.lock().iter().for_each(|clone| network::end_process(clone.pid, Death::Kill));
+    world.foreign.iter().for_each(|server| server.stop(Death::Kill));
+    let all: BTreeSet<u64> = (1..=world.scenario.hosts).collect();
+    let broken = pick_broken(world, random);
+    let healthy = &all - &broken;
+    note(format_args!("THE FAULTS STOP; hosts {broken:?} stay broken"));
+    heal(world, &healthy, random).await;
+    if !broken.is_empty() {
+        broken.iter().for_each(|id| keep_broken(world, world.server(*id), random));
+        converge(world, &healthy, random).await;
+        note("ALL HOSTS ARE HEALTHY");
+        heal(world, &all, random).await;
+    }
+    for _ in 0..3 {
+        let lost = converge(world, &all, random).await;
+        if lost.is_empty() {
+            check_restart(world, random).await;
+            return check_space(world).await;
+        }
+        for group in lost {
+            check_loss_is_reported(world, group, &all).await;
+            runbooks::force_recovery(world, group);
+        }
+    }
+    fail(Property::ElectsLeader, "a group has no quorum after a forced recovery");
+}
+
+fn pick_broken(world: &World, random: &mut Random) -> BTreeSet<u64> {
+    let count = random.between(0..=(world.scenario.hosts - 1) / 2);
+    (0..count).map(|_| world.pick_server(random).id).collect()
+}
+
+/// Ends all faults of the network, and those of these hosts.
+async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random) {
+    network::change_faults(|faults| *faults = NetworkFaults::default());
+    for server in &world.servers {
+        server.conditions.with(|now| {
+            now.sync_delay = Duration::ZERO;
+            now.apply_delay = Duration::ZERO;
+        });
+    }
+    for server in hosts.iter().map(|id| world.server(*id)) {
+        server.conditions.with(|now| {
+            *now = Conditions {
+                had_disk_error: now.had_disk_error,
+                had_full_disk: now.had_full_disk,
+                ..Conditions::default()
+            }
+        });
+        remount(server);
+        server.volume().disk.set_space(None);
+        server.volume().disk.plan(FaultPlan::none());
+        server.process().into_iter().for_each(|process| kernel::resume(process.pid));
+        if server.process().is_some_and(|process| !is_configured(world, process, server)) {
+            server.stop(Death::Kill);
+        }
+        world.start_server(server);
+    }
+    // A process that is still opening its log is left alone, unless it was told to stop.
+    sleep(random.millis(500..=1000)).await;
+}
+
+/// Whether a process has the present configuration. An interrupted runbook may have left it without.
+fn is_configured(world: &'static World, process: &Process, server: &'static Server) -> bool {
+    let boot = world.boot(server);
+    process.boot.addresses == boot.addresses
+        && process.boot.on_missing_group == boot.on_missing_group
+        && !process.is_stopping()
+}
+
+/// Adds a lasting fault to those that a host has.
+fn keep_broken(world: &World, server: &Server, random: &mut Random) {
+    let others = world.servers.iter().map(|other| other.site).filter(|site| *site != server.site);
+    let inbound = others.clone().map(|from| Link { from, to: server.site });
+    let outbound = others.map(|to| Link { from: server.site, to });
+    let groups = world.groups().into_iter().map(|group| group.group);
+    clients::expect_apply_time(Duration::MAX);
+    let fault = random.one_of(["dead", "dead", "paused", "deaf", "mute", "isolated", "stalled", "hanging"]);
+    note(format_args!("{} is {fault}", server.site));
+    match fault {
+        "paused" => server.process().into_iter().for_each(|process| kernel::pause(process.pid)),
+        "deaf" => network::change_faults(|faults| faults.blocked.extend(inbound)),
+        "mute" => network::change_faults(|faults| faults.blocked.extend(outbound)),
+        "isolated" => network::change_faults(|faults| faults.blocked.extend(inbound.chain(outbound))),
+        "stalled" => server.conditions.with(|now| now.is_disk_stalled = true),
+        "hanging" if world.plans(|action| action == Action::HangStateMachine) => {
+            server.conditions.with(|now| now.hanging.extend(groups))
+        }
+        _ => server.stop(Death::PowerFailure),
+    }
+}
+
+/// Waits until each group has settled and serves, or has no quorum. Returns the latter.
+async fn converge(
+    world: &'static World,
+    healthy: &BTreeSet<u64>,
+    random: &mut Random,
+) -> Vec<&'static Incarnation> {
+    let mut since = kernel::now();
+    let mut unserved = world.live_groups();
+    loop {
+        if follow_advice(world, healthy).await {
+            since = kernel::now();
+        }
+        let waited = kernel::now() - since;
+        let mut settled = Vec::new();
+        let mut is_any_unsettled = false;
+        for &group in &unserved {
+            match assess(world, group, healthy).await {
+                Assessment::Settled { members, voters } => settled.push((group, members, voters)),
+                Assessment::Unsettled(violation) if waited > SOON => {
+                    fail(violation.property, violation.detail)
+                }
+                Assessment::Unsettled(_) => is_any_unsettled = true,
+                Assessment::NoQuorum => {}
+            }
+        }
+        // No client may wake a host while a group still has to settle.
+        if !is_any_unsettled && (settled.len() == unserved.len() || waited > NO_QUORUM_WAIT) {
+            if settled.is_empty() {
+                return unserved;
+            }
+            for (group, members, voters) in settled {
+                if check_service(world, group, &members, random.choose(voters), healthy).await {
+                    unserved.retain(|other| other.number != group.number);
+                }
+            }
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Does what the errors and statuses of the healthy hosts ask for. Returns whether that was
+/// anything new.
+async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>) -> bool {
+    let mut has_acted = false;
+    for server in healthy.iter().map(|id| world.server(*id)) {
+        let Some(process) = server.process() else {
+            has_acted |= restart_after_failed_start(world, server);
+            continue;
+        };
+        for group in world.groups() {
+            let following = follow_advice_for(world, server, process, group);
+            has_acted |= timeout(SOON, following).await.unwrap_or_else(|_| {
+                fail(Property::Serves, format!("{} does not start or delete {group}", server.site))
+            });
+        }
+    }
+    has_acted
+}
+
+fn restart_after_failed_start(world: &'static World, server: &'static Server) -> bool {
+    let error = server.state().process.and_then(Process::startup_error).unwrap_or("it has died");
+    if !server.conditions.with(|now| now.had_disk_error || now.had_full_disk) {
+        let property =
+            if server.volume().has_bit_rot { Property::CorruptionHeals } else { Property::ExplainedFailure };
+        fail(property, format!("{} cannot start: {error}", server.site));
+    }
+    world.start_server(server);
+    true
+}
+
+async fn follow_advice_for(
+    world: &'static World,
+    server: &'static Server,
+    process: &'static Process,
+    group: &'static Incarnation,
+) -> bool {
+    if !process.is_alive() {
+        return false;
+    }
+    if !group.is_placed_on(server.id) {
+        if server.volume().incarnations.contains_key(&group.group) {
+            process.call(process.delete_unplaced(group.group)).await;
+        }
+        return false;
+    }
+    if process.replicas.runs(group) {
+        return leave_abandoned_history(process, group).await || upgrade_if_asked(world, server, group).await;
+    }
+    let message = match process.replicas.error(group.group) {
+        Some(Error::Removed { .. }) if !group.membership().newest().has(server.id) => return false,
+        None | Some(Error::Stopped { .. } | Error::Removed { .. }) => {
+            runbooks::start_replica(server, group).await;
+            return false;
+        }
+        Some(error) => error.to_string(),
+    };
+    match Cause::of(&process.boot, group, &message) {
+        Some(Cause::TransientPanic | Cause::DiskError) => {}
+        Some(Cause::Poison(command)) => _ = world.skipped.lock().insert(command),
+        Some(Cause::OldApplication) => server.state().release.application_version = 2,
+        Some(Cause::Stranded) => {
+            return process.call(process.delete_replica(group.group)).await == Some(true);
+        }
+        Some(Cause::FullDisk) if process.replicas.has_failed(group.group) => {
+            fail(Property::ResumesAfterFullDisk, format!("{}: {message}", server.site))
+        }
+        Some(Cause::Corruption) if process.replicas.has_failed(group.group) => {
+            fail(Property::CorruptionHeals, format!("{}: {message}", server.site))
+        }
+        _ => {
+            // The start may have met a fault that is over, or a cancelled call.
+            process.call(process.start_replica(group)).await;
+            return false;
+        }
+    }
+    world.restart(server);
+    true
+}
+
+/// Deletes a replica whose status says that its group has continued from an earlier state.
+async fn leave_abandoned_history(process: &'static Process, group: &'static Incarnation) -> bool {
+    let is_stranded = group.history().is_stranded(process.id());
+    let is_reported = is_stranded && says(process, group, "another cluster").await;
+    is_reported && process.call(process.delete_replica(group.group)).await == Some(true)
+}
+
+/// Upgrades a host if a status of its group asks for that.
+async fn upgrade_if_asked(
+    world: &'static World,
+    server: &'static Server,
+    group: &'static Incarnation,
+) -> bool {
+    let release = server.state().release;
+    if release == Release::NEWEST {
+        return false;
+    }
+    for process in world.processes().filter(|process| process.replicas.runs(group)).collect::<Vec<_>>() {
+        let needs_application =
+            release.application_version < 2 && says(process, group, "requires application version").await;
+        // A member that joins an upgraded group needs its protocol. A founder was asked before.
+        let is_founder = group.founders.contains(&server.id) && group.membership().changes_begun() == 0;
+        let needs_protocol =
+            release.old_protocol.is_some() && !is_founder && says(process, group, "protocol").await;
+        if needs_application || needs_protocol {
+            server.state().release = Release::NEWEST;
+            world.restart(server);
+            return true;
+        }
+    }
+    false
+}
+
+async fn says(process: &'static Process, group: &'static Incarnation, text: &str) -> bool {
+    let status = with_replica(process, group, |handle| async move { handle.status().await });
+    let status = timeout(POLL, status).await.ok().flatten().flatten();
+    status.is_some_and(|status| status.troubles.iter().any(|trouble| trouble.contains(text)))
+}
+
+/// Checks that each member serves a command and a read, and that the leader can be changed. Returns
+/// false if a replica has ended meanwhile, or the group has lost its quorum.
+async fn check_service(
+    world: &'static World,
+    group: &'static Incarnation,
+    members: &[u64],
+    new_leader: Option<u64>,
+    healthy: &BTreeSet<u64>,
+) -> bool {
+    for &member in members {
+        let Some(process) = world.server(member).process() else { return false };
+        let new_leader = new_leader.filter(|_| Some(&member) == members.last());
+        let served = with_replica(process, group, move |handle| async move {
+            retry(|| clients::propose(&handle, CommandKind::Plain, 0)).await?;
+            retry(|| clients::read(&handle, Duration::ZERO)).await?;
+            match new_leader {
+                Some(id) => retry(|| handle.replica.transfer_leader(id)).await,
+                None => Ok(()),
+            }
+        });
+        let why = match timeout(4 * SOON, served).await {
+            Ok(Some(Ok(()))) => continue,
+            Ok(Some(Err(e))) if e.is_transient() => e.to_string(),
+            Ok(_) => return false,
+            Err(_) => "a call does not return".to_owned(),
+        };
+        if matches!(assess(world, group, healthy).await, Assessment::NoQuorum) {
+            return false;
+        }
+        let statuses =
+            observe(world, group, healthy).await.into_values().map(|it| format!("\n{}", it.status));
+        fail(Property::Serves, format!("member {member}: {why}{}", statuses.collect::<String>()));
+    }
+    true
+}
+
+async fn retry<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<(), Error> {
+    let deadline = kernel::now() + SOON / 2;
+    loop {
+        match call().await {
+            Err(e) if e.is_transient() && kernel::now() < deadline => sleep(POLL).await,
+            result => return result.map(drop),
+        }
+    }
+}
+
+async fn check_loss_is_reported(world: &'static World, group: &'static Incarnation, all: &BTreeSet<u64>) {
+    report::reached("a group loses its quorum");
+    for status in observe(world, group, all).await.into_values().map(|it| it.status) {
+        if status.leader.is_none() && status.why_no_leader.is_none() {
+            fail(Property::LossIsReported, status);
+        }
+    }
+}
+
+async fn check_restart(world: &'static World, random: &mut Random) {
+    let server = world.pick_server(random);
+    let is_member = |group: &&Incarnation| group.membership().newest().has(server.id);
+    let Some(group) = random.choose(world.groups_on(server).into_iter().filter(is_member)) else { return };
+    note(format_args!("{} IS RESTARTED", server.site));
+    shut_down(server, SOON).await;
+    world.start_server(server);
+    let started = kernel::now();
+    let Some(process) = server.process() else { return };
+    let limit = RESTART + 40 * world.scenario.latency;
+    while process.is_alive() && kernel::now() < started + limit {
+        let read =
+            with_replica(
+                process,
+                group,
+                |handle| async move { clients::read(&handle, Duration::ZERO).await },
+            );
+        match timeout(POLL + 4 * world.scenario.latency, read).await {
+            Ok(Some(Ok(_))) => return,
+            _ => sleep(Duration::from_millis(100)).await,
+        }
+    }
+    let everyone = (1..=world.scenario.hosts).collect();
+    let has_acted = follow_advice(world, &everyone).await;
+    if !has_acted && !server.volume().has_bit_rot {
+        let statuses =
+            observe(world, group, &everyone).await.into_values().map(|it| format!("\n{}", it.status));
+        let what = format!("{} does not serve {group} within {limit:?}", server.site);
+        fail(Property::QuickRestart, format!("{what}{}", statuses.collect::<String>()));
+    }
+}
+
+/// The most disk space that a host needs for its groups: twice their live data, and the segments
+/// that are active, prepared, spare or in reserve.
+fn space_bound(world: &World, server: &Server) -> u64 {
+    let scenario = &world.scenario;
+    let live = world.groups_on(server).into_iter().map(|group| {
+        let history = group.history();
+        let overhead = 8192 + 200 * history.len();
+        let in_log = history
+            .submitted_bytes()
+            .min(LOG_ALLOWANCE.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
+        overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
+    });
+    2 * live.sum::<u64>() + 8 * scenario.segment_size + (1 << 20)
+}
+
+async fn check_space(world: &'static World) {
+    let deadline = kernel::now() + 2 * SOON;
+    for server in world.servers.iter().filter(|server| !server.volume().has_bit_rot) {
+        let bound = space_bound(world, server);
+        while server.volume().used_bytes() > bound {
+            if kernel::now() > deadline {
+                let used = server.volume().used_bytes();
+                fail(
+                    Property::SpaceReturns,
+                    format!("{} uses {used} bytes, and needs {bound} at most", server.site),
+                );
+            }
+            sleep(5 * POLL).await;
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The guide's procedures. Each stops at its first step that fails, and may be interrupted.
+
+use std::sync::Arc;
+
+use seawall::io::Disk;
+use seawall::raft::lost_quorum::{NewMembers, RecoverError, Replica, Survey};
+
+use super::membership_calls::{Insistence, request};
+use super::server::Server;
+use super::world::World;
+use crate::application::stored_position;
+use crate::environment::Volume;
+use crate::environment::network::Death;
+use crate::oracle::{Change, Incarnation};
+use crate::random::Random;
+use crate::report::{self, Property, fail, note};
+
+/// Starts a group on a host that is to run it. Returns whether it runs.
+pub async fn start_replica(server: &Server, group: &'static Incarnation) -> bool {
+    let Some(process) = server.process() else { return false };
+    process.call(process.start_replica(group)).await == Some(true)
+}
+
+pub async fn add_learner(
+    world: &'static World,
+    group: &'static Incarnation,
+    id: u64,
+    random: &mut Random,
+) -> bool {
+    if group.is_retired() {
+        return false;
+    }
+    group.placement().hosts.insert(id);
+    start_replica(world.server(id), group).await
+        && request(world, group, Change::AddLearner(id), Insistence::Checked, random).await
+}
+
+pub async fn add_voter(
+    world: &'static World,
+    group: &'static Incarnation,
+    id: u64,
+    random: &mut Random,
+) -> bool {
+    add_learner(world, group, id, random).await
+        && request(world, group, Change::Promote(id), Insistence::Checked, random).await
+}
+
+/// Removes a member, and deletes the group on its host, at the latest when that starts again.
+pub async fn retire_member(
+    world: &'static World,
+    group: &'static Incarnation,
+    id: u64,
+    random: &mut Random,
+) -> bool {
+    let changes = group.membership().changes_begun();
+    if !request(world, group, Change::Remove(id), Insistence::Checked, random).await {
+        return false;
+    }
+    // Another operator may have added the member again.
+    if group.membership().changes_begun() != changes + 1 {
+        return false;
+    }
+    group.unplace(id);
+    match world.server(id).process() {
+        Some(process) => process.call(process.delete_unplaced(group.group)).await == Some(true),
+        None => true,
+    }
+}
+
+/// Deletes a group on all hosts. Returns whether no mounted volume has it any more.
+pub async fn delete_everywhere(world: &'static World, group: &'static Incarnation) -> bool {
+    note(format_args!("{group} is deleted everywhere"));
+    group.placement().is_retired = true;
+    world.servers.iter().for_each(|server| group.unplace(server.id));
+    let mut is_gone = true;
+    for server in &world.servers {
+        is_gone &= match server.process() {
+            Some(process) => process.call(process.delete_unplaced(group.group)).await == Some(true),
+            None => !server.volume().incarnations.contains_key(&group.group),
+        };
+    }
+    is_gone
+}
+
+/// A stopped member's state of a group, as `seawall recover` shows it.
+pub fn survey(world: &World, member: u64, volume: &Volume, group: &Incarnation) -> Option<(Survey, Replica)> {
+    let disk: Arc<dyn Disk> = Arc::new(volume.disk.clone());
+    let survey = Survey::of(&disk, &world.scenario.offline_options(member)).ok()?;
+    let is_current = volume.incarnations.get(&group.group) == Some(&group.number);
+    let replica = survey.replica(group.group).filter(|_| is_current)?.clone();
+    Some((survey, replica))
+}
+
+/// Recovers a group from a lost quorum: its most advanced survivor becomes the only member. The
+/// group is deleted if there is no survivor.
+pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
+    report::reached("a forced recovery");
+    world.servers.iter().for_each(|server| server.stop(Death::Kill));
+    world.discard_copies();
+    let survivors =
+        world.servers.iter().filter(|server| !group.history().is_stranded(server.id)).filter_map(|server| {
+            let volume = server.volume().clone();
+            let (survey, replica) = survey(world, server.id, &volume, group)?;
+            (!replica.members.voters.is_empty() && !volume.has_bit_rot).then_some((server, survey, replica))
+        });
+    match survivors.max_by_key(|(_, _, replica)| replica.progress()) {
+        Some((server, survey, replica)) => recover_on(server, group, &survey, &replica),
+        None => {
+            note(format_args!("{group} has no survivor"));
+            group.placement().is_retired = true;
+            world.servers.iter().for_each(|server| group.unplace(server.id));
+        }
+    }
+    for server in world.servers.iter().filter(|server| !group.is_placed_on(server.id)) {
+        remove_offline(world, server, group);
+    }
+    world.servers.iter().for_each(|server| world.start_server(server));
+}
+
+fn recover_on(survivor: &Server, group: &Incarnation, survey: &Survey, replica: &Replica) {
+    note(format_args!("{group} is recovered by force on host {}", survivor.id));
+    let learners = replica.members.learners.iter().copied().filter(|learner| *learner != survivor.id);
+    let recovered = replica
+        .recovery(&NewMembers::voters([survivor.id]).drop_learners(learners))
+        .and_then(|recovery| survey.apply(&[recovery], None));
+    match recovered {
+        Ok(_) | Err(RecoverError::QuorumRemains { .. }) => {}
+        Err(e) => fail(Property::ElectsLeader, format!("{group} cannot be recovered by force: {e}")),
+    }
+    let volume = survivor.volume();
+    let in_database = volume.databases.get(&group.group).map_or(0, |bytes| stored_position(bytes).commands);
+    group.history().fork(replica.state.commit, in_database, [].into());
+    group.membership().force(survivor.id, volume.id);
+    let mut placement = group.placement();
+    placement.hosts = [survivor.id].into();
+    placement.unstarted.clear();
+}
+
+/// Makes sure that a stopped host never runs its replica of a group again.
+fn remove_offline(world: &World, server: &Server, group: &Incarnation) {
+    let disk = server.volume().disk.clone();
+    if let Ok(log) = world.scenario.offline_options(server.id).open_on(Arc::new(disk))
+        && log.group(group.group).is_some()
+    {
+        log.remove_group(group.group).expect("the disk is healthy");
+    }
+    server.volume().impersonates.remove(&group.group);
+}
