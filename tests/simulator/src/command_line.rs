@@ -1,0 +1,167 @@
+//! The simulator's commands.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::{Args, Parser, ValueEnum as _};
+
+use crate::operator::Action;
+use crate::product_events::Verbosity;
+use crate::report::Report;
+use crate::run::{DisabledGuard, Run};
+use crate::search::{CHILD_ARGUMENT, Search, perform, shrink};
+
+/// Searches for faults in simulated clusters of seawall-replica. Exits with 1 if it finds one.
+#[derive(Parser)]
+enum Command {
+    /// Runs many seeds, and explains the first failure.
+    Search {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 1000)]
+        seeds: u64,
+        /// Starts no run after this time.
+        #[arg(long)]
+        minutes: Option<f64>,
+        /// Ends after this many failures. With more than one, they are only listed.
+        #[arg(long, default_value_t = 1)]
+        max_failures: usize,
+        /// Concurrent runs; by default one for each core.
+        #[arg(long)]
+        jobs: Option<usize>,
+        /// Lists the actions, calls and states that were reached.
+        #[arg(long)]
+        coverage: bool,
+        #[command(flatten)]
+        options: RunOptions,
+    },
+    /// Runs one seed, and prints its timeline.
+    Replay {
+        seed: u64,
+        /// Performs only the steps with these numbers.
+        #[arg(long, value_delimiter = ',', num_args = 0..)]
+        steps: Option<Vec<usize>>,
+        /// First leaves out the steps that the failure does not need.
+        #[arg(long)]
+        shrink: bool,
+        #[arg(long, value_enum, default_value_t)]
+        show: Verbosity,
+        #[command(flatten)]
+        options: RunOptions,
+    },
+}
+
+#[derive(Args)]
+struct RunOptions {
+    /// Draws faults only from these actions.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Action>,
+    /// Never draws these actions.
+    #[arg(long, value_delimiter = ',')]
+    without: Vec<Action>,
+    /// Turns off a check of the product, as a negative control.
+    #[arg(long)]
+    disable: Option<DisabledGuard>,
+}
+
+impl RunOptions {
+    fn run(&self, seed: u64) -> Run {
+        let is_chosen =
+            |action: &Action| self.only.is_empty() || action.is_client() || self.only.contains(action);
+        let allowed =
+            Action::value_variants().iter().copied().filter(|it| is_chosen(it) && !self.without.contains(it));
+        Run {
+            seed,
+            allowed: allowed.collect(),
+            steps: None,
+            disabled_guard: self.disable,
+            verbosity: Verbosity::Events,
+        }
+    }
+
+    /// The arguments that repeat a run.
+    fn arguments(&self, run: &Run) -> String {
+        let list = |flag: &str, items: Vec<String>| match items.is_empty() {
+            true => String::new(),
+            false => format!(" --{flag} {}", items.join(",")),
+        };
+        let guards = self.disable.iter().filter_map(|guard| guard.to_possible_value());
+        let steps =
+            run.steps.as_ref().map(|steps| steps.iter().map(usize::to_string).collect::<Vec<_>>().join(","));
+        [
+            format!("replay {}", run.seed),
+            list("only", self.only.iter().map(Action::to_string).collect()),
+            list("without", self.without.iter().map(Action::to_string).collect()),
+            list("disable", guards.map(|guard| guard.get_name().to_owned()).collect()),
+            steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
+        ]
+        .concat()
+    }
+
+    /// Prints a run's timeline, steps and verdict.
+    fn explain(&self, run: &Run) -> Report {
+        let report = perform(run);
+        report.timeline.iter().for_each(|line| println!("{line}"));
+        let steps = run.schedule().steps.into_iter();
+        let performed =
+            steps.filter(|step| run.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));
+        let performed: Vec<_> = performed.map(|step| format!("{} {}", step.number, step.action)).collect();
+        println!("\nsteps: {}", performed.join(", "));
+        println!("repeat: simulator {}", self.arguments(run));
+        println!("trace hash: {:016x}", report.trace_hash);
+        match &report.violation {
+            Some(violation) => {
+                println!("failed: {}", violation.to_string().lines().next().unwrap_or_default())
+            }
+            None => println!("passed"),
+        }
+        report
+    }
+}
+
+/// Runs the command in the arguments of the process.
+pub fn main() -> ExitCode {
+    if let [_, first, run] = &std::env::args().collect::<Vec<_>>()[..]
+        && first == CHILD_ARGUMENT
+    {
+        serde_json::from_str::<Run>(run).expect("the search passes a run").perform();
+    }
+    let has_failed = match Command::parse() {
+        Command::Search { first_seed, seeds, minutes, max_failures, jobs, coverage, options } => {
+            let search = Search {
+                template: options.run(first_seed),
+                seeds: first_seed..first_seed.saturating_add(seeds),
+                time_limit: minutes.map(|minutes| Duration::from_secs_f64(60.0 * minutes)),
+                max_failures,
+                jobs: jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from)),
+            };
+            let started = Instant::now();
+            let findings = search.run();
+            let per_hour = findings.runs as f64 * 3600.0 / started.elapsed().as_secs_f64();
+            if let Some((seed, violation)) = findings.failures.first_key_value().filter(|_| max_failures == 1)
+            {
+                options.explain(&shrink(&options.run(*seed), violation.property));
+            }
+            if coverage {
+                print!("{}", findings.coverage);
+            }
+            println!("{per_hour:.0} seeds an hour; {}", findings.coverage.summary());
+            findings
+                .failures_by_property()
+                .iter()
+                .for_each(|(property, count)| println!("{count:7} {property:?}"));
+            let failed = findings.failures.len() as u64;
+            println!("simulator: {} passed, {failed} failed", findings.runs - failed);
+            failed > 0
+        }
+        Command::Replay { seed, steps, shrink: must_shrink, show, options } => {
+            let mut run = Run { steps: steps.map(BTreeSet::from_iter), verbosity: show, ..options.run(seed) };
+            if must_shrink && let Some(violation) = perform(&run).violation {
+                run = shrink(&run, violation.property);
+            }
+            options.explain(&run).violation.is_some()
+        }
+    };
+    ExitCode::from(u8::from(has_failed))
+}

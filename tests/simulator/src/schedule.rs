@@ -1,0 +1,55 @@
+//! The steps of a run, which its seed decides before it begins.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::ValueEnum as _;
+
+use crate::operator::Action;
+use crate::random::Random;
+
+pub struct ScheduledStep {
+    pub number: usize,
+    /// The time since the previous step.
+    pub pause: Duration,
+    pub action: Action,
+    /// The step's own choices, which stay the same when other steps are left out.
+    pub random: Random,
+}
+
+pub struct Schedule {
+    /// The kinds of actions that the steps are drawn from.
+    pub enabled: Vec<Action>,
+    pub steps: Vec<ScheduledStep>,
+}
+
+impl Schedule {
+    /// Enables a random subset of the `allowed` faults (swarm testing). With only a few kinds, a run
+    /// repeats and combines each of them, and no fault hides the others.
+    pub fn draw(random: &mut Random, allowed: &BTreeSet<Action>) -> Schedule {
+        let (clients, faults): (Vec<_>, Vec<_>) =
+            Action::value_variants().iter().copied().partition(|it| it.is_client());
+        let client_kinds = random.between(1..=clients.len() as u64) as usize;
+        let fault_kinds = random.one_of([1, 2, 2, 3, 3, 4, 5, 6, 8, 12, 20]);
+        let mut draw = |all: Vec<Action>, count| -> Vec<Action> {
+            random.sample(all, usize::MAX).into_iter().filter(|it| allowed.contains(it)).take(count).collect()
+        };
+        let clients = draw(clients, client_kinds);
+        let faults = draw(faults, fault_kinds);
+        let longest_pause = random.one_of([300, 3000, 3000, 20_000]);
+        let mut steps = Vec::new();
+        for number in 0..random.between(8..=60) as usize {
+            let kinds = if random.one_in(2) { &clients } else { &faults };
+            let action = random.choose(kinds.iter().copied()).unwrap_or(Action::Read);
+            // Most faults are allowed only once the groups have been seen healthy.
+            let is_warm_up = number == 0 && !random.one_in(4);
+            let pause = if is_warm_up {
+                Duration::from_secs(5)
+            } else {
+                random.millis(longest_pause / 100..=longest_pause)
+            };
+            steps.push(ScheduledStep { number, pause, action, random: random.fork() });
+        }
+        Schedule { enabled: [clients, faults].concat(), steps }
+    }
+}
