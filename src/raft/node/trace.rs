@@ -39,19 +39,25 @@ mod bridge {
         type Err = slog::Never;
 
         fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), slog::Never> {
-            let mut line = Line(record.msg().to_string());
-            // A key that cannot be formatted is missing from the line, which is still useful.
-            let complete =
-                record.kv().serialize(record, &mut line).and_then(|()| values.serialize(record, &mut line));
-            let line = if complete.is_ok() { line.0 } else { line.0 + " ..." };
+            // The macros evaluate this only for a subscriber that wants the line, which may hold
+            // whole entries.
+            let line = || {
+                let mut line = Line(record.msg().to_string());
+                // A key that cannot be formatted is missing from the line, which is still useful.
+                let complete = record
+                    .kv()
+                    .serialize(record, &mut line)
+                    .and_then(|()| values.serialize(record, &mut line));
+                if complete.is_ok() { line.0 } else { line.0 + " ..." }
+            };
             match record.level() {
                 Level::Critical | Level::Error => {
-                    tracing::error!(target: "seawall::raft", "{line}")
+                    tracing::error!(target: "seawall::raft", "{}", line())
                 }
-                Level::Warning => tracing::warn!(target: "seawall::raft", "{line}"),
-                Level::Info => tracing::info!(target: "seawall::raft", "{line}"),
-                Level::Debug => tracing::debug!(target: "seawall::raft", "{line}"),
-                Level::Trace => tracing::trace!(target: "seawall::raft", "{line}"),
+                Level::Warning => tracing::warn!(target: "seawall::raft", "{}", line()),
+                Level::Info => tracing::info!(target: "seawall::raft", "{}", line()),
+                Level::Debug => tracing::debug!(target: "seawall::raft", "{}", line()),
+                Level::Trace => tracing::trace!(target: "seawall::raft", "{}", line()),
             }
             Ok(())
         }
