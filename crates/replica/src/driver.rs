@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
-//! [quiescent](crate::quiescence) members, apart from a few that are checked in rotation, and all
+//! [quiescent](crate::member::quiescence) members, apart from a few that are checked in rotation, and all
 //! of them when a peer or the log has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,12 @@ use seawall::raft::{Driven, drive_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::driver_clock::Clock;
-use crate::driver_events::{Event, Route};
-use crate::driver_wakeups::{Wakeup, Wakeups};
 use crate::error::Error;
+use crate::mailbox::route::{Event, Route};
+use crate::mailbox::wakeup::{Wakeup, Wakeups};
+use crate::member::Member;
+use crate::member::driver_clock::Clock;
 use crate::network::Network;
-use crate::raft_member::Member;
 
 /// The capacity of a driver's inbox. Senders wait when it is full.
 const INBOX: usize = 4096;
@@ -35,7 +35,7 @@ const EVENTS_PER_TURN: usize = 512;
 /// timers, such as those of gauges and digests.
 const CHECKS_PER_TICK: usize = 32;
 
-/// The longest time for which a [commit notice](crate::outbox) is held.
+/// The longest time for which a [commit notice](crate::member::outbox) is held.
 const NOTICE_DELAY: Duration = Duration::from_millis(5);
 
 enum Control {

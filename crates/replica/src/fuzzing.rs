@@ -1,9 +1,10 @@
 //! The bodies of the fuzz targets, which the unit tests also run on mutations of the golden files.
 //! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
 
-use crate::envelope::{Payload, SystemState, check_snapshot};
 use crate::identity::IdentityFile;
-use crate::network::{Frame, Hello, Introduction, Verdict};
+use crate::wire::envelope::{Payload, SystemState, check_snapshot};
+use crate::wire::frame::Frame;
+use crate::wire::introduction::{Hello, Introduction, Verdict};
 
 /// Fuzzes the decoders of the handshake's messages.
 pub fn handshake(input: &[u8]) {

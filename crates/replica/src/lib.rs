@@ -73,76 +73,41 @@ pub mod cluster {}
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 
-mod admin_queue;
-mod admin_request;
-mod admission;
-mod applier;
-mod command_encoding;
-mod cursor;
-mod dedup;
-mod digests;
+mod api;
+mod application;
+mod apply;
+mod context;
 mod driver;
-mod driver_clock;
-mod driver_events;
-mod driver_wakeups;
-mod envelope;
 mod error;
-mod failure_detector;
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
 pub mod fuzzing;
-#[cfg(test)]
-mod golden;
-mod group_metadata;
-mod heartbeat;
-mod host;
-mod host_context;
+mod health;
 mod identity;
-mod in_memory_state_machine;
-mod leader_and_members;
-mod leader_state;
-mod liveness;
+mod leader;
+mod mailbox;
+mod member;
 mod network;
-mod outbox;
-mod pending_proposals;
-mod problem_log;
-mod quiescence;
-mod raft_member;
-mod random;
-mod reads;
-mod reconfiguration;
-mod replica;
-mod replicated_state;
-mod running_host;
-mod settings;
-mod shared_group_state;
-mod snapshot_view;
-mod state_machine;
-mod status;
-mod suspend_aware_clock;
-mod task_tracker;
-mod telemetry;
-#[cfg(feature = "tls")]
-mod tls;
-mod transport;
+mod util;
+mod wire;
 
-pub use command_encoding::Data;
+pub use api::host::{Host, HostOptions};
+pub use api::replica::{Proposal, Replica};
+pub use api::status::{MemberStatus, Status};
+pub use application::data::Data;
 #[cfg(feature = "json")]
-pub use command_encoding::Json;
-pub use error::Error;
-pub use host::{Host, HostOptions};
-pub use in_memory_state_machine::InMemory;
-pub use leader_and_members::View;
-pub use replica::{Proposal, Replica};
+pub use application::data::Json;
+pub use application::in_memory::InMemory;
+pub use application::snapshot_view::SnapshotView;
+pub use application::state_machine::{Durable, StateMachine};
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
-pub use settings::Guard;
-pub use snapshot_view::SnapshotView;
-pub use state_machine::{Durable, StateMachine};
-pub use status::{MemberStatus, Status};
+pub use context::settings::Guard;
+pub use error::Error;
+pub use mailbox::view::View;
 #[cfg(feature = "tls")]
-pub use tls::Tls;
-pub use transport::{Tcp, Transport};
+pub use network::tls::Tls;
+pub use network::transport::{Tcp, Transport};
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

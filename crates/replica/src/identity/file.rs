@@ -5,8 +5,8 @@ use std::io;
 
 use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
-use super::known_directories::{Roster, decode_roster, encode_roster};
-use crate::cursor::{Cursor, put_u32, put_u64};
+use crate::wire::cursor::{Cursor, put_u32, put_u64};
+use crate::wire::roster::{Roster, decode_roster, encode_roster};
 
 const DIRECTORY: &str = "replica";
 const NAME: &str = "identity";
@@ -126,8 +126,8 @@ pub(super) fn write(disk: &dyn Disk, bytes: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
-    use crate::identity::DirectoryId;
+    use crate::wire::golden;
+    use crate::wire::roster::DirectoryId;
 
     #[test]
     fn the_file_matches_the_golden_file_and_every_flipped_bit_is_detected() {

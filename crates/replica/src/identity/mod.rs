@@ -17,7 +17,6 @@
 //! This state is local and not in the Raft log, because it must take effect before any election.
 
 mod file;
-mod known_directories;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,8 +27,8 @@ use seawall::io::Disk;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::file::Contents as IdentityFile;
 use self::file::{Contents, Loss};
-pub(crate) use self::known_directories::{DirectoryId, Party, Roster, decode_roster, encode_roster};
-use crate::random::random_id;
+use crate::util::random::random_id;
+use crate::wire::roster::{DirectoryId, Roster};
 
 /// The maximum number of roster entries (member ids with their directory ids) sent in one
 /// handshake. A caller of protocol 1 reads at most 4,096 bytes of the reply.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::handshake::Caller;
 use super::peer::Source;
 use super::router::Network;
-use crate::driver_events::Route;
-use crate::settings::Guard;
+use crate::context::settings::Guard;
+use crate::mailbox::route::Route;
 
 /// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
 /// must be dropped. `theirs` is the frame's cluster id.

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::frame::{MAX_FRAME, read_frame, write_frame};
-use super::handshake_codec::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
 use super::peer::{Peer, Versions};
 use super::router::Network;
-use crate::settings::Guard;
-use crate::telemetry::event;
-use crate::transport::Connection;
+use crate::context::settings::Guard;
+use crate::context::telemetry::event;
+use crate::network::transport::Connection;
+use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
+use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
 
 /// The timeout for connecting and the handshake together. It exceeds the five seconds that a DNS
 /// resolver usually takes to fail over to its next server.

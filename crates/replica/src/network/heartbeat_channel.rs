@@ -10,11 +10,8 @@
 
 use parking_lot::Mutex;
 
-use super::frame::{Body, Frame};
-use crate::heartbeat::Heartbeat;
-
-/// The most heartbeats in one frame.
-pub(super) const MAX_HEARTBEATS: usize = 4096;
+use crate::wire::frame::{Body, Frame, MAX_HEARTBEATS};
+use crate::wire::heartbeat::Heartbeat;
 
 #[derive(Default)]
 pub(super) struct HeartbeatChannel {

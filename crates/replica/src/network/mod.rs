@@ -11,31 +11,27 @@
 //! that the peer notices a loss.
 
 mod cluster_id_check;
-mod duplicate_member;
-mod frame;
 mod handshake;
-mod handshake_codec;
 mod heartbeat_channel;
 mod peer;
-mod protobuf;
 mod receiving;
 mod router;
+mod runs;
 mod sending;
 mod snapshots;
+#[cfg(feature = "tls")]
+pub(crate) mod tls;
+pub(crate) mod transport;
 
 use std::sync::Arc;
 
 use seawall::raft::RaftLog;
 
-pub(crate) use self::frame::{Body, Frame};
-pub(crate) use self::handshake_codec::MAX_TEXT;
-#[cfg(feature = "test-hooks")]
-pub(crate) use self::handshake_codec::{Hello, Introduction, Verdict};
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::peer::{Interest, Source};
 pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;
-use crate::host_context::Context;
+use crate::context::Context;
 
 /// Starts to accept connections from these members.
 pub(crate) fn start(

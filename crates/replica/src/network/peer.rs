@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Notify, mpsc, watch};
 
-use super::frame::{Body, Frame};
 use super::heartbeat_channel::HeartbeatChannel;
-use crate::dedup::CommandHeader;
-use crate::telemetry::{Gauge, event};
+use crate::context::telemetry::{Gauge, event};
+use crate::wire::dedup::CommandHeader;
+use crate::wire::frame::{Body, Frame};
 
 /// The limits of one send queue. Further frames are dropped, and Raft or the proposing replica
 /// resends them.

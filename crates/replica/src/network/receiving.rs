@@ -9,15 +9,15 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
-use super::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
 use super::handshake::{self, Caller, Incoming};
-use super::handshake_codec::{Introduction, Purpose};
 use super::router::Network;
 use super::snapshots;
-use crate::driver_events::EventKind;
-use crate::heartbeat::Heartbeat;
-use crate::random::random_id;
-use crate::transport::Connection;
+use crate::mailbox::route::EventKind;
+use crate::network::transport::Connection;
+use crate::util::random::random_id;
+use crate::wire::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
+use crate::wire::heartbeat::Heartbeat;
+use crate::wire::introduction::{Introduction, Purpose};
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
 /// an application's transport may block in its own handshake.

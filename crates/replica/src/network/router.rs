@@ -10,17 +10,17 @@ use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::duplicate_member::Runs;
-use super::frame::{Body, Frame};
 use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
-use crate::admin_request::{Reply, Request};
-use crate::dedup::CommandHeader;
-use crate::driver_events::{EventKind, Route};
-use crate::heartbeat::Heartbeat;
-use crate::host_context::Context;
-use crate::random::random_id;
-use crate::transport::AnyTransport;
+use crate::context::Context;
+use crate::mailbox::route::{EventKind, Route};
+use crate::network::runs::Runs;
+use crate::network::transport::AnyTransport;
+use crate::util::random::random_id;
+use crate::wire::admin_request::{Reply, Request};
+use crate::wire::dedup::CommandHeader;
+use crate::wire::frame::{Body, Frame};
+use crate::wire::heartbeat::Heartbeat;
 
 /// The maximum number of snapshots that a host sends at the same time.
 const MAX_SNAPSHOTS: usize = 8;
@@ -32,7 +32,7 @@ const MAX_INBOUND_BYTES: usize = 32 << 20;
 pub(crate) struct Link {
     pub(crate) transport: Arc<dyn AnyTransport>,
     #[cfg(feature = "tls")]
-    pub(crate) tls: Option<crate::tls::Tls>,
+    pub(crate) tls: Option<crate::network::tls::Tls>,
 }
 
 /// Starts the task that serves one send queue. It is passed in as a function pointer to avoid a
@@ -99,7 +99,7 @@ impl Network {
     }
 
     #[cfg(feature = "tls")]
-    pub(super) fn tls(&self) -> Option<&crate::tls::Tls> {
+    pub(super) fn tls(&self) -> Option<&crate::network::tls::Tls> {
         self.link.tls.as_ref()
     }
 

@@ -7,11 +7,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
-use super::frame::{CHUNK, write_bytes};
 use super::handshake::connect;
-use super::handshake_codec::Purpose;
 use super::peer::{Lane, Peer, Queued};
 use super::router::Network;
+use crate::wire::frame::{CHUNK, write_bytes};
+use crate::wire::introduction::Purpose;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);

@@ -9,13 +9,13 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
-use super::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use super::handshake::{Caller, connect};
-use super::handshake_codec::Purpose;
 use super::router::Network;
-use crate::driver_events::{EventKind, Route};
-use crate::envelope::check_snapshot;
-use crate::transport::Connection;
+use crate::mailbox::route::{EventKind, Route};
+use crate::network::transport::Connection;
+use crate::wire::envelope::check_snapshot;
+use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
+use crate::wire::introduction::Purpose;
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
 /// syncs the snapshot before it answers.

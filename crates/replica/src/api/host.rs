@@ -1,0 +1,455 @@
+//! [`Host`] and its options.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::raft::raft::eraftpb::ConfState;
+use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
+
+use crate::api::replica::Replica;
+use crate::api::running_host::Runtime;
+use crate::application::state_machine::StateMachine;
+use crate::context::Context;
+use crate::context::settings::{PROTOCOL, Settings};
+use crate::error::Error;
+use crate::identity::Identity;
+use crate::network::transport::{AnyTransport, Tcp, Transport};
+use crate::network::{self, Link, Source};
+use crate::wire::introduction::MAX_TEXT;
+
+/// The upper bound for `largest_command`, because a command must fit into one network frame.
+const MAX_COMMAND: u64 = 16 << 20;
+
+/// Options for starting a [`Host`].
+#[must_use]
+pub struct HostOptions {
+    settings: Settings,
+    transport: Option<Arc<dyn AnyTransport>>,
+    #[cfg(feature = "tls")]
+    tls: Option<crate::network::tls::Tls>,
+}
+
+impl fmt::Debug for HostOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostOptions").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+impl Default for HostOptions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl HostOptions {
+    /// The default options.
+    pub fn new() -> Self {
+        HostOptions {
+            settings: Settings::default(),
+            transport: None,
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+
+    /// The heartbeat interval, which must be the same on all hosts. A leader that is silent for 10
+    /// to 20 ticks is replaced. The default is 100 ms.
+    pub fn tick(mut self, interval: Duration) -> Self {
+        self.settings.tick = interval;
+        self
+    }
+
+    /// The timeout of each call on a [`Replica`], unless [`Replica::within`] sets another. The
+    /// default is 5 s.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings.timeout = timeout;
+        self
+    }
+
+    /// The number of tasks that share the groups. The default is half the number of cores, from 2
+    /// to 4.
+    pub fn drivers(mut self, tasks: usize) -> Self {
+        self.settings.drivers = tasks;
+        self
+    }
+
+    /// The maximum size of an encoded command, which must be the same on all hosts: 8 MiB by
+    /// default and 16 MiB at most. A command must also fit into a record of the log
+    /// ([`Options::max_record_size`](seawall::Options::max_record_size)).
+    pub fn largest_command(mut self, bytes: u64) -> Self {
+        self.settings.largest_command = bytes;
+        self
+    }
+
+    /// Saves a snapshot and compacts the log after this many entries of a group. By default a
+    /// snapshot is saved after 4 MiB of entries, or twice the size of the last snapshot if that is
+    /// more, so that snapshots cost less than the commands did.
+    pub fn snapshot_every(mut self, entries: u64) -> Self {
+        self.settings.snapshot_every = Some(entries);
+        self
+    }
+
+    /// How members reach each other: [`Tcp`] on a listen address that differs from the advertised
+    /// one, or the application's own streams. The default is TCP on this member's address.
+    pub fn transport(mut self, transport: impl Transport) -> Self {
+        self.transport = Some(Arc::new(transport));
+        self
+    }
+
+    /// Requires mutual TLS on every connection between members, over whichever transport is used.
+    /// Hosts with and without TLS cannot talk to each other.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: crate::network::tls::Tls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Refuses hosts that have another name (at most 255 bytes). Hosts recognize their cluster
+    /// without a name once they have met; a name also protects a host that starts with an empty
+    /// directory. A host without a name is accepted, so that names can be introduced one host at a
+    /// time.
+    pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
+        self.settings.cluster_name = name.into();
+        self
+    }
+
+    /// The highest protocol version to speak; by default the newest, which is 2. A group switches
+    /// to protocol 2 for good as soon as all its members speak it. Set 1 during an upgrade to keep
+    /// a rollback possible. The identity checks, stored addresses, application versions, digests
+    /// and the repair of corruption need protocol 2.
+    pub fn max_protocol(mut self, version: u8) -> Self {
+        self.settings.max_protocol = version;
+        self
+    }
+
+    /// The version of the application on this host; 0 by default. See
+    /// [`StateMachine::required_version`] and
+    /// [`View::lowest_version`](crate::View::lowest_version).
+    pub fn application_version(mut self, version: u32) -> Self {
+        self.settings.application_version = version;
+        self
+    }
+
+    /// Limits the bytes of commands that were proposed on this host and have no outcome yet. One
+    /// group may use half of the limit. Further commands fail at once with [`Error::Unavailable`].
+    /// The default is 128 MiB.
+    pub fn max_pending_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_pending_bytes = bytes;
+        self
+    }
+
+    /// Limits the time that a busy state machine needs to apply its backlog. New commands start to
+    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. Keep it well
+    /// below the [timeout](HostOptions::timeout). The default is 1 s.
+    pub fn max_backlog(mut self, time: Duration) -> Self {
+        self.settings.max_backlog = time;
+        self
+    }
+
+    /// How often the members compare their [digests](StateMachine::digest), provided that the log
+    /// has grown. The default is 60 s.
+    pub fn digest_interval(mut self, interval: Duration) -> Self {
+        self.settings.digest_interval = interval;
+        self
+    }
+
+    /// The rate of the log's [scrubber](seawall::raft::RaftOptions::scrub), and the interval
+    /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts no
+    /// scrubber. A log that was opened with a scrubber keeps its own.
+    pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
+        self.settings.scrub = (bytes_per_second, interval);
+        self
+    }
+
+    /// Skips the command at this log index, which [`Error::Failed`] has named, instead of applying
+    /// it.
+    ///
+    /// This is a last resort for a command that fails on every member. **Give every member the same
+    /// option**: the state of a member that applies the command diverges from the others'.
+    pub fn skip_command(mut self, group: u64, index: u64) -> Self {
+        self.settings.skipped.insert((group, index));
+        self
+    }
+
+    #[cfg(feature = "test-hooks")]
+    #[doc(hidden)]
+    pub fn disable_guard(mut self, guard: Option<crate::context::settings::Guard>) -> Self {
+        self.settings.disabled_guard = guard;
+        self
+    }
+
+    /// Starts the host with these options, like [`Host::start`].
+    ///
+    /// # Errors
+    /// As [`Host::start`]; also [`Error::Invalid`] for an option that is out of range.
+    pub async fn start(
+        self,
+        log: RaftLog,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        let addresses: Vec<_> = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
+        let (id, own) = check_addresses(&log, &addresses)?;
+        check_settings(&self.settings)?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            tls.certificate().check(id).map_err(Error::invalid)?;
+        }
+        let cannot_listen =
+            |e| Error::invalid(format!("cannot listen at {own}, the address of member {id}: {e}"));
+        let transport = match self.transport {
+            Some(transport) => transport,
+            None => Arc::new(Tcp::listen(own.as_str()).await.map_err(cannot_listen)?),
+        };
+        let link = Link {
+            transport,
+            #[cfg(feature = "tls")]
+            tls: self.tls,
+        };
+        let (disk, uuid) = (Arc::clone(log.wal().disk()), log.wal().uuid());
+        let uuid = uuid.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
+        let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
+        let identity =
+            identity.map_err(|e| e.to_string()).and_then(|loaded| loaded).map_err(Error::invalid)?;
+        if let (rate @ 1.., interval) = self.settings.scrub {
+            log.scrub_in_background(rate, interval).map_err(|e| Error::invalid(e.to_string()))?;
+        }
+        let context = Context::new(id, self.settings, identity);
+        // A host with a full disk must still start, so that it can compact. The status shows the
+        // error.
+        context.sync_identity().await.ok();
+        let network = network::start(&context, log.clone(), link, addresses);
+        Ok(Host { runtime: Arc::new(Runtime::start(log, network)) })
+    }
+}
+
+/// One process of a cluster: a log, connections to the other members, and any number of groups.
+/// Clones are handles on the same host.
+///
+/// It runs until [`Host::shutdown`]. If all handles on it and on its replicas are dropped instead,
+/// it stops abruptly, as if the process were killed.
+#[derive(Clone)]
+pub struct Host {
+    runtime: Arc<Runtime>,
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("id", &self.id()).finish_non_exhaustive()
+    }
+}
+
+/// The action to take if the log does not have a group.
+enum IfMissing {
+    /// Create the group with these voters.
+    Create(Vec<u64>),
+    /// Create the group without members.
+    Join,
+    Fail,
+}
+
+impl Host {
+    /// Starts a host with the default [options](HostOptions), inside a tokio runtime. Its member id
+    /// is that of the log ([`RaftOptions::node_id`](seawall::raft::RaftOptions::node_id)).
+    /// `addresses` lists the known members, including this one, which listens on its address.
+    ///
+    /// The host purges the log, which frees the segments that no group needs. The application may
+    /// use the log too, except for the host's groups.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
+    /// is not listed or cannot listen on its address, or its identity file cannot be read.
+    pub async fn start(
+        log: RaftLog,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        HostOptions::new().start(log, addresses).await
+    }
+
+    /// This member's id.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.runtime.context().id
+    }
+
+    /// Sets the address of a member that is new or has moved, and closes connections to its
+    /// previous address. Each group stores the address if this host leads it or adds the member to
+    /// it; [`Replica::set_address`] stores it from any host.
+    pub fn set_address(&self, id: u64, address: impl Into<String>) {
+        self.runtime.network().set_address(id, address.into(), Source::Set);
+    }
+
+    /// Starts this member of a group, and creates the group if the log does not have it. All
+    /// initial members pass the same list. `machine` is the state before the first command.
+    ///
+    /// Call this on the first start only, and [`Host::open`] afterwards. A member that starts again
+    /// with an empty directory is kept from voting only by peers that remember its previous
+    /// directory.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if this member is not in the list or a member's address is not known;
+    /// otherwise as [`Host::open`].
+    pub async fn create<M: StateMachine>(
+        &self,
+        group: u64,
+        first: impl IntoIterator<Item = u64>,
+        machine: M,
+    ) -> Result<Replica<M>, Error> {
+        self.start_group(group, IfMissing::Create(first.into_iter().collect()), machine).await
+    }
+
+    /// Starts a new member of a group that exists elsewhere. It waits to be added there
+    /// ([`Replica::add_learner`]). On later starts, call [`Host::open`].
+    ///
+    /// # Errors
+    /// As [`Host::open`].
+    pub async fn join<M: StateMachine>(&self, group: u64, machine: M) -> Result<Replica<M>, Error> {
+        self.start_group(group, IfMissing::Join, machine).await
+    }
+
+    /// Restarts this member of a group. `machine` is the state before the first command.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the log does not have the group; [`Error::Storage`] if the group is
+    /// already running or cannot be read; [`Error::Failed`] if its state cannot be loaded.
+    pub async fn open<M: StateMachine>(&self, group: u64, machine: M) -> Result<Replica<M>, Error> {
+        self.start_group(group, IfMissing::Fail, machine).await
+    }
+
+    /// Stops this host's replica of one group the way [`Host::shutdown`] stops all, and drops its
+    /// state machine. Its handles return [`Error::Stopped`], and [`Host::open`] starts it again.
+    /// Does nothing if the group is not running.
+    pub async fn stop_group(&self, group: u64) {
+        self.runtime.stop_group(group).await;
+    }
+
+    /// Stops this host's replica of a group and deletes its entries and snapshots. First
+    /// [remove](Replica::remove) the member from the group, or else delete the group on all its
+    /// hosts. The application deletes the data of a [durable](crate::Durable) state machine itself.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the group has not been started on this host, or the identity file
+    /// cannot be written; [`Error::Storage`] if the log fails. The replica may be stopped even
+    /// then.
+    pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
+        let (log, context) = (self.runtime.log(group)?, self.runtime.context());
+        let not_started =
+            || Error::invalid(format!("group {group} has not been started on this host; open it first"));
+        let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?;
+        context.identity.mark_deleted(group, cluster_id);
+        context.sync_identity().await.map_err(Error::invalid)?;
+        let removed = context.tasks.block(move || log.remove_group(group)).await;
+        removed.map_err(|why| Error::Failed { group, why })??;
+        self.runtime.unregister(group);
+        Ok(())
+    }
+
+    /// Shuts down gracefully: refuses new commands, waits up to 30 ticks for pending ones, hands
+    /// leadership over, and closes the log. The log stays open if the application has a handle on
+    /// it.
+    pub async fn shutdown(self) {
+        self.runtime.shutdown().await;
+    }
+
+    async fn start_group<M: StateMachine>(
+        &self,
+        group: u64,
+        if_missing: IfMissing,
+        machine: M,
+    ) -> Result<Replica<M>, Error> {
+        let (runtime, log) = (Arc::clone(&self.runtime), self.runtime.log(group)?);
+        let starting = self.runtime.context().tasks.block(move || {
+            let started = runtime.start_group(storage_of(&runtime, &log, group, if_missing)?, machine)?;
+            Ok(Replica::new(runtime, started))
+        });
+        starting.await.map_err(|why| Error::Failed { group, why })?
+    }
+}
+
+fn check_settings(settings: &Settings) -> Result<(), Error> {
+    let problem = if settings.tick.is_zero() || settings.drivers == 0 || settings.snapshot_every == Some(0) {
+        "`tick`, `drivers` and `snapshot_every` must not be zero".to_owned()
+    } else if settings.max_pending_bytes == 0
+        || settings.max_backlog.is_zero()
+        || settings.digest_interval.is_zero()
+    {
+        "`max_pending_bytes`, `max_backlog` and `digest_interval` must not be zero".to_owned()
+    } else if settings.largest_command > MAX_COMMAND {
+        format!("a command may have {MAX_COMMAND} bytes at most, and not {}", settings.largest_command)
+    } else if settings.cluster_name.len() > MAX_TEXT {
+        format!("`cluster_name` may have {MAX_TEXT} bytes at most")
+    } else if !(1..=PROTOCOL).contains(&settings.max_protocol) {
+        format!("`max_protocol` must be from 1 to {PROTOCOL}")
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid(problem))
+}
+
+/// Returns this member's id and address.
+fn check_addresses(log: &RaftLog, addresses: &[(u64, String)]) -> Result<(u64, String), Error> {
+    let Some(own) = log.node_id() else {
+        return Err(Error::invalid("the log belongs to no member: open it with `RaftOptions::node_id`"));
+    };
+    let (mut ids, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    for (id, address) in addresses {
+        if *id == 0 {
+            return Err(Error::invalid(format!("{address} is the address of member 0; ids begin at 1")));
+        }
+        if !ids.insert(id) {
+            return Err(Error::invalid(format!("two members have the id {id}")));
+        }
+        if !seen.insert(address) {
+            return Err(Error::invalid(format!("two members have the address {address}")));
+        }
+    }
+    let address = addresses.iter().find(|(id, _)| *id == own).map(|(_, address)| address.clone());
+    let missing = || {
+        Error::invalid(format!(
+            "the log belongs to member {own}, which is not among the addresses: is it the right directory?"
+        ))
+    };
+    Ok((own, address.ok_or_else(missing)?))
+}
+
+/// Finds or creates a group's storage. Blocks.
+fn storage_of(
+    runtime: &Runtime,
+    log: &RaftLog,
+    group: u64,
+    if_missing: IfMissing,
+) -> Result<GroupStorage, Error> {
+    let own = runtime.context().id;
+    // An existing group may name members without a configured address: its log has their addresses.
+    let storage = match (log.group(group), if_missing) {
+        (Some(storage), _) => storage,
+        (None, IfMissing::Fail) => {
+            return Err(Error::invalid(format!(
+                "the log of member {own} has no group {group}: is it the right directory? `Host::create` starts a new \
+                 group, `Host::join` a new member"
+            )));
+        }
+        (None, IfMissing::Join) => log.create_group(group, ConfState::default())?,
+        (None, IfMissing::Create(voters)) => {
+            if let Some(id) = voters.iter().find(|id| runtime.network().address(**id).is_none()) {
+                return Err(Error::invalid(format!(
+                    "group {group} has member {id}, whose address is not known"
+                )));
+            }
+            if !voters.contains(&own) {
+                return Err(Error::invalid(format!(
+                    "member {own} is not among the first members of group {group}: use `Host::join` for a member that \
+                     is added later"
+                )));
+            }
+            log.create_group(group, ConfState::from((voters, Vec::new())))?
+        }
+    };
+    if storage.snapshot_policy() != SnapshotPolicy::Kept {
+        return Err(Error::invalid(format!(
+            "group {group} uses on-demand snapshots, which a replica does not support"
+        )));
+    }
+    Ok(storage)
+}

@@ -1,0 +1,479 @@
+//! [`Replica`], the application's handle on one group, and [`Proposal`].
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::api::running_host::{Runtime, Started};
+use crate::api::status::Status;
+use crate::application::data::Data as _;
+use crate::application::state_machine::StateMachine;
+use crate::apply::applier::{AnyApplier as _, Applier};
+use crate::context::settings::Guard;
+use crate::context::telemetry::ProposalOutcome;
+use crate::error::Error;
+use crate::leader::admin_queue::REPLY_TICKS;
+use crate::mailbox::Mailbox;
+use crate::mailbox::route::{EventKind, Route};
+use crate::mailbox::session::Outcome;
+use crate::mailbox::view::View;
+use crate::network::Source;
+use crate::wire::admin_request::{Operation, Reply, Request};
+use crate::wire::introduction::MAX_TEXT;
+
+/// This host's member of a group. Clones are handles on the same replica.
+///
+/// Every call works on every member, whichever one leads, and fails after a timeout
+/// ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
+pub struct Replica<M> {
+    shared: Arc<Shared<M>>,
+    timeout: Duration,
+    is_forced: bool,
+}
+
+/// Behind one reference count, because every proposal clones its handle.
+struct Shared<M> {
+    runtime: Arc<Runtime>,
+    mailbox: Arc<Mailbox>,
+    applier: Arc<Applier<M>>,
+    route: Route,
+}
+
+impl<M> Clone for Replica<M> {
+    fn clone(&self) -> Self {
+        Replica { shared: Arc::clone(&self.shared), ..*self }
+    }
+}
+
+impl<M> fmt::Debug for Replica<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let view = self.shared.mailbox.view().borrow().clone();
+        f.debug_struct("Replica")
+            .field("group", &self.shared.mailbox.group())
+            .field("id", &self.shared.runtime.context().id)
+            .field("view", &view)
+            .finish_non_exhaustive()
+    }
+}
+
+fn after(time: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_add(time).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
+}
+
+impl<M: StateMachine> Replica<M> {
+    pub(crate) fn new(runtime: Arc<Runtime>, Started { mailbox, applier, route }: Started<M>) -> Self {
+        Replica {
+            timeout: runtime.context().settings.timeout,
+            shared: Arc::new(Shared { runtime, mailbox, applier, route }),
+            is_forced: false,
+        }
+    }
+
+    /// A handle on the same replica with another timeout for each call.
+    #[must_use]
+    pub fn within(&self, timeout: Duration) -> Self {
+        Replica { timeout, ..self.clone() }
+    }
+
+    /// A handle whose [`promote`](Replica::promote) and [`remove`](Replica::remove) go ahead even
+    /// if no majority of the resulting voters is up. The group is then unavailable until such a
+    /// majority is up.
+    #[must_use]
+    pub fn forced(&self) -> Self {
+        Replica { is_forced: true, ..self.clone() }
+    }
+
+    /// Replicates a command, applies it exactly once on every member, and returns the state
+    /// machine's answer. When it returns, this member's state includes the command.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if the command had no effect, for example because the group is
+    /// overloaded; [`Error::Undecided`] if that is not known. Proposing it again after `Undecided`
+    /// may apply it twice; [`Replica::submit`] avoids that.
+    pub async fn propose(&self, command: M::Command) -> Result<M::Answer, Error> {
+        let (deadline, version) = (after(self.timeout), M::required_version(&command));
+        if self.check_version(version).is_err()
+            && version <= self.shared.runtime.context().settings.application_version
+        {
+            // A group learns its members' versions shortly after it starts, so wait for that. If
+            // the wait times out, `submit` below returns the error.
+            let mut view = self.watch();
+            let is_supported =
+                |view: &View| view.lowest_version >= version || self.shared.mailbox.has_ended();
+            drop(timeout_at(deadline, view.wait_for(is_supported)).await);
+        }
+        let mut proposal = match self.submit(command) {
+            Err(e) if e.is_transient() => {
+                // A caller that retries in a loop must let the tasks run that drain the backlog.
+                tokio::task::yield_now().await;
+                return Err(e);
+            }
+            submitted => submitted?,
+        };
+        match proposal.answer_by(deadline).await {
+            Err(Error::Undecided { .. }) if proposal.withdraw() => Err(self.unavailable()),
+            answer => answer,
+        }
+    }
+
+    /// Starts to propose a command whose answer can be awaited repeatedly. The command is retried
+    /// for as long as the proposal exists, and is applied at most once.
+    ///
+    /// ```
+    /// # use seawall_replica::{Error, Replica, StateMachine};
+    /// # async fn example<M: StateMachine<Command = u64, Answer = u64>>(counter: Replica<M>) -> Result<u64, Error> {
+    /// let mut proposal = counter.submit(5)?;
+    /// loop {
+    ///     match proposal.answer().await {
+    ///         Err(e) if e.is_transient() => println!("still trying: {e}"),
+    ///         done => return done,
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the command cannot be encoded or is too large; [`Error::Unavailable`]
+    /// if the group is overloaded or a member lacks the [required
+    /// version](StateMachine::required_version); or the reason why the replica has ended.
+    pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
+        let (context, version) = (self.shared.runtime.context(), M::required_version(&command));
+        let checked = self.check_version(version).and_then(|()| self.encode(&command));
+        if checked.is_err() {
+            context.metrics.count_proposal(ProposalOutcome::of(&checked));
+        }
+        let (number, outcome) = self.shared.mailbox.submit(checked?, version)?;
+        Ok(Proposal {
+            replica: self.clone(),
+            number,
+            submitted: Instant::now(),
+            receiver: outcome,
+            outcome: None,
+        })
+    }
+
+    fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
+        let refused = |why| Error::Refused { group: self.shared.mailbox.group(), why };
+        let bytes = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
+        let (length, largest) = (bytes.len() as u64, self.shared.runtime.context().settings.largest_command);
+        if length > largest {
+            return Err(refused(format!(
+                "the command has {length} bytes, and may have {largest}: see `HostOptions::largest_command`"
+            )));
+        }
+        Ok(bytes)
+    }
+
+    fn check_version(&self, required: u32) -> Result<(), Error> {
+        let (group, settings) = (self.shared.mailbox.group(), &self.shared.runtime.context().settings);
+        if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.shared.mailbox.has_ended() {
+            return Ok(());
+        }
+        let (own, lowest) =
+            (settings.application_version, self.shared.mailbox.view().borrow().lowest_version);
+        let why = |what: String| format!("the command requires application version {required}, and {what}");
+        if required > own {
+            Err(Error::Refused {
+                group,
+                why: why(format!("this host has {own}: see `HostOptions::application_version`")),
+            })
+        } else if required > lowest {
+            Err(Error::Unavailable {
+                group,
+                why: why(format!("the lowest among the members is {lowest}: upgrade all of them first")),
+            })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Performs a linearizable read: the state includes every command that any member had applied
+    /// before this call. `read` runs on the calling task, and commands wait until it returns.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no leader has confirmed the read, or this member has not caught
+    /// up, in time.
+    pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
+        match timeout_at(after(self.timeout), self.shared.mailbox.read_barrier()?).await {
+            Ok(Ok(Ok(()))) => self.read_local(read).await,
+            Ok(Ok(Err(why))) => Err(why),
+            Ok(Err(_)) => Err(self.shared.mailbox.end_reason()),
+            Err(_) => Err(self.unavailable()),
+        }
+    }
+
+    /// Reads a state that is at most `age` out of date. If a recent linearizable read proves that
+    /// the local state is fresh enough, no other member is contacted; otherwise this is
+    /// [`Replica::read`]. With [`Duration::MAX`] it reads the local state, however stale. Time
+    /// during which the machine was suspended counts.
+    ///
+    /// # Errors
+    /// As [`Replica::read`].
+    pub async fn read_within<T>(&self, age: Duration, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
+        let is_fresh = self.shared.mailbox.fresh_at()?.is_some_and(|at| at.age() <= age);
+        if is_fresh || age == Duration::MAX { self.read_local(read).await } else { self.read(read).await }
+    }
+
+    /// Adds a learner, which receives the log but does not vote. Start its host first, with
+    /// [`Host::join`](crate::Host::join). Succeeds if `id` is already a member.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if neither this host nor the leader knows its address;
+    /// [`Error::Undecided`].
+    pub async fn add_learner(&self, id: u64) -> Result<(), Error> {
+        let address = self.shared.runtime.network().address(id);
+        self.administer(Request { address, ..Request::new(Operation::AddLearner, id) }).await
+    }
+
+    /// Makes a learner a voter, once it has nearly caught up.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is not a member, or no majority of the resulting voters is up (see
+    /// [`Replica::forced`]); [`Error::Undecided`].
+    pub async fn promote(&self, id: u64) -> Result<(), Error> {
+        self.administer(Request::new(Operation::Promote, id)).await
+    }
+
+    /// Removes a member. If it leads, it transfers leadership first.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is the only voter, or no majority of the remaining voters is up
+    /// (see [`Replica::forced`]); [`Error::Undecided`].
+    pub async fn remove(&self, id: u64) -> Result<(), Error> {
+        self.administer(Request::new(Operation::Remove, id)).await
+    }
+
+    /// Makes a voter the leader, for example before maintenance on the current one.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`].
+    pub async fn transfer_leader(&self, id: u64) -> Result<(), Error> {
+        self.administer(Request::new(Operation::TransferLeader, id)).await
+    }
+
+    /// Stores a member's new address in the group. Every member then uses it, even after a restart
+    /// with an outdated address list.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the address is empty or longer than 255 bytes; [`Error::Refused`] if
+    /// `id` is not a member; [`Error::Undecided`], also while a member speaks only protocol 1.
+    pub async fn set_address(&self, id: u64, address: impl Into<String>) -> Result<(), Error> {
+        let address = address.into();
+        if !(1..=MAX_TEXT).contains(&address.len()) {
+            return Err(Error::invalid(format!("an address must have 1 to {MAX_TEXT} bytes")));
+        }
+        if self.shared.mailbox.view().borrow().members().any(|member| member == id) {
+            // Use the new address at once, because the member that has moved may be the leader, or
+            // needed to elect one.
+            self.shared.runtime.network().set_address(id, address.clone(), Source::Replicated);
+        }
+        self.administer(Request { address: Some(address), ..Request::new(Operation::SetAddress, id) }).await
+    }
+
+    /// The leader and the members, now and after every change.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<View> {
+        self.shared.mailbox.view().subscribe()
+    }
+
+    /// Waits until this replica has ended, and returns why: it was removed, has failed, or was
+    /// stopped. Every application should watch this, because a failed replica does not end the
+    /// process.
+    ///
+    /// When it returns, the state machine has been dropped and the host can start the group again;
+    /// after a removal, with [`Host::join`](crate::Host::join).
+    pub async fn ended(&self) -> Error {
+        self.shared.mailbox.finished().await;
+        self.shared.applier.close().await;
+        self.shared.mailbox.end_reason()
+    }
+
+    /// Whether this member believes that it leads. Another may have been elected in the meantime.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.shared.mailbox.view().borrow().leader == Some(self.shared.runtime.context().id)
+    }
+
+    /// The replica's status, for operators and monitoring.
+    ///
+    /// # Errors
+    /// The reason why the replica has ended, if it has.
+    pub async fn status(&self) -> Result<Status, Error> {
+        let (reply, report) = oneshot::channel();
+        self.shared.route.send(EventKind::Report { reply }).await;
+        let report = report.await.map_err(|_| self.shared.mailbox.end_reason())?;
+        let (network, received) = (self.shared.runtime.network(), self.shared.applier.snapshots_received());
+        Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.cluster_id(), received))
+    }
+
+    async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
+        self.shared.applier.read(read).await.ok_or_else(|| self.shared.mailbox.end_reason())
+    }
+
+    /// Repeats a request to the current leader until one confirms or refuses it.
+    async fn administer(&self, request: Request) -> Result<(), Error> {
+        let request = Request { is_forced: self.is_forced, ..request };
+        let (context, group, deadline) =
+            (self.shared.runtime.context(), self.shared.mailbox.group(), after(self.timeout));
+        let (mut why, mut view) = ("no leader is known".to_owned(), self.watch());
+        loop {
+            if self.shared.mailbox.has_ended() {
+                return match self.shared.mailbox.end_reason() {
+                    Error::Removed { .. }
+                        if (request.operation, request.member) == (Operation::Remove, context.id) =>
+                    {
+                        Ok(())
+                    }
+                    ended => Err(ended),
+                };
+            }
+            let leader = view.borrow().leader;
+            if let Some(leader) = leader {
+                let reply = timeout_at(
+                    deadline.min(after(context.settings.ticks(REPLY_TICKS))),
+                    self.ask(leader, request.clone()),
+                );
+                let is_obsolete =
+                    |view: &View| view.leader != Some(leader) || self.shared.mailbox.has_ended();
+                let obsolete = async { drop(view.wait_for(is_obsolete).await) };
+                tokio::select! {
+                    biased;
+                    reply = reply => match reply {
+                        Ok(Some(Reply::Done)) => return Ok(()),
+                        Ok(Some(Reply::Refused(why))) => return Err(Error::Refused { group, why }),
+                        Ok(Some(Reply::Retry(reason))) => why = reason,
+                        Ok(None) | Err(_) => why = "the leader has not answered".to_owned(),
+                    },
+                    () = obsolete => why = "the leader has changed".to_owned(),
+                }
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::Undecided { group, why });
+            }
+            sleep(context.settings.tick).await;
+        }
+    }
+
+    async fn ask(&self, leader: u64, request: Request) -> Option<Reply> {
+        if leader != self.shared.runtime.context().id {
+            return self
+                .shared
+                .runtime
+                .network()
+                .request(leader, self.shared.mailbox.group(), self.shared.route.cluster_id(), request)
+                .await
+                .ok();
+        }
+        let (sender, reply) = oneshot::channel();
+        let responder = Box::new(move |reply| drop(sender.send(reply)));
+        self.shared.route.send(EventKind::Admin { request, responder }).await;
+        reply.await.ok()
+    }
+
+    /// The most likely reason for a timeout.
+    fn diagnose(&self) -> String {
+        let (view, lag) = (self.shared.mailbox.view().borrow().clone(), self.shared.mailbox.lag());
+        let unreachable = |id: &u64| {
+            self.shared
+                .runtime
+                .network()
+                .error(*id)
+                .map(|why| format!("member {id} cannot be reached ({why})"))
+        };
+        match view.leader {
+            Some(_) if lag > self.timeout / 2 => {
+                format!("this member is slow to apply, and is {} ms behind", lag.as_millis())
+            }
+            Some(leader) => {
+                unreachable(&leader).unwrap_or_else(|| format!("member {leader}, which leads, is slow"))
+            }
+            None => {
+                let reasons: Vec<_> = view.voters.iter().filter_map(unreachable).collect();
+                let separator = if reasons.is_empty() { "" } else { ": " };
+                format!("no leader is known{separator}{}", reasons.join(", "))
+            }
+        }
+    }
+
+    fn unavailable(&self) -> Error {
+        Error::Unavailable { group: self.shared.mailbox.group(), why: self.diagnose() }
+    }
+}
+
+/// A pending command, from [`Replica::submit`]. If it is dropped without an answer, the command may
+/// still be applied, but not after a command that this replica submits later has been applied.
+#[must_use = "nobody learns the answer unless it is awaited"]
+pub struct Proposal<M: StateMachine> {
+    replica: Replica<M>,
+    number: u64,
+    submitted: Instant,
+    receiver: oneshot::Receiver<Outcome>,
+    outcome: Option<Outcome>,
+}
+
+impl<M: StateMachine> fmt::Debug for Proposal<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proposal")
+            .field("replica", &self.replica)
+            .field("is_known", &self.outcome.is_some())
+            .finish_non_exhaustive()
+    }
+}
+
+impl<M: StateMachine> Proposal<M> {
+    /// Waits for the state machine's answer. After a [transient](Error::is_transient) error, call
+    /// it again to wait for another timeout. Any other result is final, and later calls return it
+    /// at once.
+    ///
+    /// # Errors
+    /// [`Error::Undecided`] if there is no answer yet, [`Error::Forgotten`] if there never will be;
+    /// otherwise as [`Replica::propose`].
+    pub async fn answer(&mut self) -> Result<M::Answer, Error> {
+        self.answer_by(after(self.replica.timeout)).await
+    }
+
+    async fn answer_by(&mut self, deadline: Instant) -> Result<M::Answer, Error> {
+        let group = self.replica.shared.mailbox.group();
+        if self.outcome.is_none() {
+            let undecided = |_| Error::Undecided { group, why: self.replica.diagnose() };
+            let received = timeout_at(deadline, &mut self.receiver).await.map_err(undecided)?;
+            self.finish(received.unwrap_or(Err(Error::Stopped { group })));
+        }
+        let Some(outcome) = &self.outcome else { return Err(Error::Stopped { group }) };
+        let answer = outcome.as_deref().map_err(Error::clone)?;
+        M::Answer::decode(answer)
+            .map_err(|e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") })
+    }
+
+    fn finish(&mut self, outcome: Outcome) {
+        let metrics = &self.replica.shared.runtime.context().metrics;
+        metrics.count_proposal(ProposalOutcome::of(&outcome));
+        if outcome.is_ok() {
+            metrics.proposal_seconds.record(self.submitted.elapsed());
+        }
+        self.outcome = Some(outcome);
+    }
+
+    /// Stops retrying the command. Returns true if it certainly has no effect.
+    fn withdraw(&mut self) -> bool {
+        let (group, why) = (self.replica.shared.mailbox.group(), String::new());
+        let has_no_effect = self.replica.shared.mailbox.withdraw(self.number);
+        let withdrawn =
+            if has_no_effect { Error::Unavailable { group, why } } else { Error::Undecided { group, why } };
+        let outcome = self.receiver.try_recv().unwrap_or(Err(withdrawn));
+        self.finish(outcome);
+        has_no_effect
+    }
+}
+
+impl<M: StateMachine> Drop for Proposal<M> {
+    fn drop(&mut self) {
+        if self.outcome.is_none() {
+            self.withdraw();
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! A running host: its drivers, its network, and the log under all its groups.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use seawall::raft::raft::Storage as _;
+use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
+use tokio::time::interval;
+
+use crate::application::state_machine::StateMachine;
+use crate::apply::applier::{AnyApplier, Applier};
+use crate::apply::replicated_state::State;
+use crate::context::Context;
+use crate::driver::DriverHandle;
+use crate::error::Error;
+use crate::mailbox::Mailbox;
+use crate::mailbox::route::{EventKind, Route};
+use crate::member::{Member, Parts};
+use crate::network::Network;
+use crate::wire::envelope::COMMAND_OVERHEAD;
+
+/// The log is purged at this interval if it has grown by this many bytes, or has corruption.
+const PURGE_INTERVAL: Duration = Duration::from_secs(2);
+const PURGE_AFTER: u64 = 16 << 20;
+
+/// Bytes of committed entries that the node hands to the applier at a time, and in total.
+const MAX_APPLY_BYTES: u64 = 1 << 20;
+const MAX_UNAPPLIED_BYTES: u64 = 16 << 20;
+
+/// An entry's bytes besides the command: the envelope and the node's context.
+const ENTRY_OVERHEAD: u64 = COMMAND_OVERHEAD as u64 + 82;
+
+/// A running host. Dropping this value stops the host abruptly, as if the process were killed.
+pub(crate) struct Runtime {
+    network: Arc<Network>,
+    /// `None` after a shutdown.
+    log: Mutex<Option<RaftLog>>,
+    /// Held while the log is being closed.
+    closing: Arc<tokio::sync::Mutex<()>>,
+    drivers: Vec<DriverHandle>,
+    /// Groups started so far. They are assigned to the drivers round-robin.
+    started: AtomicUsize,
+    groups: Mutex<HashMap<u64, Registration>>,
+}
+
+/// The latest replica of a group on this host, which may have ended.
+#[derive(Clone)]
+struct Registration {
+    mailbox: Arc<Mailbox>,
+    route: Route,
+    applier: Weak<dyn AnyApplier>,
+}
+
+/// A replica that has been started.
+pub(crate) struct Started<M> {
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) applier: Arc<Applier<M>>,
+    pub(crate) route: Route,
+}
+
+impl Runtime {
+    pub(crate) fn start(log: RaftLog, network: Arc<Network>) -> Runtime {
+        let context = network.context();
+        let drivers =
+            (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
+        context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
+        Runtime {
+            network,
+            log: Mutex::new(Some(log)),
+            closing: Arc::default(),
+            drivers,
+            started: AtomicUsize::new(0),
+            groups: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn network(&self) -> &Arc<Network> {
+        &self.network
+    }
+
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        self.network.context()
+    }
+
+    pub(crate) fn log(&self, group: u64) -> Result<RaftLog, Error> {
+        self.log.lock().clone().ok_or(Error::Stopped { group })
+    }
+
+    /// Recovers a group's state and hands the group to a driver. Blocks.
+    pub(crate) fn start_group<M: StateMachine>(
+        &self,
+        storage: GroupStorage,
+        machine: M,
+    ) -> Result<Started<M>, Error> {
+        let (context, group) = (self.context(), storage.id());
+        let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
+        let repairs = context.settings.max_protocol >= 2;
+        // A failed load would leave the state machine half changed, so a snapshot that a peer could
+        // replace is verified in full before it is loaded.
+        let conf = storage.conf_state();
+        let can_fetch = repairs && conf.voters.iter().chain(&conf.learners).any(|id| *id != context.id);
+        let snapshot = |applied| match storage.recovered().snapshot {
+            Some((index, _)) if index <= applied => Ok(None),
+            _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),
+            _ => storage.snapshot_source(),
+        };
+        let mut state = State::recover(group, context, machine).map_err(failed)?;
+        state.restore(snapshot(state.applied().0)?).map_err(failed)?;
+        let ((applied, term), has_digest) = (state.applied(), state.digest().map_err(failed)?.is_some());
+        let config = NodeConfig::new(context.id)
+            .repair_from_peers(repairs)
+            .max_apply_size(MAX_APPLY_BYTES)
+            .max_unapplied_size(MAX_UNAPPLIED_BYTES)
+            .max_entry_size(context.settings.largest_command + ENTRY_OVERHEAD)
+            .applied(applied, term);
+        let is_new = storage.last_index().map_err(|e| Error::invalid(e.to_string()))? == 0;
+        let mut node = Node::new(config, storage)?;
+
+        // One voter of a new group campaigns at once, to save an election timeout. Which one
+        // depends on the group, to spread the leaders.
+        let mut voters = node.conf_state().voters;
+        voters.sort_unstable();
+        let first = voters.iter().min_by_key(|id| id.wrapping_add(group) % voters.len() as u64);
+        if first == Some(&context.id) && (is_new || voters.len() == 1) {
+            // If the node cannot campaign now, it waits for its election timeout like the others.
+            node.campaign().ok();
+        }
+
+        let (number, count) = (self.started.fetch_add(1, Ordering::Relaxed), self.drivers.len().max(1));
+        let driver = self.drivers.get(number % count).ok_or(Error::Stopped { group })?;
+        let (route, wakeup) = driver.address(number / count);
+        node.set_waker(&wakeup.waker());
+        let (mailbox, metadata) =
+            (Mailbox::new(group, context, wakeup, applied), state.system().metadata.clone());
+        let applier = Applier::new(&mailbox, state);
+        let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
+        let registration = Registration {
+            mailbox: Arc::clone(&mailbox),
+            route: route.clone(),
+            applier: Arc::downgrade(&erased),
+        };
+        let (network, shared) = (Arc::clone(&self.network), Arc::clone(&mailbox));
+        let parts = Parts {
+            network,
+            mailbox: shared,
+            applier: erased,
+            route: route.clone(),
+            applied,
+            metadata,
+            has_digest,
+        };
+        if !driver.add(Member::new(node, parts)) {
+            return Err(Error::Stopped { group });
+        }
+        self.network.set_route(group, route.clone());
+        self.groups.lock().insert(group, registration);
+        Ok(Started { mailbox, applier, route })
+    }
+
+    /// Stops a group's replica and drops its state machine. Returns the group's cluster id, or
+    /// `None` if the group has not been started on this host.
+    pub(crate) async fn stop_group(&self, group: u64) -> Option<u64> {
+        let Registration { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
+        route.send(EventKind::Stop).await;
+        mailbox.finished().await;
+        if let Some(applier) = applier.upgrade() {
+            applier.close().await;
+        }
+        Some(route.cluster_id())
+    }
+
+    /// Forgets a group that has been stopped.
+    pub(crate) fn unregister(&self, group: u64) {
+        self.network.remove_route(group);
+        self.groups.lock().remove(&group);
+    }
+
+    /// Hands leadership over, stops all tasks, and closes the log.
+    pub(crate) async fn shutdown(&self) {
+        let stopping: Vec<_> = self.drivers.iter().map(DriverHandle::stop).collect();
+        for driver in stopping {
+            // An error means that the driver had already exited.
+            drop(driver.await);
+        }
+        // A concurrent caller also returns only after the log is closed.
+        let closing = Arc::clone(&self.closing).lock_owned().await;
+        self.context().tasks.shutdown().await;
+        self.end_replicas();
+        let (log, network) = (self.log.lock().take(), Arc::clone(&self.network));
+        // Closing the log blocks. It stays open while the application has a handle of its own.
+        let close = move || {
+            network.context().identity.close();
+            network.release_log();
+            drop(log);
+            drop(closing);
+        };
+        drop(tokio::task::spawn_blocking(close).await);
+    }
+
+    fn end_replicas(&self) {
+        for (group, registration) in self.groups.lock().drain() {
+            registration.mailbox.end(&Error::Stopped { group });
+        }
+    }
+}
+
+impl Drop for Runtime {
+    fn drop(&mut self) {
+        self.end_replicas();
+        self.context().tasks.abort();
+        self.context().identity.close();
+        self.network.release_log();
+    }
+}
+
+/// Frees the segments that no group needs, for as long as the host runs.
+async fn purge(log: RaftLog, context: Arc<Context>) {
+    let (mut clock, mut last) = (interval(PURGE_INTERVAL), log.wal().next_lsn());
+    loop {
+        clock.tick().await;
+        let next = log.wal().next_lsn();
+        if next.get().saturating_sub(last.get()) < PURGE_AFTER && !log.has_corrupt_segment() {
+            continue;
+        }
+        last = next;
+        let log = log.clone();
+        let purged = context.tasks.block(move || log.purge().map(drop).map_err(|e| e.to_string())).await;
+        if let Err(why) = purged.and_then(|purged| purged) {
+            context.troubles.record(&format!("cannot free log segments: {why}"));
+        }
+    }
+}

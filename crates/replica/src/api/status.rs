@@ -1,0 +1,198 @@
+//! The status of a replica, for operators and monitoring.
+
+use std::fmt;
+use std::time::Duration;
+
+use seawall::raft::{Membership, NodeStatus, PeerState};
+
+use crate::mailbox::Mailbox;
+use crate::mailbox::route::Report;
+use crate::network::Network;
+
+/// A replica's view of its group: the leader or why there is none, lagging members, pending work
+/// and recent problems. `Display` formats it for an operator.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct Status {
+    /// The group's id.
+    pub group: u64,
+    /// This member's id.
+    pub id: u64,
+    /// The leader, if one is known.
+    pub leader: Option<u64>,
+    /// The time since this member last saw `leader` change.
+    pub since: Duration,
+    /// Why there is no leader, as far as this member can tell.
+    pub why_no_leader: Option<String>,
+    /// Entries that are in the log and not committed.
+    pub uncommitted: u64,
+    /// Entries that are committed and not applied here.
+    pub unapplied: u64,
+    /// Snapshots that this replica has installed from another member since it started.
+    pub snapshots_received: u64,
+    /// The members, including this one.
+    pub members: Vec<MemberStatus>,
+    /// Recent problems that did not end the replica, each with its age, its count, and the remote
+    /// address if there is one. Those of the group come first, then those of the host, up to 8
+    /// each.
+    pub troubles: Vec<String>,
+    /// The status of the Raft node.
+    pub node: NodeStatus,
+    /// The group's cluster id in hexadecimal. It is assigned once all members speak protocol 2.
+    pub cluster_id: Option<String>,
+    /// The lowest application version among the members; see
+    /// [`View::lowest_version`](crate::View::lowest_version).
+    pub lowest_version: u32,
+    /// Whether the group is idle and this member has stopped its timers for it. One heartbeat for
+    /// the whole host then replaces those of the group.
+    pub is_quiescent: bool,
+}
+
+/// One member, as this replica sees it.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// The member's id.
+    pub id: u64,
+    /// Its address, if this host knows it.
+    pub address: Option<String>,
+    /// True for a voter, false for a learner.
+    pub votes: bool,
+    /// Entries that the member has not replicated yet. Only the leader knows.
+    pub lacks: Option<u64>,
+    /// How the leader replicates to the member. Only the leader knows.
+    pub state: Option<PeerState>,
+    /// Whether the member has responded within the last ten ticks. Only the leader knows.
+    pub is_active: Option<bool>,
+    /// Why this host cannot reach the member.
+    pub trouble: Option<String>,
+    /// The protocol version of the last connection with the member, if there was one.
+    pub protocol: Option<u8>,
+    /// The member's [application version](crate::HostOptions::application_version) at the last
+    /// connection.
+    pub application_version: Option<u32>,
+    /// How far the member's state machine is behind, if that is more than a quarter of
+    /// [`HostOptions::max_backlog`](crate::HostOptions::max_backlog).
+    pub apply_lag: Option<Duration>,
+    /// The index at which the member's [digest](crate::StateMachine::digest) differed from the
+    /// majority's, in its latest comparison.
+    pub diverged_at: Option<u64>,
+}
+
+impl Status {
+    pub(crate) fn new(
+        report: Report,
+        mailbox: &Mailbox,
+        network: &Network,
+        cluster_id: u64,
+        snapshots_received: u64,
+    ) -> Status {
+        let (Report { node, is_quiescent, since, lags, diverged }, view) =
+            (report, mailbox.view().borrow().clone());
+        let members = view.members().map(|id| {
+            let (peer, versions) = (node.peers.iter().find(|peer| peer.id == id), network.versions(id));
+            MemberStatus {
+                id,
+                address: network.address(id),
+                votes: view.voters.contains(&id),
+                lacks: peer.map(|peer| node.last.saturating_sub(peer.matched)),
+                state: peer.map(|peer| peer.state).filter(|_| id != node.id),
+                is_active: peer.map(|peer| peer.recent_active),
+                trouble: network.error(id),
+                protocol: versions.map(|versions| versions.protocol),
+                application_version: versions.map(|versions| versions.application),
+                apply_lag: lags.iter().find(|(member, _)| *member == id).map(|(_, lag)| *lag),
+                diverged_at: diverged.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
+            }
+        });
+        let members: Vec<_> = members.collect();
+        Status {
+            group: node.group,
+            id: node.id,
+            leader: node.leader,
+            since: since.elapsed(),
+            why_no_leader: node.leader.is_none().then(|| why_no_leader(&node, &members)),
+            uncommitted: node.last.saturating_sub(node.commit),
+            unapplied: node.commit.saturating_sub(node.applied),
+            snapshots_received,
+            members,
+            troubles: [mailbox.troubles().lines(), network.context().troubles.lines()].concat(),
+            node,
+            cluster_id: (cluster_id != 0).then(|| format!("{cluster_id:016x}")),
+            lowest_version: view.lowest_version,
+            is_quiescent,
+        }
+    }
+}
+
+fn why_no_leader(node: &NodeStatus, members: &[MemberStatus]) -> String {
+    let voters = members.iter().filter(|member| member.votes).count();
+    let unreachable = members.iter().filter(|member| member.votes && member.trouble.is_some()).count();
+    if node.membership == Membership::None {
+        "this member is not in the group: it waits to be added".to_owned()
+    } else if node.stuck {
+        "this member's log is stuck: a write has not completed".to_owned()
+    } else if node.forgotten.is_some() {
+        "this member has lost acknowledged data, and does not vote until it has caught up".to_owned()
+    } else if node.corrupt.iter().any(|entry| entry.is_lost) {
+        "no member has an intact copy of an entry that may be committed".to_owned()
+    } else if 2 * (voters - unreachable) <= voters {
+        format!("{unreachable} of {voters} voters cannot be reached from here")
+    } else {
+        "an election is under way".to_owned()
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "group {}, member {}: ", self.group, self.id)?;
+        match self.leader {
+            Some(leader) if leader == self.id => write!(f, "leads")?,
+            Some(leader) => write!(f, "member {leader} leads")?,
+            None => write!(f, "nobody leads")?,
+        }
+        write!(f, ", for {} s, in term {}", self.since.as_secs(), self.node.term)?;
+        if self.is_quiescent {
+            f.write_str(", quiescent")?;
+        }
+        if let Some(why) = &self.why_no_leader {
+            write!(f, ": {why}")?;
+        }
+        if let Some(id) = &self.cluster_id {
+            write!(f, "\n  cluster id {id}, lowest application version {}", self.lowest_version)?;
+        }
+        write!(
+            f,
+            "\n  entries: {} in all, {} not committed, {} committed and not applied here",
+            self.node.last, self.uncommitted, self.unapplied
+        )?;
+        if self.node.awaits_snapshot {
+            f.write_str("\n  its snapshot is corrupt: it waits for a peer's")?;
+        }
+        for entry in &self.node.corrupt {
+            let state = if entry.is_lost { "LOST: no member has it" } else { "being repaired" };
+            write!(f, "\n  corrupt entry {} (term {}): {state}", entry.index, entry.term)?;
+        }
+        self.members.iter().try_for_each(|member| write_member(f, member))?;
+        self.troubles.iter().try_for_each(|trouble| write!(f, "\n  trouble: {trouble}"))
+    }
+}
+
+fn write_member(f: &mut fmt::Formatter<'_>, member: &MemberStatus) -> fmt::Result {
+    let role = if member.votes { "voter" } else { "learner" };
+    write!(f, "\n  member {:<3} {role:<8} {}", member.id, member.address.as_deref().unwrap_or("no address"))?;
+    let notes = [
+        member
+            .lacks
+            .map(|lacks| if lacks == 0 { "up to date".to_owned() } else { format!("lacks {lacks} entries") }),
+        (member.state == Some(PeerState::Snapshot)).then(|| "gets a snapshot".to_owned()),
+        (member.is_active == Some(false)).then(|| "silent".to_owned()),
+        (member.protocol == Some(1)).then(|| "protocol 1".to_owned()),
+        member.apply_lag.map(|lag| format!("slow to apply: {} ms behind", lag.as_millis())),
+        member.diverged_at.map(|index| format!("DIVERGED at index {index}")),
+        member.trouble.as_ref().map(|trouble| format!("cannot be reached: {trouble}")),
+    ];
+    notes.into_iter().flatten().try_for_each(|note| write!(f, "  {note}"))
+}

@@ -1,0 +1,551 @@
+//! Runs a replica's state machine: applies committed entries, and saves and installs snapshots.
+//!
+//! Entries are applied in time slices, so that reads and Raft's ticks get their turn. A slice runs
+//! on the cheapest thread that will not stall others:
+//!
+//! * in the driver, if there are few entries and nobody is reading the state;
+//! * otherwise in a task, which exists only while there is work;
+//! * on the blocking pool, if the state machine is durable or has been slow.
+//!
+//! A snapshot is begun between two slices, so that its state belongs to its index. A second task
+//! writes the state machine's view, if it has one, and syncs the file, while entries are applied.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use seawall::raft::raft::eraftpb::Entry;
+use seawall::raft::{Apply, Error as StoreError, IncomingSnapshot, NodeError, SnapshotSink, SnapshotWriter};
+use tokio::sync::RwLock;
+
+use crate::application::snapshot_view::SnapshotView;
+use crate::application::state_machine::StateMachine;
+use crate::apply::replicated_state::State;
+use crate::context::Context;
+use crate::context::telemetry::event;
+use crate::mailbox::{Activity, Mailbox};
+
+/// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
+/// handing them to a separate task.
+const MAX_INLINE: usize = 64;
+
+/// How long entries are applied without a break (a time slice): the short slice is for the driver
+/// or a task, the long one for the blocking pool.
+const SHORT_SLICE: Duration = Duration::from_micros(500);
+const LONG_SLICE: Duration = Duration::from_millis(20);
+
+/// The length of a durable state machine's time slice, which is one transaction.
+const DURABLE_SLICE: Duration = Duration::from_millis(50);
+
+/// After the driver has used up a whole time slice applying entries itself, this many of the
+/// following batches are applied in a separate task instead.
+const INLINE_BACKOFF: u32 = 1000;
+
+/// Queued batches are merged up to this many entries.
+const MAX_BATCH: usize = 4096;
+
+/// A snapshot is saved after this many bytes of entries, or twice the last snapshot's size if more.
+const SNAPSHOT_AFTER: u64 = 4 << 20;
+
+/// The log space of an entry besides its data.
+const ENTRY_OVERHEAD: u64 = 64;
+
+const ENDED: &str = "the replica has ended";
+const OBSOLETE: &str = "the snapshot is no longer needed: the replica has ended, or has a newer one";
+
+/// An [`Applier`] without its state machine's type, for the driver and the host.
+pub(crate) trait AnyApplier: Send + Sync {
+    /// Applies `work` after all earlier work. Returns the applied index if that was done at once;
+    /// otherwise a task wakes the driver later.
+    fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64>;
+
+    /// Saves a snapshot soon, because the node needs one at or above `at_least`, or because the
+    /// newest one `is_corrupt`. The node repeats its request at each tick until it has the
+    /// snapshot.
+    fn request_snapshot(self: Arc<Self>, at_least: u64, is_corrupt: bool, activity: &Arc<Activity>);
+
+    /// Drops the state machine, and with it any open transaction that would block other groups.
+    fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
+}
+
+pub(crate) struct Applier<M> {
+    mailbox: Arc<Mailbox>,
+    is_durable: bool,
+    /// An asynchronous lock, because loading a snapshot may take long. `None` once closed.
+    state: RwLock<Option<State<M>>>,
+    queue: Mutex<Queue>,
+    /// The number of coming batches that the driver must hand to a task instead of applying them
+    /// itself, because it was slow to apply an earlier one; see [`INLINE_BACKOFF`].
+    inline_backoff: AtomicU32,
+    /// Whether the last time slice of applying entries took at least [`SHORT_SLICE`].
+    is_slow: AtomicBool,
+    /// Whether a received snapshot has superseded the one that is being saved.
+    is_save_superseded: AtomicBool,
+}
+
+#[derive(Default)]
+struct Queue {
+    work: VecDeque<Work>,
+    has_task: bool,
+    is_saving: bool,
+    is_snapshot_requested: bool,
+    /// The number and the bytes of the entries applied since the last snapshot.
+    entries: u64,
+    bytes: u64,
+    /// The index of the last snapshot saved, and the length of the last one saved or received.
+    last_saved: u64,
+    last_snapshot_length: u64,
+    snapshots_received: u64,
+}
+
+enum Work {
+    Entries(VecDeque<Entry>),
+    Install(IncomingSnapshot),
+    Save,
+}
+
+/// A snapshot whose content no longer depends on the state machine.
+#[allow(clippy::large_enum_variant)] // Short-lived: one value per snapshot.
+enum Captured {
+    Written(SnapshotSink),
+    View(SnapshotWriter, SnapshotView),
+}
+
+/// A snapshot's file, which refuses data once nobody needs the snapshot, to end a long write early.
+struct Interruptible<'a, M> {
+    sink: &'a mut SnapshotSink,
+    applier: &'a Applier<M>,
+}
+
+impl<M: StateMachine> Write for Interruptible<'_, M> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        if self.applier.is_save_obsolete() { Err(io::Error::other(OBSOLETE)) } else { self.sink.write(buf) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
+    }
+}
+
+impl<M: StateMachine> Applier<M> {
+    pub(crate) fn new(mailbox: &Arc<Mailbox>, state: State<M>) -> Arc<Self> {
+        Arc::new(Applier {
+            mailbox: Arc::clone(mailbox),
+            is_durable: state.is_durable(),
+            state: RwLock::new(Some(state)),
+            queue: Mutex::default(),
+            inline_backoff: AtomicU32::new(0),
+            is_slow: AtomicBool::new(false),
+            is_save_superseded: AtomicBool::new(false),
+        })
+    }
+
+    fn context(&self) -> &Context {
+        self.mailbox.context()
+    }
+
+    /// Returns `None` if the replica has ended.
+    pub(crate) async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
+        self.state.read().await.as_ref().and_then(State::machine).map(read)
+    }
+
+    pub(crate) fn snapshots_received(&self) -> u64 {
+        self.queue.lock().snapshots_received
+    }
+
+    /// Changes the queue, and starts the task that works through the queue unless that task is
+    /// already running.
+    fn schedule(self: Arc<Self>, activity: &Arc<Activity>, change: impl FnOnce(&mut Queue)) {
+        let mut queue = self.queue.lock();
+        change(&mut queue);
+        if !std::mem::replace(&mut queue.has_task, true) {
+            drop(queue);
+            let (context, activity) = (Arc::clone(self.mailbox.context()), Arc::clone(activity));
+            context.tasks.spawn(async move {
+                self.run(&activity).await;
+            });
+        }
+    }
+
+    async fn run(self: Arc<Self>, activity: &Arc<Activity>) {
+        while let Some(work) = self.next() {
+            let done = match work {
+                Work::Entries(entries) => self.apply_all(entries).await,
+                Work::Install(snapshot) => self.install(snapshot).await,
+                Work::Save => {
+                    Arc::clone(&self).save(activity).await;
+                    Ok(())
+                }
+            };
+            if let Err(why) = done {
+                self.mailbox.fail(why);
+                return self.close().await;
+            }
+            self.mailbox.wakeup().wake_driver();
+        }
+    }
+
+    fn is_snapshot_due(&self, queue: &Queue) -> bool {
+        let is_log_long = match self.context().settings.snapshot_every {
+            Some(entries) => queue.entries >= entries,
+            None => queue.bytes >= SNAPSHOT_AFTER.max(2 * queue.last_snapshot_length),
+        };
+        !queue.is_saving && (queue.is_snapshot_requested || is_log_long)
+    }
+
+    fn next(&self) -> Option<Work> {
+        let mut queue = self.queue.lock();
+        if self.is_snapshot_due(&queue) {
+            (queue.is_saving, queue.is_snapshot_requested) = (true, false);
+            (queue.entries, queue.bytes) = (0, 0);
+            return Some(Work::Save);
+        }
+        let mut next = queue.work.pop_front();
+        if let Some(Work::Entries(entries)) = &mut next {
+            while entries.len() < MAX_BATCH
+                && let Some(Work::Entries(more)) = queue.work.front_mut()
+            {
+                entries.append(more);
+                queue.work.pop_front();
+            }
+        }
+        queue.has_task = next.is_some();
+        if next.is_none() {
+            self.mailbox.applier_idle();
+        }
+        next
+    }
+
+    /// Applies entries for one time slice on the driver's own task, if that is cheap. Returns the
+    /// applied index.
+    fn apply_inline(&self, entries: &mut VecDeque<Entry>) -> Option<u64> {
+        if self.is_durable || entries.len() > MAX_INLINE || self.queue.lock().has_task {
+            return None;
+        }
+        if self
+            .inline_backoff
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+            .is_ok()
+        {
+            return None;
+        }
+        let mut state = self.state.try_write().ok()?;
+        self.apply_slice(&mut state, entries, SHORT_SLICE).ok()?;
+        if self.is_slow.load(Ordering::Relaxed) {
+            self.inline_backoff.store(INLINE_BACKOFF, Ordering::Relaxed);
+        }
+        state.as_ref().map(|state| state.applied().0)
+    }
+
+    async fn apply_all(self: &Arc<Self>, mut entries: VecDeque<Entry>) -> Result<(), String> {
+        while !entries.is_empty() {
+            let (elapsed, count);
+            if self.is_durable || self.is_slow.load(Ordering::Relaxed) {
+                let (this, slice) =
+                    (Arc::clone(self), if self.is_durable { DURABLE_SLICE } else { LONG_SLICE });
+                let applying = self.context().tasks.block(move || {
+                    let measured = this.apply_slice(&mut this.state.blocking_write(), &mut entries, slice);
+                    measured.map(|measured| (measured, entries))
+                });
+                ((elapsed, count), entries) = applying.await??;
+            } else {
+                (elapsed, count) =
+                    self.apply_slice(&mut *self.state.write().await, &mut entries, SHORT_SLICE)?;
+                tokio::task::yield_now().await;
+            }
+            self.mailbox.record_batch(elapsed, count);
+            self.mailbox.wakeup().wake_driver();
+        }
+        Ok(())
+    }
+
+    /// Applies entries for one time slice. Returns the time taken and the number of entries
+    /// applied.
+    fn apply_slice(
+        &self,
+        state: &mut Option<State<M>>,
+        entries: &mut VecDeque<Entry>,
+        time: Duration,
+    ) -> Result<(Duration, u64), String> {
+        let (state, started) = (state.as_mut().ok_or(ENDED)?, Instant::now());
+        let applied = state.apply(entries, self.mailbox.session_id(), time);
+        // Fail the replica while the lock on the state is held, so that the next reader learns the
+        // reason.
+        let effects = applied.inspect_err(|why| self.mailbox.fail(why.clone()))?;
+        let (elapsed, count) = (started.elapsed(), effects.entries);
+        self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
+        self.context().metrics.apply_seconds.record(elapsed);
+        let mut queue = self.queue.lock();
+        queue.entries += count;
+        queue.bytes += effects.bytes + count * ENTRY_OVERHEAD;
+        // Once a snapshot covers a skipped command, a restart no longer needs
+        // `HostOptions::skip_command`.
+        queue.is_snapshot_requested |= !effects.skipped.is_empty();
+        drop(queue);
+        for index in &effects.skipped {
+            self.mailbox.troubles().record(&format!("skipped the command at index {index}, as configured"));
+        }
+        self.mailbox.applied(state.applied().0, effects);
+        Ok((elapsed, count))
+    }
+
+    /// Replaces the state with another member's snapshot.
+    async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), String> {
+        let (this, index) = (Arc::clone(self), snapshot.index());
+        self.is_save_superseded.store(true, Ordering::Relaxed);
+        let failed = move |why: &String| format!("the snapshot at index {index} cannot be loaded: {why}");
+        let installing = self.context().tasks.block(move || {
+            let mut data = snapshot.reader().map_err(|e| e.to_string())?;
+            let length = data.len();
+            let mut state = this.state.blocking_write();
+            let state = state.as_mut().ok_or(ENDED)?;
+            state
+                .load((index, snapshot.term()), &mut data)
+                .inspect_err(|why| this.mailbox.fail(failed(why)))?;
+            let mut queue = this.queue.lock();
+            (queue.entries, queue.bytes, queue.last_snapshot_length) = (0, 0, length);
+            queue.snapshots_received += 1;
+            drop(queue);
+            this.mailbox.snapshot_installed(index, state.system());
+            Ok::<_, String>(())
+        });
+        installing.await?.map_err(|why| failed(&why))?;
+        self.context().metrics.snapshots_received.increment(1);
+        event!(
+            info,
+            "snapshot installed",
+            member = self.context().id,
+            group = self.mailbox.group(),
+            index = index
+        );
+        Ok(())
+    }
+
+    /// Begins a snapshot, and returns as soon as entries may be applied again. After a failure, the
+    /// next attempt comes when another one is due.
+    async fn save(self: Arc<Self>, activity: &Arc<Activity>) {
+        self.is_save_superseded.store(false, Ordering::Relaxed);
+        let index = self.state.read().await.as_ref().map_or(0, |state| state.applied().0);
+        let Ok(writer) = self.mailbox.request_writer(index).await else {
+            // The group already has a snapshot at this index, or is receiving one.
+            self.queue.lock().is_saving = false;
+            return;
+        };
+        let (this, context) = (Arc::clone(&self), Arc::clone(self.mailbox.context()));
+        let captured = match context.tasks.block(move || this.capture(writer)).await {
+            Ok(Ok(captured)) => captured,
+            Ok(Err(why)) | Err(why) => return self.finish_saving(index, Err(why)),
+        };
+        // The activity makes a stop of the group wait until the view, which may hold a transaction
+        // of the application's database, is dropped.
+        let (this, activity) = (Arc::clone(&self), Arc::clone(activity));
+        context.tasks.spawn(async move {
+            let stored = self.context().tasks.block(move || this.store(captured)).await;
+            self.finish_saving(index, stored.and_then(|stored| stored));
+            // Another snapshot may have become due meanwhile, in a group that is now idle.
+            if self.is_snapshot_due(&self.queue.lock()) && !self.mailbox.has_ended() {
+                self.schedule(&activity, |_| {});
+            }
+        });
+    }
+
+    /// Takes the state machine's view, or else lets it write its state.
+    fn capture(&self, writer: SnapshotWriter) -> Result<Captured, String> {
+        let state = self.state.blocking_read();
+        let state = state.as_ref().ok_or(ENDED)?;
+        match state.view()? {
+            Some(view) => Ok(Captured::View(writer, view)),
+            None => self.write(writer, |to| state.save(to)).map(Captured::Written),
+        }
+    }
+
+    fn write(
+        &self,
+        writer: SnapshotWriter,
+        save: impl FnOnce(&mut dyn Write) -> Result<(), String>,
+    ) -> Result<SnapshotSink, String> {
+        let mut sink = writer.sink().map_err(|e| match e {
+            NodeError::Storage(e) => self.store_failed(&e),
+            e => e.to_string(),
+        })?;
+        save(&mut Interruptible { sink: &mut sink, applier: self })?;
+        // The application may have ignored a refused write.
+        if self.is_save_obsolete() { Err(OBSOLETE.to_owned()) } else { Ok(sink) }
+    }
+
+    /// Completes a snapshot durably. Returns its length.
+    fn store(&self, captured: Captured) -> Result<u64, String> {
+        let sink = match captured {
+            Captured::Written(sink) => sink,
+            Captured::View(writer, view) => {
+                self.write(writer, |to| view.save(to).map_err(|e| e.to_string()))?
+            }
+        };
+        let length = sink.written();
+        sink.finish().map(|()| length).map_err(|e| self.store_failed(&e))
+    }
+
+    /// Describes an error of the log. The log learns of a received snapshot before the applier
+    /// does.
+    fn store_failed(&self, error: &StoreError) -> String {
+        if matches!(error, StoreError::SnapshotNotNewer { .. }) {
+            self.is_save_superseded.store(true, Ordering::Relaxed);
+        }
+        error.to_string()
+    }
+
+    /// Whether the snapshot that is being saved is no longer needed. Once true, this stays true
+    /// until the next one begins.
+    fn is_save_obsolete(&self) -> bool {
+        self.is_save_superseded.load(Ordering::Relaxed) || self.mailbox.has_ended()
+    }
+
+    fn finish_saving(&self, index: u64, length: Result<u64, String>) {
+        let (context, is_obsolete, mut queue) = (self.context(), self.is_save_obsolete(), self.queue.lock());
+        queue.is_saving = false;
+        if let Ok(length) = length {
+            (queue.last_saved, queue.last_snapshot_length) = (index, length);
+        }
+        drop(queue);
+        match length {
+            Ok(bytes) => {
+                context.metrics.snapshots_saved.increment(1);
+                event!(
+                    debug,
+                    "snapshot saved",
+                    member = context.id,
+                    group = self.mailbox.group(),
+                    index = index,
+                    bytes = bytes
+                );
+                self.mailbox.snapshot_saved(index);
+            }
+            Err(_) if is_obsolete => {}
+            Err(why) => {
+                context.metrics.snapshots_failed.increment(1);
+                self.mailbox.troubles().record(&format!("no snapshot was saved at {index}: {why}"));
+            }
+        }
+    }
+}
+
+impl<M: StateMachine> AnyApplier for Applier<M> {
+    fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64> {
+        let mut entries = match work {
+            Apply::Entries(entries) => VecDeque::from(entries),
+            Apply::Snapshot(snapshot) => {
+                self.schedule(activity, |queue| queue.work.push_back(Work::Install(snapshot)));
+                return None;
+            }
+        };
+        let applied = self.apply_inline(&mut entries);
+        let is_snapshot_due = self.is_snapshot_due(&self.queue.lock());
+        if !entries.is_empty() {
+            self.schedule(activity, |queue| queue.work.push_back(Work::Entries(entries)));
+        } else if is_snapshot_due {
+            self.schedule(activity, |_| {});
+        }
+        applied
+    }
+
+    fn request_snapshot(self: Arc<Self>, at_least: u64, is_corrupt: bool, activity: &Arc<Activity>) {
+        // The request may predate the end of a save that satisfies it. If the save in progress does
+        // not, the node asks again.
+        self.schedule(activity, |queue| {
+            queue.is_snapshot_requested |= !queue.is_saving && (is_corrupt || at_least > queue.last_saved);
+        });
+    }
+
+    fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {
+            // Hold the lock until the state machine is dropped, so that a second caller waits for
+            // that too.
+            let mut slot = self.state.write().await;
+            let state = slot.take();
+            // A panic in the application's `Drop` no longer matters.
+            drop(self.context().tasks.block(move || drop(state)).await);
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+    use crate::application::data::Data as _;
+    use crate::application::in_memory::InMemory;
+    use crate::mailbox::wakeup::Wakeup;
+    use crate::wire::dedup::CommandHeader;
+    use crate::wire::envelope::Payload;
+    use crate::wire::metadata::Control;
+
+    /// Moves money between two accounts, and panics halfway through a large transfer.
+    struct Accounts(u64, u64);
+
+    impl StateMachine for Accounts {
+        type Command = u64;
+        type Answer = ();
+
+        fn apply(&mut self, amount: u64) {
+            self.0 -= amount;
+            assert!(amount < 10, "a bug in the application");
+            self.1 += amount;
+        }
+
+        fn save(&self, _: &mut dyn Write) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn load(&mut self, _: &mut dyn Read) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn entry(index: u64, amount: u64) -> VecDeque<Entry> {
+        let header = CommandHeader { session: 1, opened: 0, number: index, below: 0 };
+        let mut entry = Entry::default();
+        (entry.index, entry.term) = (index, 1);
+        entry.data = Payload::Command { header, required_version: 0, command: &amount.encode().unwrap() }
+            .encode()
+            .into();
+        [entry].into()
+    }
+
+    #[tokio::test]
+    async fn a_view_has_the_state_the_sessions_and_the_metadata_of_its_index() {
+        let machine = InMemory::new(0, |sum: &mut u64, add: u64| *sum += add);
+        let mut state = State::recover(7, &Context::for_test(), machine).unwrap();
+        let saved = |state: &State<_>| {
+            let mut bytes = Vec::new();
+            state.save(&mut bytes).map(|()| bytes).unwrap()
+        };
+        state.apply(&mut entry(1, 5), 0, Duration::MAX).unwrap();
+        let (view, expected, before) =
+            (state.view().unwrap().unwrap(), saved(&state), state.system().clone());
+        let mut later: VecDeque<_> = [entry(2, 6), entry(3, 0)].into_iter().flatten().collect();
+        later[1].data = Payload::Control(Control::SetClusterId(9)).encode().into();
+        state.apply(&mut later, 0, Duration::MAX).unwrap();
+        assert!(state.system().dedup != before.dedup && state.system().metadata != before.metadata);
+        let mut viewed = Vec::new();
+        view.save(&mut viewed).unwrap();
+        assert_eq!(viewed, expected);
+    }
+
+    #[tokio::test]
+    async fn a_half_applied_command_is_never_read() {
+        let context = Context::for_test();
+        let mailbox = Mailbox::new(7, &context, Wakeup::new(0, &Arc::default()), 0);
+        let applier = Applier::new(&mailbox, State::recover(7, &context, Accounts(100, 0)).unwrap());
+        applier.apply_all(entry(1, 5)).await.unwrap();
+        assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, Some(100));
+        assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().contains("at index 2"));
+        assert!(applier.apply_all(entry(3, 5)).await.is_err());
+        assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, None);
+        assert!(mailbox.has_ended());
+    }
+}

@@ -1,0 +1,4 @@
+//! Runs the state machines: committed entries, and the saving and loading of snapshots.
+
+pub(crate) mod applier;
+pub(crate) mod replicated_state;

@@ -1,0 +1,270 @@
+//! The replicated state of one group: the application's state machine plus the library's own state.
+//! Everything here is synchronous; the [applier](crate::apply::applier) decides on which thread it runs.
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use seawall::raft::SnapshotSource;
+use seawall::raft::raft::eraftpb::{Entry, EntryType};
+
+use crate::application::data::Data as _;
+use crate::application::snapshot_view::SnapshotView;
+use crate::application::state_machine::StateMachine;
+use crate::context::Context;
+use crate::context::settings::Guard;
+use crate::error::Error;
+use crate::mailbox::effects::Effects;
+use crate::mailbox::session::{Outcome, cached_outcome};
+use crate::wire::dedup::{CommandHeader, Verdict};
+use crate::wire::envelope::{Payload, SystemState};
+use crate::wire::metadata::Control;
+
+const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
+
+pub(crate) struct State<M> {
+    group: u64,
+    context: Arc<Context>,
+    machine: M,
+    system: SystemState,
+    /// The index and term of the last applied entry.
+    applied: (u64, u64),
+    is_durable: bool,
+    /// False while the state is being changed, and for good if the change fails, so that nobody
+    /// reads a half-changed state.
+    is_consistent: bool,
+    /// The first and last index of a transaction that failed in an earlier run. These entries get
+    /// one transaction each, so that a repeated failure names one command.
+    failed_batch: Option<(u64, u64)>,
+}
+
+/// Calls the application's code and turns a panic into its message.
+fn catch<T>(call: impl FnOnce() -> T) -> Result<T, String> {
+    // Unwind safety does not matter: after a panic in a change, the state is never used again.
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| panic_message(&*panic).to_owned())
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message")
+}
+
+impl<M: StateMachine> State<M> {
+    /// Recovers what a durable state machine has stored. [`State::restore`] completes the start.
+    pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, String> {
+        let stored =
+            machine.durable().map(|durable| durable.position()).transpose().map_err(|e| e.to_string())?;
+        let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);
+        let position = position.transpose().map_err(|e| format!("the state machine's position {e}"))?;
+        let (applied, system) = position.unwrap_or_default();
+        Ok(State {
+            group,
+            context: Arc::clone(context),
+            machine,
+            system,
+            applied,
+            is_durable: stored.is_some(),
+            is_consistent: true,
+            failed_batch: context.identity.failed_batch(group),
+        })
+    }
+
+    /// Loads a snapshot that is later than the recovered state, if there is one.
+    pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), String> {
+        if let Some(mut snapshot) = snapshot {
+            self.load((snapshot.index(), snapshot.term()), &mut snapshot)?;
+        }
+        self.check_version("the stored state", self.system.metadata.required_version)
+    }
+
+    /// The state machine; `None` after a failure that may have left it half changed.
+    pub(crate) fn machine(&self) -> Option<&M> {
+        self.is_consistent.then_some(&self.machine)
+    }
+
+    pub(crate) fn system(&self) -> &SystemState {
+        &self.system
+    }
+
+    pub(crate) fn applied(&self) -> (u64, u64) {
+        self.applied
+    }
+
+    pub(crate) fn is_durable(&self) -> bool {
+        self.is_durable
+    }
+
+    pub(crate) fn digest(&self) -> Result<Option<u64>, String> {
+        catch(|| self.machine.digest()).map_err(|why| format!("`StateMachine::digest` panicked: {why}"))
+    }
+
+    fn check_version(&self, what: &str, required: u32) -> Result<(), String> {
+        let own = self.context.settings.application_version;
+        if required > own && self.context.settings.enforces(Guard::ApplicationVersion) {
+            return Err(format!(
+                "{what} requires application version {required}, and this member has {own}; upgrade it"
+            ));
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self) -> Result<(), String> {
+        if !std::mem::take(&mut self.is_consistent) {
+            return Err("the state machine failed earlier".to_owned());
+        }
+        let begun = catch(|| self.machine.durable().map_or(Ok(()), |durable| durable.begin()));
+        begun
+            .and_then(|begun| begun.map_err(|e| e.to_string()))
+            .map_err(|e| format!("the state machine's transaction has failed to begin: {e}"))
+    }
+
+    fn commit(&mut self) -> Result<(), String> {
+        if let Some(durable) = self.machine.durable() {
+            catch(|| durable.commit(&self.system.position(self.applied)))?.map_err(|e| e.to_string())?;
+        }
+        self.is_consistent = true;
+        Ok(())
+    }
+
+    pub(crate) fn save(&self, to: &mut dyn Write) -> Result<(), String> {
+        let machine = self.machine().ok_or("the state machine failed earlier")?;
+        let save = || {
+            to.write_all(&self.system.snapshot_header(machine.snapshot_version()))?;
+            machine.save(to)
+        };
+        catch(save)?.map_err(|e| e.to_string())
+    }
+
+    /// A view that writes what [`State::save`] would write now, if the state machine offers one. It
+    /// turns a panic into an error.
+    pub(crate) fn view(&self) -> Result<Option<SnapshotView>, String> {
+        let machine = self.machine().ok_or("the state machine failed earlier")?;
+        let Some(view) = catch(|| machine.snapshot_view())?.map_err(|e| e.to_string())? else {
+            return Ok(None);
+        };
+        let header = self.system.snapshot_header(catch(|| machine.snapshot_version())?);
+        Ok(Some(SnapshotView::new(move |to| {
+            to.write_all(&header)?;
+            catch(|| view.save(to)).map_err(io::Error::other)?
+        })))
+    }
+
+    /// Replaces the whole state with a snapshot at this index and term.
+    pub(crate) fn load(&mut self, at: (u64, u64), from: &mut dyn Read) -> Result<(), String> {
+        let mut from = io::BufReader::new(from);
+        let (system, required_version) =
+            SystemState::read_snapshot_header(&mut from).map_err(|e| e.to_string())?;
+        self.check_version("it", required_version)?;
+        self.begin()?;
+        (self.system, self.applied) = (system, at);
+        catch(|| self.machine.load(&mut from))?.map_err(|e| e.to_string())?;
+        self.commit().map_err(|e| format!("the state machine's transaction has failed: {e}"))
+    }
+
+    /// Applies entries from the front, in one transaction, until none is left or `time` is used up.
+    /// `session` is this replica's own session, whose commands' outcomes are returned.
+    pub(crate) fn apply(
+        &mut self,
+        entries: &mut VecDeque<Entry>,
+        session: u128,
+        time: Duration,
+    ) -> Result<Effects, String> {
+        let (mut effects, first, failed_batch) = (Effects::default(), self.applied.0 + 1, self.failed_batch);
+        let is_suspect = |index| failed_batch.is_some_and(|(first, last)| (first..=last).contains(&index));
+        self.begin()?;
+        let started = Instant::now();
+        while let Some(entry) = entries.pop_front() {
+            self.applied = (entry.index, entry.term);
+            effects.entries += 1;
+            effects.bytes += entry.data.len() as u64;
+            if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
+                self.apply_entry(&entry, session, &mut effects)?;
+            }
+            if is_suspect(entry.index) || is_suspect(entry.index + 1) || started.elapsed() >= time {
+                break;
+            }
+        }
+        self.commit().map_err(|why| self.commit_failed(first, &why))?;
+        Ok(effects)
+    }
+
+    fn commit_failed(&self, first: u64, why: &str) -> String {
+        let last = self.applied.0;
+        if first == last {
+            return format!(
+                "the state machine's transaction has failed at index {last}: {why}. If the command there is the cause: {RUNBOOK}"
+            );
+        }
+        self.context.identity.set_failed_batch(self.group, (first, last));
+        let next = match self.context.sync_identity_blocking() {
+            Ok(()) => ". The next start applies them one at a time, to find the command",
+            Err(_) => "",
+        };
+        format!("the state machine's transaction has failed at indexes {first} to {last}: {why}{next}")
+    }
+
+    fn apply_entry(&mut self, entry: &Entry, session: u128, effects: &mut Effects) -> Result<(), String> {
+        let index = entry.index;
+        let (header, required_version, command) = match Payload::decode(&entry.data) {
+            Err(e) => return Err(format!("the entry at index {index} {e}")),
+            Ok(Payload::Command { header, required_version, command }) => (header, required_version, command),
+            Ok(Payload::Control(Control::CompareDigests)) => {
+                effects.digest = self.digest()?.map(|digest| (index, digest));
+                return Ok(());
+            }
+            Ok(Payload::Control(control)) => {
+                self.system.metadata.apply(control);
+                effects.metadata = Some(self.system.metadata.clone());
+                return Ok(());
+            }
+        };
+        let outcome = match self.system.dedup.classify(index, &header) {
+            Verdict::New if self.context.settings.skipped.contains(&(self.group, index)) => {
+                // Record the skipped command like an applied one, so that later copies are ignored
+                // too.
+                self.system.dedup.record(&header, None);
+                effects.skipped.push(index);
+                Err(Error::Refused {
+                    group: self.group,
+                    why: format!("the operator skipped the command at index {index}"),
+                })
+            }
+            Verdict::New => self.execute(index, &header, required_version, command)?,
+            Verdict::Duplicate(answer) => cached_outcome(answer, self.group),
+            Verdict::Stale => return Ok(()),
+            Verdict::Evicted => {
+                effects.is_session_evicted |= header.session == session;
+                return Ok(());
+            }
+        };
+        if header.session == session {
+            effects.outcomes.push((header.number, outcome));
+        }
+        Ok(())
+    }
+
+    fn execute(
+        &mut self,
+        index: u64,
+        header: &CommandHeader,
+        required_version: u32,
+        command: &[u8],
+    ) -> Result<Outcome, String> {
+        if required_version > self.system.metadata.required_version {
+            self.check_version(&format!("the command at index {index}"), required_version)?;
+            self.system.metadata.required_version = required_version;
+        }
+        let command = catch(|| M::Command::decode(command))
+            .map_err(|why| format!("decoding the command at index {index} panicked: {why}. {RUNBOOK}"))?
+            .map_err(|e| format!("the command at index {index} cannot be decoded: {e}. {RUNBOOK}"))?;
+        let answer = catch(|| self.machine.apply_at(index, command).encode()).map_err(|why| {
+            format!("the state machine panicked at the command at index {index}: {why}. {RUNBOOK}")
+        })?;
+        self.system.dedup.record(header, answer.as_ref().ok().cloned());
+        Ok(answer
+            .map_err(|e| Error::NoAnswer { group: self.group, why: format!("it cannot be encoded: {e}") }))
+    }
+}

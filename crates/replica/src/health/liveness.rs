@@ -1,0 +1,75 @@
+//! When each peer of a group was last heard from, and how far behind it is in applying.
+//!
+//! Raft's own `recent_active` flag is cleared every election timeout, so it calls a healthy
+//! follower silent until the next heartbeat response.
+
+use std::time::Duration;
+
+use seawall::raft::{Node, PeerState};
+
+use crate::wire::load::Load;
+
+/// A peer is active for this many ticks after a message: one election timeout.
+pub(crate) const ACTIVE_TICKS: u64 = 10;
+
+/// A lagging peer reports its load every tick. A peer that sends no report for this many ticks
+/// counts as caught up.
+const LOAD_TICKS: u64 = 3;
+
+#[derive(Default)]
+pub(crate) struct Liveness(Vec<Peer>);
+
+struct Peer {
+    id: u64,
+    heard_at: Option<u64>,
+    load: Option<(u64, Load)>,
+}
+
+impl Liveness {
+    /// Tracks exactly these peers from now on.
+    pub(crate) fn set_peers(&mut self, ids: &[u64]) {
+        self.0.retain(|peer| ids.contains(&peer.id));
+        for &id in ids {
+            if self.0.iter().all(|peer| peer.id != id) {
+                self.0.push(Peer { id, heard_at: None, load: None });
+            }
+        }
+    }
+
+    pub(crate) fn record_message(&mut self, from: u64, tick: u64) {
+        let peers = self.0.iter_mut().filter(|peer| peer.id == from);
+        peers.for_each(|peer| peer.heard_at = peer.heard_at.max(Some(tick)));
+    }
+
+    pub(crate) fn record_load(&mut self, from: u64, load: Load, now: u64) {
+        self.0.iter_mut().filter(|peer| peer.id == from).for_each(|peer| peer.load = Some((now, load)));
+    }
+
+    /// Whether a message of the peer arrived at `tick` or later.
+    pub(crate) fn was_heard_since(&self, id: u64, tick: u64) -> bool {
+        self.0.iter().any(|peer| peer.id == id && peer.heard_at >= Some(tick))
+    }
+
+    pub(crate) fn is_active(&self, id: u64, now: u64) -> bool {
+        self.was_heard_since(id, now.saturating_sub(ACTIVE_TICKS))
+    }
+
+    pub(crate) fn loads(&self, now: u64) -> impl Iterator<Item = (u64, Load)> {
+        let current = move |peer: &Peer| {
+            peer.load.filter(|(at, _)| at + LOAD_TICKS >= now).map(|(_, load)| (peer.id, load))
+        };
+        self.0.iter().filter_map(current)
+    }
+
+    /// The best next leader among the voters heard since `tick`: the one with the least apply lag,
+    /// because clients wait for the leader to apply their commands, and then with the longest log.
+    pub(crate) fn successor(&self, node: &Node, tick: u64, now: u64) -> Option<u64> {
+        let (voters, peers) = (node.conf_state().voters, node.status().peers);
+        let lag =
+            |id| self.loads(now).find(|(peer, _)| *peer == id).map_or(Duration::ZERO, |(_, load)| load.lag);
+        let candidates =
+            peers.iter().filter(|peer| voters.contains(&peer.id) && self.was_heard_since(peer.id, tick));
+        let ready = candidates.filter(|peer| peer.state != PeerState::Snapshot);
+        ready.min_by_key(|peer| (lag(peer.id), std::cmp::Reverse(peer.matched))).map(|peer| peer.id)
+    }
+}

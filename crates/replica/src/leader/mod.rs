@@ -1,0 +1,119 @@
+//! The state that a member has only while it leads. It is dropped at every leader change.
+
+pub(crate) mod admin_queue;
+pub(crate) mod controller;
+
+use std::collections::{HashSet, VecDeque};
+
+use seawall::raft::{Node, NodeError};
+use tokio::time::Instant;
+
+use crate::context::telemetry::Metrics;
+use crate::leader::admin_queue::AdminQueue;
+use crate::leader::controller::{Controller, Group};
+use crate::wire::admin_request::{Request, Responder};
+
+/// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
+/// its own commands to less, so this limit is reached only with many members, commands that their
+/// proposers have abandoned, or old followers.
+const MAX_UNAPPLIED_BYTES: u64 = 64 << 20;
+
+/// A command's session and number.
+type CommandId = (u128, u64);
+
+pub(crate) struct Leader {
+    controller: Controller,
+    admin: AdminQueue,
+    /// The commands appended in this term and not yet applied: index, bytes, and id if forwarded.
+    unapplied: VecDeque<(u64, u64, Option<CommandId>)>,
+    unapplied_bytes: u64,
+    forwarded: HashSet<CommandId>,
+    /// One uncommitted entry whose commit latency is being measured.
+    sample: Option<(u64, Instant)>,
+}
+
+/// The reason why the leader did not append a command.
+pub(crate) enum Rejection {
+    /// The leader cannot accept the command now. The command can be sent again later.
+    Busy,
+    /// Every leader would refuse the command, for this reason.
+    Final(String),
+}
+
+impl Leader {
+    pub(crate) fn new(last_index: u64, now: u64) -> Leader {
+        Leader {
+            controller: Controller::new(last_index, now),
+            admin: AdminQueue::default(),
+            unapplied: VecDeque::new(),
+            unapplied_bytes: 0,
+            forwarded: HashSet::new(),
+            sample: None,
+        }
+    }
+
+    /// Appends a command, unless it is a resent copy of one that is already in the log.
+    pub(crate) fn append(
+        &mut self,
+        node: &mut Node,
+        entry: Vec<u8>,
+        forwarded: Option<CommandId>,
+    ) -> Result<(), Rejection> {
+        if forwarded.is_some_and(|id| self.forwarded.contains(&id)) {
+            return Ok(());
+        }
+        if self.unapplied_bytes >= MAX_UNAPPLIED_BYTES {
+            return Err(Rejection::Busy);
+        }
+        let bytes = entry.len() as u64;
+        let index = match node.propose_untracked(entry) {
+            Ok(index) => index,
+            Err(e @ NodeError::EntryTooLarge { .. }) => return Err(Rejection::Final(e.to_string())),
+            Err(_) => return Err(Rejection::Busy),
+        };
+        self.forwarded.extend(forwarded);
+        self.unapplied.push_back((index, bytes, forwarded));
+        self.unapplied_bytes += bytes;
+        self.sample.get_or_insert_with(|| (index, Instant::now()));
+        Ok(())
+    }
+
+    pub(crate) fn committed(&mut self, index: u64, metrics: &Metrics) {
+        if let Some((_, appended)) = self.sample.take_if(|(sampled, _)| *sampled <= index) {
+            metrics.commit_seconds.record(appended.elapsed());
+        }
+    }
+
+    pub(crate) fn applied(&mut self, applied: u64) {
+        while let Some(&(_, bytes, forwarded)) =
+            self.unapplied.front().filter(|(index, ..)| *index <= applied)
+        {
+            self.unapplied.pop_front();
+            self.unapplied_bytes -= bytes;
+            if let Some(id) = forwarded {
+                self.forwarded.remove(&id);
+            }
+        }
+    }
+
+    pub(crate) fn has_unapplied_commands(&self) -> bool {
+        !self.unapplied.is_empty()
+    }
+
+    pub(crate) fn has_requests(&self) -> bool {
+        !self.admin.is_empty()
+    }
+
+    pub(crate) fn request(&mut self, group: &mut Group<'_>, request: Request, responder: Responder) {
+        self.admin.push(group, request, responder);
+    }
+
+    /// Serves admin requests, and proposes the library's own entries.
+    pub(crate) fn maintain(&mut self, group: &mut Group<'_>, has_digest: bool) {
+        self.controller.update_metadata(group);
+        self.admin.serve(group, &mut self.controller);
+        if has_digest {
+            self.controller.compare_digests(group);
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! The state of one group that is shared by the application's `Replica` handles, the driver (the
+//! task that runs the Raft node) and the applier (which runs the state machine).
+//!
+//! ```text
+//!   handles ──commands, reads──> Mailbox ──requests──> driver (owns the node)
+//!      ^                          │   ^                   │
+//!      └────────outcomes──────────┘   └── applier <── committed entries
+//! ```
+//!
+//! The mailbox is a briefly held lock plus a wakeup for the driver, so an idle group needs no task
+//! and no channel of its own.
+
+pub(crate) mod admission;
+pub(crate) mod effects;
+pub(crate) mod reads;
+pub(crate) mod route;
+pub(crate) mod session;
+pub(crate) mod view;
+pub(crate) mod wakeup;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use seawall::raft::SnapshotWriter;
+use seawall::raft::raft::eraftpb::Entry;
+use tokio::sync::{oneshot, watch};
+
+use crate::context::Context;
+use crate::context::settings::Guard;
+use crate::context::telemetry::{ProposalOutcome, event};
+use crate::context::troubles::Troubles;
+use crate::error::Error;
+use crate::mailbox::admission::{Admission, Backlog};
+use crate::mailbox::effects::Effects;
+use crate::mailbox::session::{Command, Outcome, Pause, Session};
+use crate::mailbox::view::View;
+use crate::mailbox::wakeup::Wakeup;
+use crate::util::timestamp::Timestamp;
+use crate::wire::dedup::CommandHeader;
+use crate::wire::envelope::SystemState;
+use crate::wire::load::Load;
+use crate::wire::metadata::Metadata;
+
+/// The memory of a pending command besides its bytes.
+const COMMAND_OVERHEAD: u64 = 256;
+
+/// Tells a linearizable read that it may proceed.
+pub(crate) type Reader = oneshot::Sender<Result<(), Error>>;
+
+/// The applier's request for a writer of a snapshot at this index.
+pub(crate) type SaveRequest = (u64, oneshot::Sender<SnapshotWriter>);
+
+pub(crate) struct Mailbox {
+    group: u64,
+    context: Arc<Context>,
+    wakeup: Arc<Wakeup>,
+    inner: Mutex<Inner>,
+    /// Whether `Inner::ended` is set. Every write of a snapshot checks it, and must not contend.
+    has_ended: AtomicBool,
+    view: watch::Sender<View>,
+    troubles: Troubles,
+}
+
+struct Inner {
+    session: Session,
+    admission: Admission,
+    /// The last index in the local log, as of the driver's last turn.
+    last_index: u64,
+    /// This member's apply lag, as of the last tick.
+    lag: Duration,
+    /// Reads for which no read index has been requested yet.
+    readers: Vec<Reader>,
+    /// Reads that wait for an index to be applied, with the time at which that read index was
+    /// requested.
+    waiting: BTreeMap<u64, (Timestamp, Vec<Reader>)>,
+    /// The latest time for which the state machine is known to have applied everything that was
+    /// committed by then.
+    fresh_at: Option<Timestamp>,
+    progress: Progress,
+    /// New commands and reads are refused.
+    is_closing: bool,
+    ended: Option<Error>,
+    /// Whether the [`Activity`] has been dropped, so that neither the driver nor the applier works
+    /// on the group any more.
+    is_finished: bool,
+}
+
+/// The applier's progress since the driver's last turn.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) applied: u64,
+    pub(crate) metadata: Option<Metadata>,
+    /// The index and value of the latest state digest.
+    pub(crate) digest: Option<(u64, u64)>,
+    pub(crate) save: Option<SaveRequest>,
+    /// The index of a snapshot that has become durable.
+    pub(crate) saved: Option<u64>,
+}
+
+/// Shared by the driver and by the applier's task while it runs. Once both have dropped this guard,
+/// the group can be started on this host again.
+pub(crate) struct Activity(pub(crate) Arc<Mailbox>);
+
+impl Drop for Activity {
+    fn drop(&mut self) {
+        self.0.inner.lock().is_finished = true;
+        // Wakes `Mailbox::finished`.
+        self.0.view.send_modify(|_| {});
+    }
+}
+
+/// Held by the driver. Fails the replica if the driver's task panics, so that no caller waits
+/// forever.
+pub(crate) struct FailOnDrop(pub(crate) Arc<Mailbox>);
+
+impl Drop for FailOnDrop {
+    fn drop(&mut self) {
+        if !self.0.has_ended() {
+            self.0.fail("its driver task ended unexpectedly; see the panic message".to_owned());
+        }
+    }
+}
+
+impl Mailbox {
+    pub(crate) fn new(group: u64, context: &Arc<Context>, wakeup: Arc<Wakeup>, applied: u64) -> Arc<Mailbox> {
+        let inner = Inner {
+            session: Session::new(),
+            admission: Admission::default(),
+            last_index: applied,
+            lag: Duration::ZERO,
+            readers: Vec::new(),
+            waiting: BTreeMap::new(),
+            fresh_at: None,
+            progress: Progress { applied, ..Progress::default() },
+            is_closing: false,
+            ended: None,
+            is_finished: false,
+        };
+        let (context, inner, view) = (Arc::clone(context), Mutex::new(inner), watch::Sender::default());
+        let has_ended = AtomicBool::new(false);
+        Arc::new(Mailbox { group, context, wakeup, inner, has_ended, view, troubles: Troubles::default() })
+    }
+
+    pub(crate) fn group(&self) -> u64 {
+        self.group
+    }
+
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        &self.context
+    }
+
+    pub(crate) fn wakeup(&self) -> &Arc<Wakeup> {
+        &self.wakeup
+    }
+
+    pub(crate) fn view(&self) -> &watch::Sender<View> {
+        &self.view
+    }
+
+    pub(crate) fn troubles(&self) -> &Troubles {
+        &self.troubles
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
+    /// The error for a call that found the replica ended.
+    pub(crate) fn end_reason(&self) -> Error {
+        self.inner.lock().ended.clone().unwrap_or(Error::Stopped { group: self.group })
+    }
+
+    /// Waits until neither the driver nor the applier works on the replica any more.
+    pub(crate) async fn finished(&self) {
+        // Cannot fail, because `self` owns the sender.
+        drop(self.view.subscribe().wait_for(|_| self.inner.lock().is_finished).await);
+    }
+
+    /// Whether no command or read is pending.
+    pub(crate) fn is_idle(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.session.is_idle() && inner.readers.is_empty() && inner.waiting.is_empty()
+    }
+
+    pub(crate) fn fail(&self, why: String) {
+        if !self.has_ended() {
+            self.context.metrics.failures.increment(1);
+            event!(error, "replica failed", member = self.context.id, group = self.group, error = why);
+        }
+        self.end(&Error::Failed { group: self.group, why });
+    }
+
+    /// Ends the replica and fails everything that is pending. The first reason is kept.
+    pub(crate) fn end(&self, why: &Error) {
+        let mut inner = self.inner.lock();
+        inner.ended.get_or_insert_with(|| why.clone());
+        self.has_ended.store(true, Ordering::Release);
+        inner.session.fail_all(why);
+        inner.progress.save = None;
+        let waiting = std::mem::take(&mut inner.waiting).into_values().flat_map(|(_, readers)| readers);
+        let readers: Vec<_> = waiting.chain(std::mem::take(&mut inner.readers)).collect();
+        drop(inner);
+        readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone()))));
+        self.wakeup.wake_driver();
+    }
+
+    /// Refuses new commands and reads from now on.
+    pub(crate) fn close(&self) {
+        self.inner.lock().is_closing = true;
+    }
+}
+
+/// Methods that the application's `Replica` handles call.
+impl Mailbox {
+    /// Admits a command, or refuses it without effect.
+    pub(crate) fn submit(
+        &self,
+        bytes: Vec<u8>,
+        required_version: u32,
+    ) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
+        let (settings, members) = (&self.context.settings, self.view.borrow().members().count() as u64);
+        let overloaded = |why: String| {
+            self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
+            Error::Unavailable { group: self.group, why }
+        };
+        let (max_bytes, max_backlog) = match settings.enforces(Guard::Admission) {
+            true => (settings.max_pending_bytes, settings.max_backlog),
+            false => (u64::MAX, Duration::MAX),
+        };
+        let mut inner = self.inner.lock();
+        inner.check_open(self.group)?;
+        let backlog = Backlog {
+            own: inner.session.pending(),
+            total: inner.unapplied() + inner.session.queued(),
+            members,
+        };
+        inner.admission.check(backlog, max_backlog).map_err(overloaded)?;
+        // One group gets at most half of the host's budget for pending bytes, so that a group
+        // without a leader does not block the others.
+        let size = bytes.len() as u64 + COMMAND_OVERHEAD;
+        let fits_group = inner.session.is_idle() || inner.session.bytes() + size <= max_bytes / 2;
+        let reservation = fits_group.then(|| self.context.pending_bytes.reserve(size, max_bytes)).flatten();
+        let too_large =
+            "overloaded: too many bytes of commands are pending (`HostOptions::max_pending_bytes`)";
+        let reservation = reservation.ok_or_else(|| overloaded(too_large.to_owned()))?;
+        let applied = inner.progress.applied;
+        let submitted = inner.session.submit(applied, Command { bytes, required_version, reservation });
+        drop(inner);
+        self.wakeup.wake_driver();
+        submitted.ok_or_else(|| {
+            overloaded("overloaded: too many commands of this replica have no outcome yet".to_owned())
+        })
+    }
+
+    /// Abandons a command. Returns true if it certainly has no effect.
+    pub(crate) fn withdraw(&self, number: u64) -> bool {
+        self.inner.lock().session.withdraw(number)
+    }
+
+    /// The receiver completes when the state machine has everything that is committed now.
+    pub(crate) fn read_barrier(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
+        let (reader, barrier) = oneshot::channel();
+        let mut inner = self.inner.lock();
+        inner.check_open(self.group)?;
+        inner.readers.push(reader);
+        drop(inner);
+        self.wakeup.wake_driver();
+        Ok(barrier)
+    }
+
+    /// The latest time at which the state machine is known to have had every committed command.
+    pub(crate) fn fresh_at(&self) -> Result<Option<Timestamp>, Error> {
+        let inner = self.inner.lock();
+        inner.ended.clone().map_or(Ok(inner.fresh_at), Err)
+    }
+
+    pub(crate) fn lag(&self) -> Duration {
+        self.inner.lock().lag
+    }
+}
+
+/// Methods that the driver calls.
+impl Mailbox {
+    /// Takes the applier's progress since the last call. Also takes the new reads, unless there is
+    /// no leader to ask.
+    pub(crate) fn take_progress(&self, last_index: u64, has_leader: bool) -> (Progress, Vec<Reader>) {
+        let mut inner = self.inner.lock();
+        inner.last_index = last_index;
+        let mut readers = if has_leader { std::mem::take(&mut inner.readers) } else { Vec::new() };
+        readers.retain(|reader| !reader.is_closed());
+        let applied = inner.progress.applied;
+        (std::mem::replace(&mut inner.progress, Progress { applied, ..Progress::default() }), readers)
+    }
+
+    /// The id of this replica's proposer session, and the next commands to send to the leader.
+    pub(crate) fn take_commands(&self, now: u64, is_leader: bool) -> (u128, Vec<(u64, Vec<u8>)>) {
+        let mut inner = self.inner.lock();
+        (inner.session.id(), inner.session.take_queued(now, is_leader))
+    }
+
+    /// Takes back reads that did not get a read index.
+    pub(crate) fn requeue_readers(&self, readers: Vec<Reader>) {
+        let mut inner = self.inner.lock();
+        match inner.ended.clone() {
+            Some(why) => readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone())))),
+            None => inner.readers.extend(readers),
+        }
+    }
+
+    /// Lets these reads proceed once `index`, which was requested at `requested`, is applied.
+    pub(crate) fn release_readers_at(&self, index: u64, requested: Timestamp, readers: Vec<Reader>) {
+        let mut inner = self.inner.lock();
+        if inner.ended.is_some() {
+            drop(inner);
+            return self.requeue_readers(readers);
+        }
+        let (latest, all) = inner.waiting.entry(index).or_insert_with(|| (requested, Vec::new()));
+        *latest = requested.max(*latest);
+        all.extend(readers);
+        inner.release_readers();
+    }
+
+    /// Queues a command for resending, because the copy that was sent did not reach the log.
+    pub(crate) fn reject(&self, session: u128, number: u64, pause: Pause) {
+        let mut inner = self.inner.lock();
+        if inner.session.id() == session {
+            inner.session.reject(number, pause);
+        }
+    }
+
+    /// Fails a command that no leader will ever append.
+    pub(crate) fn refuse(&self, session: u128, number: u64, why: String) {
+        let mut inner = self.inner.lock();
+        if inner.session.id() == session {
+            inner.session.complete(number, Err(Error::Refused { group: self.group, why }));
+        }
+    }
+
+    /// Stops resending this replica's commands that are among `entries`, which come from the
+    /// current leader and so are in its log.
+    pub(crate) fn confirm(&self, entries: &[Entry]) {
+        let session = &mut self.inner.lock().session;
+        if session.is_idle() {
+            return;
+        }
+        let own = session.id();
+        for header in
+            entries.iter().filter_map(|entry| CommandHeader::of(&entry.data)).filter(|h| h.session == own)
+        {
+            session.confirm(header.number);
+        }
+    }
+
+    /// Resends all pending commands, because there is a new leader, or the same one in a new term.
+    pub(crate) fn leader_changed(&self) {
+        let mut inner = self.inner.lock();
+        if !inner.session.is_idle() {
+            inner.session.resend_all();
+            drop(inner);
+            self.wakeup.wake_driver();
+        }
+    }
+
+    /// Advances the resend timers and updates admission control. `oldest` is the age of the oldest
+    /// unapplied entry. Returns this member's load.
+    pub(crate) fn tick(&self, now: u64, oldest: Duration, peers: impl Iterator<Item = (u64, Load)>) -> Load {
+        let mut inner = self.inner.lock();
+        inner.readers.retain(|reader| !reader.is_closed());
+        inner.session.tick(now);
+        inner.admission.set_peers(peers, self.context.settings.max_backlog);
+        let load = inner.admission.load(inner.unapplied(), oldest);
+        inner.lag = load.lag;
+        load
+    }
+}
+
+/// Methods that the applier calls.
+impl Mailbox {
+    pub(crate) fn session_id(&self) -> u128 {
+        self.inner.lock().session.id()
+    }
+
+    /// Publishes the results of applying a batch of entries up to `index`.
+    pub(crate) fn applied(&self, index: u64, effects: Effects) {
+        let mut inner = self.inner.lock();
+        let is_news = effects.metadata.is_some() || effects.digest.is_some() || effects.is_session_evicted;
+        inner.progress.applied = index;
+        inner.progress.metadata = effects.metadata.or(inner.progress.metadata.take());
+        inner.progress.digest = effects.digest.or(inner.progress.digest);
+        for (number, outcome) in effects.outcomes {
+            inner.session.complete(number, outcome);
+        }
+        // Renew the session only after delivering the outcomes, because a new session resends every
+        // command that has no outcome.
+        if effects.is_session_evicted {
+            inner.session.renew(index);
+        }
+        inner.session.entries_applied();
+        inner.release_readers();
+        if is_news || inner.session.can_send() {
+            self.wakeup.wake_driver();
+        }
+    }
+
+    pub(crate) fn snapshot_installed(&self, index: u64, system: &SystemState) {
+        self.inner.lock().session.snapshot_installed(index, &system.dedup, self.group);
+        self.applied(index, Effects { metadata: Some(system.metadata.clone()), ..Effects::default() });
+    }
+
+    pub(crate) fn record_batch(&self, elapsed: Duration, entries: u64) {
+        self.inner.lock().admission.record_batch(elapsed, entries);
+    }
+
+    pub(crate) fn applier_idle(&self) {
+        self.inner.lock().admission.set_idle();
+    }
+
+    /// Asks the driver for a writer of a snapshot at `index`, which is applied.
+    pub(crate) fn request_writer(&self, index: u64) -> oneshot::Receiver<SnapshotWriter> {
+        let (reply, writer) = oneshot::channel();
+        let mut inner = self.inner.lock();
+        if inner.ended.is_none() {
+            inner.progress.save = Some((index, reply));
+        }
+        drop(inner);
+        self.wakeup.wake_driver();
+        writer
+    }
+
+    pub(crate) fn snapshot_saved(&self, index: u64) {
+        self.inner.lock().progress.saved = Some(index);
+        self.wakeup.wake_driver();
+    }
+}
+
+impl Inner {
+    fn check_open(&self, group: u64) -> Result<(), Error> {
+        match &self.ended {
+            Some(why) => Err(why.clone()),
+            None if self.is_closing => Err(Error::Stopped { group }),
+            None => Ok(()),
+        }
+    }
+
+    fn unapplied(&self) -> u64 {
+        self.last_index.saturating_sub(self.progress.applied)
+    }
+
+    fn release_readers(&mut self) {
+        while let Some(first) =
+            self.waiting.first_entry().filter(|first| *first.key() <= self.progress.applied)
+        {
+            let (requested, readers) = first.remove();
+            self.fresh_at = self.fresh_at.max(Some(requested));
+            readers.into_iter().for_each(|reader| drop(reader.send(Ok(()))));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_driver_that_panics_fails_the_pending_commands() {
+        let mailbox = Mailbox::new(7, &Context::for_test(), Wakeup::new(0, &Arc::default()), 0);
+        let guard = FailOnDrop(Arc::clone(&mailbox));
+        let (_, mut outcome) = mailbox.submit(b"a command".to_vec(), 0).unwrap();
+        drop(guard);
+        assert!(outcome.try_recv().is_ok(), "the command is still pending");
+        assert!(matches!(mailbox.submit(b"another".to_vec(), 0), Err(Error::Failed { group: 7, .. })));
+    }
+}

@@ -1,0 +1,64 @@
+//! The state that a driver advances at each tick, and that all its members share.
+
+use std::sync::Arc;
+
+use crate::context::settings::Guard;
+use crate::health::failure_detector::FailureDetector;
+use crate::network::Network;
+
+/// The most groups of a driver that begin an election in one tick. When thousands lose their leader
+/// together, elections beyond the hosts' capacity would time out and begin again without end. The
+/// other groups try again after their next election timeout.
+const ELECTIONS_PER_TICK: u32 = 256;
+
+pub(crate) struct Clock {
+    network: Arc<Network>,
+    /// The driver's number on this host.
+    driver: usize,
+    now: u64,
+    hosts: FailureDetector,
+    /// The change counters of the peers' addresses and versions, and of the identity file.
+    generations: (u64, u64),
+    elections: u32,
+}
+
+impl Clock {
+    pub(crate) fn new(network: Arc<Network>, driver: usize) -> Clock {
+        Clock {
+            network,
+            driver,
+            now: 0,
+            hosts: FailureDetector::default(),
+            generations: (0, 0),
+            elections: 0,
+        }
+    }
+
+    /// Returns whether something has changed that concerns quiescent members.
+    pub(crate) fn tick(&mut self) -> bool {
+        (self.now, self.elections) = (self.now + 1, 0);
+        self.network.driver_ticked(self.driver);
+        let generations = (self.network.generation(), self.network.context().identity.generation());
+        let mut received = self.network.received_heartbeats();
+        if !self.network.context().settings.enforces(Guard::FailureDetection) {
+            received.iter_mut().for_each(|(_, received)| received.host_heartbeats = self.now);
+        }
+        let have_hosts_changed = self.hosts.tick(received);
+        std::mem::replace(&mut self.generations, generations) != generations || have_hosts_changed
+    }
+
+    /// The ticks since the driver started.
+    pub(crate) fn now(&self) -> u64 {
+        self.now
+    }
+
+    pub(crate) fn hosts(&self) -> &FailureDetector {
+        &self.hosts
+    }
+
+    /// Counts an election that is about to begin. Returns false if this tick has had too many.
+    pub(crate) fn admit_election(&mut self) -> bool {
+        self.elections = self.elections.saturating_add(1);
+        self.elections <= ELECTIONS_PER_TICK
+    }
+}

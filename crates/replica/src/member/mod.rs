@@ -1,0 +1,758 @@
+//! This host's member of one group, as its driver runs it: the Raft node and everything around it.
+
+mod digests;
+pub(crate) mod driver_clock;
+pub(crate) mod outbox;
+pub(crate) mod quiescence;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::raft::raft::eraftpb::{EntryType, Message, MessageType};
+use seawall::raft::{Apply, Forgotten, Node, NodeError, NodeResult, Output};
+use tokio::time::Instant;
+
+use crate::apply::applier::AnyApplier;
+use crate::context::Context;
+use crate::context::telemetry::{GroupMetrics, GroupSample, event};
+use crate::error::Error;
+use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
+use crate::health::liveness::{ACTIVE_TICKS, Liveness};
+use crate::leader::controller::Group;
+use crate::leader::{Leader, Rejection};
+use crate::mailbox::reads::Reads;
+use crate::mailbox::route::{EventKind, Report, Route};
+use crate::mailbox::session::Pause;
+use crate::mailbox::{Activity, FailOnDrop, Mailbox};
+use crate::member::digests::Digests;
+use crate::member::driver_clock::Clock;
+use crate::member::outbox::Outbox;
+use crate::member::quiescence::{IdleGroup, Quiescence};
+use crate::network::{Interest, Network, Source, send_snapshot};
+use crate::wire::admin_request::{Operation, Reply, Request};
+use crate::wire::dedup::CommandHeader;
+use crate::wire::frame::Body;
+use crate::wire::heartbeat::Heartbeat;
+use crate::wire::metadata::Metadata;
+
+/// Ticks that a stopping member waits for another member to take over leadership and for its
+/// pending commands.
+const STOP_TICKS: u64 = 30;
+
+/// Ticks without a leader for which a member that is slow to apply leaves the election to others.
+const DEFER_CAMPAIGN_TICKS: u64 = 50;
+
+/// A peer whose message arrived within this many ticks gets heartbeats even if its host seems
+/// silent.
+const HEARD_TICKS: u64 = 3;
+
+/// Ticks between updates of the gauges.
+const SAMPLE_TICKS: u64 = 10;
+
+/// If a batch of committed entries exceeds this many bytes, the Raft node may have held more of
+/// them back, so the driver is woken again once the batch is applied.
+const LARGE_BATCH: u64 = 64 << 10;
+
+/// The memory of an entry besides its data.
+const ENTRY_OVERHEAD: u64 = 128;
+
+/// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
+/// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
+/// entry for every append even beyond that limit.
+const MAX_QUEUED_BYTES: u64 = 32 << 20;
+
+/// Everything that a [`Member`] starts with besides its node.
+pub(crate) struct Parts {
+    pub(crate) network: Arc<Network>,
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) applier: Arc<dyn AnyApplier>,
+    pub(crate) route: Route,
+    pub(crate) applied: u64,
+    pub(crate) metadata: Metadata,
+    pub(crate) has_digest: bool,
+}
+
+pub(crate) struct Member {
+    node: Node,
+    network: Arc<Network>,
+    outbox: Outbox,
+    mailbox: Arc<Mailbox>,
+    applier: Arc<dyn AnyApplier>,
+    route: Route,
+    metadata: Metadata,
+    /// The driver's tick count when it last called this member.
+    now: u64,
+    quiescence: Quiescence,
+
+    /// The last index reported to the node as applied.
+    applied: u64,
+    /// The batches that the applier has not finished: last index, bytes, and tick of arrival.
+    unapplied: VecDeque<(u64, u64, u64)>,
+    unapplied_bytes: u64,
+    /// The index of the last unapplied membership change or snapshot.
+    membership_change: Option<u64>,
+    reads: Reads,
+
+    /// The highest term seen in any message from a leader.
+    leader_term: u64,
+    /// The leader and `leader_term` when they were last checked.
+    leadership: (Option<u64>, u64),
+    leader_since: Instant,
+    leader: Option<Box<Leader>>,
+
+    /// The other members.
+    peers: Vec<u64>,
+    connections: Vec<Interest>,
+    liveness: Liveness,
+    has_digest: bool,
+    digests: Digests,
+    /// The change counters of the identity file and of the peers' addresses and versions, as of the
+    /// last check.
+    identity_generation: Option<u64>,
+    network_generation: u64,
+    /// The identity file says that this replica has lost its data, and the Raft node has been told.
+    is_recovering: bool,
+    /// The loss that the status reports until the identity file durably records its end. Before
+    /// that, a restart would keep this member from voting again.
+    unrecorded_loss: Option<Forgotten>,
+    /// The node started below the state machine's applied index. It rereads the entries in between,
+    /// and applies their membership changes without reporting them in its output.
+    is_rereading: bool,
+    /// The tick by which a stopping member ends.
+    stop_at: Option<u64>,
+    metrics: GroupMetrics,
+    /// The tick at which the gauges are updated next.
+    sample_at: u64,
+
+    _guard: FailOnDrop,
+    /// Dropped last, when the node has released the group's storage.
+    activity: Arc<Activity>,
+}
+
+impl Member {
+    pub(crate) fn new(node: Node, parts: Parts) -> Box<Member> {
+        let Parts { network, mailbox, applier, route, applied, metadata, has_digest } = parts;
+        let mut member = Box::new(Member {
+            metrics: network.context().metrics.group(node.group()),
+            is_rereading: node.status().applied < applied,
+            outbox: Outbox::new(Arc::clone(&network), node.group()),
+            _guard: FailOnDrop(Arc::clone(&mailbox)),
+            activity: Arc::new(Activity(Arc::clone(&mailbox))),
+            node,
+            network,
+            mailbox,
+            applier,
+            route,
+            metadata: Metadata::default(),
+            now: 0,
+            quiescence: Quiescence::default(),
+            applied,
+            unapplied: VecDeque::new(),
+            unapplied_bytes: 0,
+            membership_change: None,
+            reads: Reads::default(),
+            leader_term: 0,
+            leadership: (None, 0),
+            leader_since: Instant::now(),
+            leader: None,
+            peers: Vec::new(),
+            connections: Vec::new(),
+            liveness: Liveness::default(),
+            has_digest,
+            digests: Digests::default(),
+            identity_generation: None,
+            network_generation: 0,
+            is_recovering: false,
+            unrecorded_loss: None,
+            stop_at: None,
+            sample_at: 0,
+        });
+        member.set_metadata(metadata);
+        member.update_membership();
+        member.check_data_loss();
+        member
+    }
+
+    pub(crate) fn node_mut(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
+        &self.mailbox
+    }
+
+    pub(crate) fn unapplied_entries(&self) -> u64 {
+        self.node.last_index().saturating_sub(self.applied)
+    }
+
+    pub(crate) fn outbox(&mut self) -> &mut Outbox {
+        &mut self.outbox
+    }
+
+    /// Catches up with the ticks that the driver may have skipped. Must precede the driver's other
+    /// calls.
+    pub(crate) fn set_clock(&mut self, clock: &Clock) {
+        if std::mem::replace(&mut self.now, clock.now()) == clock.now() {
+            return;
+        }
+        // A quiescent peer sends no messages. Its host's heartbeats count instead.
+        for peer in self.quiescence.live_peers(clock.hosts()) {
+            self.liveness.record_message(peer, self.now.saturating_sub(clock.hosts().silence(peer) + 1));
+        }
+    }
+
+    fn context(&self) -> &Context {
+        self.network.context()
+    }
+
+    /// Records the error of a call that the node refused; to Raft, that is just a lost message. A
+    /// node that has failed reports that when it is driven.
+    fn check(&self, result: NodeResult<()>) {
+        match result {
+            // Backpressure is not a problem.
+            Ok(()) | Err(NodeError::Busy { .. }) => {}
+            // This member would serve a history that the group has abandoned.
+            Err(e @ NodeError::Diverged { .. }) => self.mailbox.fail(e.to_string()),
+            Err(e) => self.mailbox.troubles().record(&e.to_string()),
+        }
+    }
+
+    /// Calls `work` if this member leads.
+    fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut Group<'_>)) {
+        let Member { node, network, mailbox, metadata, liveness, applied, now, .. } = self;
+        if let Some(leader) = &mut self.leader {
+            work(
+                leader,
+                &mut Group { node, network, mailbox, metadata, liveness, applied: *applied, now: *now },
+            );
+        }
+    }
+
+    fn check_leader(&mut self) {
+        let leadership @ (leader, _) = (self.node.leader(), self.leader_term);
+        if leadership == self.leadership {
+            return;
+        }
+        let (previous, _) = std::mem::replace(&mut self.leadership, leadership);
+        self.quiescence.reset(&self.outbox);
+        self.leader = self.node.is_leader().then(|| Box::new(Leader::new(self.node.last_index(), self.now)));
+        if leader.is_some() {
+            self.mailbox.leader_changed();
+        }
+        if leader != previous {
+            self.leader_since = Instant::now();
+            self.mailbox.view().send_modify(|view| view.leader = leader);
+            self.context().metrics.leader_changes.increment(u64::from(leader.is_some()));
+            event!(
+                info,
+                "leader changed",
+                member = self.node.id(),
+                group = self.node.group(),
+                leader = leader
+            );
+        }
+    }
+
+    /// Tells the Raft node if a peer has reported that this replica lost its data. Runs before
+    /// every message, because the peer accepts this member's votes as soon as the report is
+    /// recorded.
+    fn check_data_loss(&mut self) {
+        let identity = &self.network.context().identity;
+        let generation = Some(identity.generation());
+        if std::mem::replace(&mut self.identity_generation, generation) == generation || self.is_recovering {
+            return;
+        }
+        if identity.is_lost(self.node.group()) {
+            self.is_recovering = true;
+            let declared = self.node.declare_data_loss();
+            self.check(declared);
+            self.unrecorded_loss = self.node.status().forgotten;
+            self.mailbox.troubles().record(
+                "this member's directory is not the one that its peers remember: it has lost its data, and does not \
+                 vote until it has caught up",
+            );
+        }
+    }
+
+    fn update_membership(&mut self) {
+        let (conf, own) = (self.node.conf_state(), self.node.id());
+        self.mailbox.view().send_modify(|view| view.set_members(&conf));
+        self.peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != own).collect();
+        self.liveness.set_peers(&self.peers);
+        self.quiescence.reset(&self.outbox);
+        self.connect_to_peers();
+    }
+
+    fn connect_to_peers(&mut self) {
+        self.network_generation = self.network.generation();
+        self.connections = self.peers.iter().filter_map(|id| self.network.keep_connected(*id)).collect();
+    }
+
+    fn set_metadata(&mut self, metadata: Metadata) {
+        for (id, stored) in
+            metadata.addresses.iter().filter(|(id, new)| self.metadata.addresses.get(id) != Some(new))
+        {
+            let source = if stored.is_update { Source::Replicated } else { Source::Fallback };
+            self.network.set_address(*id, stored.address.clone(), source);
+        }
+        self.route.set_cluster_id(metadata.cluster_id);
+        self.outbox.set_cluster_id(metadata.cluster_id);
+        let lowest = metadata.lowest_version;
+        self.mailbox
+            .view()
+            .send_if_modified(|view| std::mem::replace(&mut view.lowest_version, lowest) != lowest);
+        self.metadata = metadata;
+    }
+
+    /// Refuses new work and hands leadership over. The member ends when that is done, or times out.
+    pub(crate) fn begin_stop(&mut self) {
+        self.mailbox.close();
+        self.stop_at.get_or_insert(self.now + STOP_TICKS);
+        if let Some(successor) = self.successor() {
+            let transferred = self.node.transfer_leader(successor);
+            self.check(transferred);
+        }
+        self.mailbox.wakeup().wake_driver();
+    }
+
+    fn successor(&self) -> Option<u64> {
+        let since = self.now.saturating_sub(ACTIVE_TICKS);
+        self.node.is_leader().then(|| self.liveness.successor(&self.node, since, self.now)).flatten()
+    }
+
+    pub(crate) fn can_stop(&self) -> bool {
+        self.stop_at
+            .is_some_and(|tick| tick <= self.now || (self.mailbox.is_idle() && self.successor().is_none()))
+    }
+}
+
+/// Ticks and events.
+impl Member {
+    pub(crate) fn tick(&mut self, hosts: &FailureDetector) {
+        let now = self.now;
+        self.check_data_loss();
+        if self.is_idle() {
+            self.quiescence.count_idle_tick();
+        } else {
+            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+        }
+        if !self.is_quiescent() {
+            if let Some(heartbeat) = self.quiescence.promised_heartbeat(self.node.id(), hosts) {
+                self.step(heartbeat);
+            }
+            let ticked = self.node.tick();
+            self.check(ticked);
+        }
+        self.reads.tick(&mut self.node, &self.mailbox, now);
+        let settings = &self.network.context().settings;
+        let oldest = settings.ticks(self.unapplied.front().map_or(0, |(_, _, arrived)| now - arrived - 1));
+        let load = self.mailbox.tick(now, oldest, self.liveness.loads(now));
+        if load.lag > settings.max_backlog / 4 {
+            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
+        }
+        // Admission control forgets a lag only at a tick, so the ticks must go on until it has.
+        if !load.lag.is_zero() || self.liveness.loads(now).next().is_some() {
+            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+        }
+        if self.connections.len() < self.peers.len() && self.network_generation != self.network.generation() {
+            self.connect_to_peers();
+        }
+        if self.has_digest {
+            self.compare_digests();
+        }
+        if self.is_recovering {
+            self.check_recovery();
+        } else if self.unrecorded_loss.is_some() && self.context().identity.is_synced() {
+            self.unrecorded_loss = None;
+        }
+        if self.is_rereading && self.node.status().applied >= self.applied {
+            self.is_rereading = false;
+            self.update_membership();
+        }
+        self.metrics.leaderless.set(self.node.leader().is_none());
+        if now >= self.sample_at {
+            self.sample_at = now + SAMPLE_TICKS;
+            self.metrics.publish(|| self.sample());
+        }
+        self.mailbox.wakeup().wake_driver();
+    }
+
+    fn sample(&self) -> GroupSample {
+        let status = self.node.status();
+        GroupSample {
+            leader: status.leader.unwrap_or(0),
+            term: status.term,
+            unapplied: status.commit.saturating_sub(status.applied),
+            apply_lag_seconds: self.mailbox.lag().as_secs_f64(),
+            follower_lag: status
+                .peers
+                .iter()
+                .map(|peer| status.last.saturating_sub(peer.matched))
+                .max()
+                .unwrap_or(0),
+        }
+    }
+
+    fn compare_digests(&mut self) {
+        let before: Vec<_> = self.digests.diverged().map(|(member, _)| member).collect();
+        self.digests.evaluate(&[&self.peers[..], &[self.node.id()]].concat(), self.now);
+        for (member, index) in self.digests.diverged().filter(|(member, _)| !before.contains(member)) {
+            event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
+            self.mailbox.troubles().record(&format!(
+                "the state of member {member} has diverged: its digest at index {index} differs"
+            ));
+        }
+        self.metrics.diverged.set(self.digests.diverged().next().is_some());
+    }
+
+    fn check_recovery(&mut self) {
+        let (group, loss) = (self.node.group(), self.node.status().forgotten);
+        self.metrics.recovering.set(loss.is_some());
+        match (loss, self.node.leader()) {
+            (None, _) => {
+                self.is_recovering = false;
+                let context = Arc::clone(self.network.context());
+                context.identity.mark_recovered(group);
+                // If this write of the identity file is lost, the member still counts as having
+                // lost its data at the next start, and merely waits for the leader once more.
+                self.context().tasks.spawn(async move { drop(context.sync_identity().await) });
+            }
+            (Some(loss), Some(leader)) if !loss.is_final && self.now.is_multiple_of(ACTIVE_TICKS) => {
+                let request = Request::new(Operation::AppendEmpty, self.node.id());
+                drop(self.network.request(leader, group, self.metadata.cluster_id, request));
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn handle(&mut self, event: EventKind) {
+        self.mailbox.wakeup().wake_driver();
+        match event {
+            EventKind::Raft(message) => self.step(*message),
+            EventKind::Heartbeat { from, epoch, heartbeat } => self.receive_heartbeat(from, epoch, heartbeat),
+            EventKind::Repair(message) => {
+                let stepped = self.node.step_repair(message);
+                self.check(stepped);
+            }
+            EventKind::Command { from, entry } => self.append_forwarded(from, entry),
+            EventKind::Rejected { session, number, refusal: None } => {
+                self.mailbox.reject(session, number, Pause::Remote)
+            }
+            EventKind::Rejected { session, number, refusal: Some(why) } => {
+                self.mailbox.refuse(session, number, why)
+            }
+            EventKind::Admin { responder, .. } if self.leader.is_none() => {
+                responder(Reply::Retry(format!("member {} does not lead", self.node.id())));
+            }
+            EventKind::Admin { request, responder } => {
+                self.as_leader(|leader, group| leader.request(group, request, responder))
+            }
+            EventKind::Load { from, load } => self.liveness.record_load(from, load, self.now),
+            EventKind::Digest { from, index, digest } if self.peers.contains(&from) => {
+                self.digests.record(from, index, digest, self.now)
+            }
+            EventKind::Digest { .. } => {}
+            EventKind::ReceiveSnapshot { message, reply } => {
+                // The connection that waits for this reply may be gone.
+                drop(reply.send(self.node.receive_snapshot(*message).map_err(|e| e.to_string())));
+            }
+            EventKind::SnapshotSent { to, delivered } => {
+                let reported = self.node.report_snapshot(to, delivered);
+                self.check(reported);
+            }
+            EventKind::Unreachable { to } => self.report_unreachable(to),
+            EventKind::Report { reply } => drop(reply.send(self.report())),
+            EventKind::Stop => self.begin_stop(),
+        }
+    }
+
+    fn report_unreachable(&mut self, peer: u64) {
+        // Fails only for a peer that was removed meanwhile, or a node that has failed.
+        drop(self.node.report_unreachable(peer));
+    }
+
+    fn report(&self) -> Report {
+        let mut node = self.node.status();
+        node.forgotten = node.forgotten.or(self.unrecorded_loss);
+        for peer in node.peers.iter_mut().filter(|peer| peer.id != self.node.id()) {
+            peer.recent_active = self.liveness.is_active(peer.id, self.now);
+        }
+        let peers = self.liveness.loads(self.now).map(|(id, load)| (id, load.lag));
+        let own = Some((node.id, self.mailbox.lag()))
+            .filter(|(_, lag)| *lag > self.context().settings.max_backlog / 4);
+        Report {
+            node,
+            is_quiescent: self.is_quiescent(),
+            since: self.leader_since,
+            lags: peers.chain(own).collect(),
+            diverged: self.digests.diverged().collect(),
+        }
+    }
+
+    fn step(&mut self, message: Message) {
+        self.check_data_loss();
+        let (kind, term) = (message.get_msg_type(), message.term);
+        // A read request keeps its original sender when it is forwarded.
+        if kind != MessageType::MsgReadIndex {
+            self.liveness.record_message(message.from, self.now);
+        }
+        if kind == MessageType::MsgAppend && !message.entries.is_empty() {
+            if term >= self.leader_term {
+                self.mailbox.confirm(&message.entries);
+            }
+            if self.unapplied_bytes > MAX_QUEUED_BYTES {
+                return;
+            }
+        }
+        let stepped = self.node.step(message);
+        let is_from_leader =
+            matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
+        if stepped.is_ok() && is_from_leader {
+            self.leader_term = self.leader_term.max(term);
+        }
+        self.check(stepped);
+        self.check_leader();
+    }
+
+    fn append_forwarded(&mut self, from: u64, entry: Vec<u8>) {
+        // An entry that the appliers cannot decode must not get into the log.
+        let Some(CommandHeader { session, number, .. }) = CommandHeader::of(&entry) else { return };
+        let appended = match &mut self.leader {
+            Some(leader) => leader.append(&mut self.node, entry, Some((session, number))),
+            None => Err(Rejection::Busy),
+        };
+        let refusal = match appended {
+            Ok(()) => return self.outbox.set_awaited(from, self.node.last_index()),
+            Err(Rejection::Busy) => None,
+            Err(Rejection::Final(why)) => Some(why),
+        };
+        self.outbox.send(from, Body::Rejected { session, number, refusal });
+    }
+}
+
+/// The work in each iteration of the driver's loop, before and after the node is driven.
+impl Member {
+    /// Passes on what the handles and the applier have left in the mailbox.
+    pub(crate) fn prepare(&mut self) {
+        self.check_data_loss();
+        self.check_leader();
+        let (progress, readers) =
+            self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
+        if let Some(metadata) = progress.metadata {
+            self.set_metadata(metadata);
+        }
+        self.report_applied(progress.applied);
+        if let Some((index, digest)) = progress.digest {
+            self.digests.record(self.node.id(), index, digest, self.now);
+            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
+        }
+        // A dropped reply tells the applier that no snapshot is needed now.
+        if let Some((index, reply)) = progress.save
+            && let Ok(writer) = self.node.snapshot_writer(index)
+        {
+            drop(reply.send(writer));
+        }
+        let retained = self.context().settings.retained_entries();
+        if let Some(index) = progress.saved.filter(|index| *index > retained) {
+            let compacted = self.node.compact(index - retained);
+            self.check(compacted.map(drop));
+        }
+        self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
+        let has_digest = self.has_digest;
+        self.as_leader(|leader, group| leader.maintain(group, has_digest));
+        if let Some(leader) = self.node.leader() {
+            self.send_commands(leader);
+        }
+    }
+
+    /// Appends or forwards queued commands until the limit on sent but unapplied bytes is reached
+    /// or one is rejected.
+    fn send_commands(&mut self, to: u64) {
+        loop {
+            let (session, commands) = self.mailbox.take_commands(self.now, self.leader.is_some());
+            if commands.is_empty() {
+                return;
+            }
+            let pause = if self.leader.is_some() { Pause::Local } else { Pause::Remote };
+            for (number, entry) in commands {
+                let sent = match &mut self.leader {
+                    Some(leader) => leader.append(&mut self.node, entry, None),
+                    None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
+                };
+                match sent {
+                    Ok(()) => {}
+                    Err(Rejection::Busy) => self.mailbox.reject(session, number, pause),
+                    Err(Rejection::Final(why)) => self.mailbox.refuse(session, number, why),
+                }
+            }
+        }
+    }
+
+    fn report_applied(&mut self, index: u64) {
+        if index <= self.applied {
+            return;
+        }
+        self.applied = index;
+        let reported = self.node.report_applied(index);
+        self.check(reported);
+        while let Some(&(_, bytes, _)) = self.unapplied.front().filter(|(last, ..)| *last <= index) {
+            self.unapplied_bytes -= bytes;
+            self.unapplied.pop_front();
+        }
+        if let Some(leader) = &mut self.leader {
+            leader.applied(index);
+        }
+        if let Some(change) = self.membership_change {
+            self.membership_change = Some(change).filter(|change| *change > index);
+            let conf = self.node.conf_state();
+            if !self.mailbox.view().borrow().has_members(&conf) {
+                self.update_membership();
+            }
+        }
+    }
+
+    fn apply(&mut self, work: Apply) {
+        let (last, _) = work.last();
+        let (bytes, change) = match &work {
+            Apply::Entries(entries) => (
+                entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_OVERHEAD).sum(),
+                entries
+                    .iter()
+                    .rfind(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+                    .map(|entry| entry.index),
+            ),
+            Apply::Snapshot(_) => (0, Some(last)),
+        };
+        self.membership_change = change.or(self.membership_change);
+        self.unapplied.push_back((last, bytes, self.now));
+        self.unapplied_bytes += bytes;
+        if let Some(leader) = &mut self.leader {
+            leader.committed(last, &self.network.context().metrics);
+        }
+        if let Some(applied) = Arc::clone(&self.applier).apply(work, &self.activity) {
+            self.report_applied(applied);
+            if bytes > LARGE_BATCH || change.is_some() {
+                self.mailbox.wakeup().wake_driver();
+            }
+        }
+    }
+
+    /// Whether this member should leave the current election to a member that applies faster.
+    fn defers_campaign(&self) -> bool {
+        let settings = &self.context().settings;
+        self.mailbox.lag() > settings.max_backlog.max(Duration::from_secs(1))
+            && self.leader_since.elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
+    }
+
+    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut Clock) {
+        self.check_leader();
+        if let Some(output) = output {
+            self.act_on(output, clock);
+        }
+        self.review_quiescence(clock.hosts());
+    }
+
+    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut Clock) {
+        let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
+        if has(MessageType::MsgRequestVote) {
+            self.context().metrics.elections.increment(1);
+        }
+        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !clock.admit_election()) {
+            messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
+        }
+        // Only the commit of a command can wait. Operators expect to see other changes everywhere.
+        let may_delay = self.stop_at.is_none()
+            && self
+                .leader
+                .as_ref()
+                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
+        for message in messages {
+            let (to, term) = (message.to, message.term);
+            if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
+                self.report_unreachable(to);
+            }
+        }
+    }
+
+    fn act_on(&mut self, out: Output, clock: &mut Clock) {
+        self.send_messages(out.messages, clock);
+        // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
+        out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
+        for snapshot in out.snapshots {
+            send_snapshot(&self.network, self.route.clone(), out.group, snapshot);
+        }
+        let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
+        out.apply.into_iter().for_each(|work| self.apply(work));
+        out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
+        out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
+        if has_progress && self.leader.as_ref().is_some_and(|leader| leader.has_requests()) {
+            self.mailbox.wakeup().wake_driver();
+        }
+        if let Some(at_least) = out.wanted_snapshot {
+            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
+            Arc::clone(&self.applier).request_snapshot(at_least, is_corrupt, &self.activity);
+        }
+        if out.removed {
+            self.mailbox.end(&Error::Removed { group: out.group });
+        }
+    }
+}
+
+/// The member's side of [`quiescence`](crate::member::quiescence).
+impl Member {
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.quiescence.is_quiescent()
+    }
+
+    fn is_idle(&self) -> bool {
+        // Without a cluster id, a peer may speak protocol 1, which has no host heartbeats.
+        self.metadata.cluster_id != 0
+            && self.unapplied.is_empty()
+            && self.stop_at.is_none()
+            && !(self.is_recovering || self.unrecorded_loss.is_some() || self.is_rereading)
+            && !self.leader.as_ref().is_some_and(|leader| leader.has_requests())
+            && self.reads.is_empty()
+            && self.mailbox.is_idle()
+            && self.node.is_idle()
+    }
+
+    fn receive_heartbeat(&mut self, from: u64, epoch: Option<u64>, heartbeat: Heartbeat) {
+        if let Some(message) = heartbeat.to_message(from, self.node.id()) {
+            self.step(message);
+        }
+        if self.leader.is_some() && self.peers.contains(&from) {
+            self.quiescence.receive_from_follower(from, epoch, heartbeat);
+        } else if self.node.leader() == Some(from) {
+            self.quiescence.receive_from_leader((from, self.leader_term), epoch, heartbeat);
+        }
+    }
+
+    /// Runs after every turn of this member, so that none stays quiescent without good reason.
+    fn review_quiescence(&mut self, hosts: &FailureDetector) {
+        if !(self.quiescence.has_been_idle() && self.is_idle()) {
+            return self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+        }
+        if self.leader.is_some() {
+            let view = self.mailbox.view().borrow();
+            let is_heard = &|peer| self.liveness.was_heard_since(peer, self.now.saturating_sub(HEARD_TICKS));
+            let group = IdleGroup { index: self.applied, peers: &self.peers, voters: &view.voters, is_heard };
+            return self.quiescence.review_leader(self.node.id(), &group, hosts);
+        }
+        let was_quiescent = self.is_quiescent();
+        self.quiescence.review_follower(self.applied, hosts, &self.outbox);
+        if was_quiescent && self.node.leader().is_some_and(|leader| hosts.epoch(leader).is_none()) {
+            // The election timer would have run during the silence, and failover must not take
+            // longer than in an active group.
+            let ticked = (0..SILENT_TICKS).try_for_each(|_| self.node.tick());
+            self.check(ticked);
+        }
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.outbox.send_notices();
+        self.quiescence.reset(&self.outbox);
+    }
+}

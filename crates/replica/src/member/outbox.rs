@@ -1,0 +1,99 @@
+//! Sends one member's frames and heartbeats, and delays the leader's commit notices.
+//!
+//! A *commit notice* is an append without entries, which tells a follower the new commit index.
+//! The next append carries that index too, so under load a notice would only double the number of
+//! messages. It is therefore held for a few milliseconds, and dropped if another append follows. To
+//! Raft that is a late or a lost message. A follower that waits for the outcome of a forwarded
+//! command gets its notices at once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use seawall::raft::raft::eraftpb::{Message, MessageType};
+
+use crate::network::Network;
+use crate::wire::frame::{Body, Frame};
+use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
+
+pub(crate) struct Outbox {
+    network: Arc<Network>,
+    group: u64,
+    cluster_id: u64,
+    /// At most one for each follower.
+    notices: Vec<Message>,
+    /// By follower, the index of its last forwarded command, until it is told that this is
+    /// committed.
+    awaited: BTreeMap<u64, u64>,
+}
+
+impl Outbox {
+    pub(crate) fn new(network: Arc<Network>, group: u64) -> Outbox {
+        Outbox { network, group, cluster_id: 0, notices: Vec::new(), awaited: BTreeMap::new() }
+    }
+
+    pub(crate) fn set_cluster_id(&mut self, id: u64) {
+        self.cluster_id = id;
+    }
+
+    /// Returns false if the frame was dropped.
+    pub(crate) fn send(&self, to: u64, body: Body) -> bool {
+        self.network.send(to, Frame { group: self.group, cluster_id: self.cluster_id, body })
+    }
+
+    /// Adds a heartbeat to the frame that the driver sends at the end of its turn. Only for a group
+    /// with a cluster id, because all its members understand such frames.
+    pub(crate) fn send_heartbeat(&self, to: u64, kind: HeartbeatKind, term: u64, commit: u64) {
+        let Outbox { group, cluster_id, .. } = *self;
+        self.network.queue_heartbeat(to, Heartbeat { group, cluster_id, kind, term, commit });
+    }
+
+    /// Records that a follower has forwarded the command at `index`, or an earlier one.
+    pub(crate) fn set_awaited(&mut self, follower: u64, index: u64) {
+        self.awaited.insert(follower, index);
+    }
+
+    /// Sends a Raft message. A commit notice is held if `may_delay`, and a leader's heartbeat is
+    /// sent as `kind_of_request`. Returns false if an append was dropped, which Raft should be
+    /// told.
+    pub(crate) fn send_message(
+        &mut self,
+        message: Message,
+        may_delay: bool,
+        kind_of_request: impl FnOnce() -> HeartbeatKind,
+    ) -> bool {
+        let (to, term, commit) = (message.to, message.term, message.commit);
+        match HeartbeatKind::of(&message).filter(|_| self.cluster_id != 0) {
+            Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
+            Some(kind) => self.send_heartbeat(to, kind, term, commit),
+            None if message.get_msg_type() == MessageType::MsgAppend => {
+                return self.send_append(message, may_delay);
+            }
+            None => _ = self.send(to, Body::Raft(Box::new(message))),
+        }
+        true
+    }
+
+    fn send_append(&mut self, append: Message, may_delay: bool) -> bool {
+        let (to, awaited) = (append.to, self.awaited.get(&append.to).copied());
+        self.notices.retain(|notice| notice.to != to);
+        if awaited.is_some_and(|index| index <= append.commit) {
+            self.awaited.remove(&to);
+        }
+        if may_delay && append.entries.is_empty() && awaited.is_none() {
+            self.notices.push(append);
+            return true;
+        }
+        self.send(to, Body::Raft(Box::new(append)))
+    }
+
+    pub(crate) fn has_notices(&self) -> bool {
+        !self.notices.is_empty()
+    }
+
+    pub(crate) fn send_notices(&mut self) {
+        for notice in std::mem::take(&mut self.notices) {
+            // If the notice is dropped, the next heartbeat carries the commit index.
+            self.send(notice.to, Body::Raft(Box::new(notice)));
+        }
+    }
+}

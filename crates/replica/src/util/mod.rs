@@ -1,0 +1,4 @@
+//! Random ids and timestamps.
+
+pub(crate) mod random;
+pub(crate) mod timestamp;

@@ -1,0 +1,102 @@
+//! Membership and leadership requests, which any member may send to the leader.
+//!
+//! A request names the desired state, not a step towards it. It is therefore idempotent, and the
+//! caller repeats it, across leader changes, until a leader confirms that state.
+
+use crate::wire::cursor::{Cursor, put_text, put_u64};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    AddLearner = 1,
+    Promote = 2,
+    Remove = 3,
+    TransferLeader = 4,
+    /// Stores the member's address in the group's replicated metadata. Requires protocol 2.
+    SetAddress = 5,
+    /// Appends an empty entry. A member that has lost its data learns from the next append how far
+    /// it must catch up, and an idle leader sends none. Requires protocol 2.
+    AppendEmpty = 6,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    pub(crate) operation: Operation,
+    pub(crate) member: u64,
+    /// Skips the check that a majority of the resulting voters is up.
+    pub(crate) is_forced: bool,
+    /// The member's address as the caller knows it.
+    pub(crate) address: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Reply {
+    /// The group is in the requested state.
+    Done,
+    /// The group is not in the requested state yet, for this reason. The caller should ask again.
+    Retry(String),
+    /// The leader refuses, for this reason.
+    Refused(String),
+}
+
+/// Delivers the reply to an admin request to its caller, on this host or another.
+pub(crate) type Responder = Box<dyn FnOnce(Reply) + Send>;
+
+impl Request {
+    pub(crate) fn new(operation: Operation, member: u64) -> Request {
+        Request { operation, member, is_forced: false, address: None }
+    }
+
+    /// The lowest protocol version that has this operation.
+    pub(crate) fn protocol(&self) -> u8 {
+        if matches!(self.operation, Operation::SetAddress | Operation::AppendEmpty) { 2 } else { 1 }
+    }
+
+    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+        to.push(self.operation as u8);
+        put_u64(to, self.member);
+        if protocol >= 2 {
+            to.push(u8::from(self.is_forced));
+            put_text(to, self.address.as_deref().unwrap_or_default());
+        }
+    }
+
+    pub(crate) fn decode(protocol: u8, from: &mut Cursor<'_>) -> Option<Request> {
+        let operation = match from.u8()? {
+            1 => Operation::AddLearner,
+            2 => Operation::Promote,
+            3 => Operation::Remove,
+            4 => Operation::TransferLeader,
+            5 => Operation::SetAddress,
+            6 => Operation::AppendEmpty,
+            _ => return None,
+        };
+        let mut request = Request::new(operation, from.u64()?);
+        if protocol >= 2 {
+            request.is_forced = from.bool()?;
+            request.address = Some(from.text()?).filter(|address| !address.is_empty());
+        }
+        (request.protocol() <= protocol).then_some(request)
+    }
+}
+
+impl Reply {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+        let (kind, why) = match self {
+            Reply::Done => (0, ""),
+            Reply::Retry(why) => (1, why.as_str()),
+            Reply::Refused(why) => (2, why.as_str()),
+        };
+        to.push(kind);
+        to.extend_from_slice(why.as_bytes());
+    }
+
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Reply> {
+        let (kind, why) = (from.u8()?, String::from_utf8_lossy(from.rest()).into_owned());
+        match kind {
+            0 => Some(Reply::Done),
+            1 => Some(Reply::Retry(why)),
+            2 => Some(Reply::Refused(why)),
+            _ => None,
+        }
+    }
+}

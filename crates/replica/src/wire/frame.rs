@@ -1,0 +1,350 @@
+//! Length-prefixed frames, and the encoding of those that follow the handshake. `docs/FORMAT.md`
+//! specifies them. An empty frame is a keepalive.
+
+use std::io;
+use std::time::Duration;
+
+use seawall::raft::RepairMessage;
+use seawall::raft::raft::eraftpb::Message;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::wire::admin_request::{Reply, Request};
+use crate::wire::cursor::{Cursor, put_u64};
+use crate::wire::heartbeat::Heartbeat;
+use crate::wire::load::Load;
+use crate::wire::protobuf;
+
+/// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
+/// at most 1 MiB of entries.
+pub(crate) const MAX_FRAME: u32 = 17 << 20;
+
+/// The size of a snapshot chunk, and roughly the bytes of queued frames that are written together.
+/// A connection's buffers are shrunk to twice this size after use.
+pub(crate) const CHUNK: usize = 256 << 10;
+
+/// The most heartbeats in one frame.
+pub(crate) const MAX_HEARTBEATS: usize = 4096;
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Frame {
+    pub(crate) group: u64,
+    /// The group's cluster id at the sender; 0 if it has none yet, and in protocol 1.
+    pub(crate) cluster_id: u64,
+    pub(crate) body: Body,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Body {
+    Raft(Box<Message>),
+    /// The data of an entry, forwarded to the leader.
+    Command(Vec<u8>),
+    /// A forwarded command was not appended. With a `refusal`, no leader will append it.
+    Rejected {
+        session: u128,
+        number: u64,
+        refusal: Option<String>,
+    },
+    AdminRequest {
+        number: u64,
+        request: Request,
+    },
+    AdminReply {
+        number: u64,
+        reply: Reply,
+    },
+    /// Announces a snapshot, whose `length` bytes follow in raw frames.
+    Snapshot {
+        length: u64,
+        message: Box<Message>,
+    },
+    Load(Load),
+    Digest {
+        index: u64,
+        digest: u64,
+    },
+    Repair(RepairMessage),
+    /// The heartbeats of any groups. The frame's own group and cluster id are 0.
+    Heartbeats {
+        number: u64,
+        heartbeats: Vec<Heartbeat>,
+    },
+}
+
+fn invalid(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+fn length_prefix(length: usize) -> io::Result<[u8; 4]> {
+    let prefix = u32::try_from(length).ok().filter(|length| *length <= MAX_FRAME).map(u32::to_le_bytes);
+    prefix.ok_or_else(|| invalid(format!("{length} bytes exceed the maximum frame size")))
+}
+
+/// Awaits one I/O call, which fails if it makes no progress for `limit`.
+async fn progress<T>(limit: Duration, call: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let stalled =
+        |_| io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", limit.as_secs()));
+    timeout(limit, call).await.map_err(stalled)?
+}
+
+/// Writes and flushes bytes, however long that takes, unless the stream stalls for `stall`.
+pub(crate) async fn write_bytes(
+    to: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    stall: Duration,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match progress(stall, to.write(bytes)).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => bytes = bytes.get(written..).unwrap_or_default(),
+        }
+    }
+    progress(stall, to.flush()).await
+}
+
+pub(crate) async fn write_frame(
+    to: &mut (impl AsyncWrite + Unpin),
+    body: &[u8],
+    stall: Duration,
+) -> io::Result<()> {
+    write_bytes(to, &[&length_prefix(body.len())?, body].concat(), stall).await
+}
+
+/// Reads the next frame into `body`, however long that takes, unless the stream stalls for `stall`.
+/// Memory is allocated for the bytes that have arrived, not for the announced length.
+pub(crate) async fn read_frame(
+    from: &mut (impl AsyncRead + Unpin),
+    max_length: u32,
+    body: &mut Vec<u8>,
+    stall: Duration,
+) -> io::Result<()> {
+    let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection");
+    body.clear();
+    body.shrink_to(2 * CHUNK);
+    let length = match progress(stall, from.read_u32_le()).await {
+        Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Err(closed()),
+        length => length?,
+    };
+    if length > max_length {
+        return Err(invalid(format!(
+            "a frame of {length} bytes exceeds the limit of {max_length}: is that a member? If so, check that both \
+             ends agree on TLS"
+        )));
+    }
+    let mut rest = from.take(length.into());
+    while rest.limit() > 0 {
+        body.reserve(usize::try_from(rest.limit()).unwrap_or(usize::MAX).min(32 << 10));
+        if progress(stall, rest.read_buf(body)).await? == 0 {
+            return Err(closed());
+        }
+    }
+    Ok(())
+}
+
+impl Frame {
+    /// The approximate memory that the frame holds, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        256 + match &self.body {
+            Body::Raft(message) => message.entries.iter().map(|entry| entry.data.len() + 128).sum(),
+            Body::Command(entry) => entry.len(),
+            Body::Repair(message) => message.payload_bytes(),
+            Body::Heartbeats { heartbeats, .. } => size_of_val(heartbeats.as_slice()),
+            _ => 0,
+        }
+    }
+
+    /// The lowest protocol version that a peer must speak to be sent this frame.
+    pub(crate) fn protocol(&self) -> u8 {
+        match &self.body {
+            _ if self.cluster_id != 0 => 2,
+            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => 2,
+            Body::AdminRequest { request, .. } => request.protocol(),
+            _ => 1,
+        }
+    }
+
+    /// Appends the frame with its length prefix.
+    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) -> io::Result<()> {
+        let start = to.len();
+        to.extend([0; 4]);
+        to.push(match self.body {
+            Body::Raft(_) => 1,
+            Body::Command(_) => 2,
+            Body::Rejected { .. } => 3,
+            Body::AdminRequest { .. } => 4,
+            Body::AdminReply { .. } => 5,
+            Body::Snapshot { .. } => 6,
+            Body::Load(_) => 7,
+            Body::Digest { .. } => 8,
+            // The handshake uses the type bytes that are left out.
+            Body::Repair(_) => 10,
+            Body::Heartbeats { .. } => 14,
+        });
+        put_u64(to, self.group);
+        if protocol >= 2 {
+            put_u64(to, self.cluster_id);
+        }
+        self.body.encode(protocol, to);
+        let prefix = length_prefix(to.len() - start - 4)?;
+        to.iter_mut().skip(start).zip(prefix).for_each(|(slot, byte)| *slot = byte);
+        Ok(())
+    }
+
+    /// Decodes a frame without its length prefix.
+    pub(crate) fn decode(protocol: u8, bytes: &[u8]) -> io::Result<Frame> {
+        let from = &mut Cursor::new(bytes);
+        let mut decode = || {
+            let (kind, group) = (from.u8()?, from.u64()?);
+            let cluster_id = if protocol >= 2 { from.u64()? } else { 0 };
+            Some(Frame { group, cluster_id, body: Body::decode(protocol, kind, from)? })
+        };
+        let frame = decode().filter(|frame| frame.protocol() <= protocol);
+        frame.ok_or_else(|| invalid(format!("received a frame that is not valid in protocol {protocol}")))
+    }
+}
+
+impl Body {
+    fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+        match self {
+            Body::Raft(message) => protobuf::encode(message, to),
+            Body::Command(entry) => to.extend_from_slice(entry),
+            Body::Rejected { session, number, refusal } => {
+                to.extend_from_slice(&session.to_le_bytes());
+                put_u64(to, *number);
+                to.push(u8::from(refusal.is_some()));
+                to.extend_from_slice(refusal.as_deref().unwrap_or_default().as_bytes());
+            }
+            Body::AdminRequest { number, request } => {
+                put_u64(to, *number);
+                request.encode(protocol, to);
+            }
+            Body::AdminReply { number, reply } => {
+                put_u64(to, *number);
+                reply.encode(to);
+            }
+            Body::Snapshot { length, message } => {
+                put_u64(to, *length);
+                protobuf::encode(message, to);
+            }
+            Body::Load(load) => {
+                for time in [load.lag, load.cost] {
+                    put_u64(to, u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+                }
+            }
+            Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
+            Body::Repair(message) => to.extend(message.encode()),
+            Body::Heartbeats { number, heartbeats } => {
+                [*number, heartbeats.len() as u64].into_iter().for_each(|n| put_u64(to, n));
+                heartbeats.iter().for_each(|heartbeat| heartbeat.encode(to));
+            }
+        }
+    }
+
+    fn decode(protocol: u8, kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
+        Some(match kind {
+            1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
+            2 => Body::Command(from.rest().to_vec()),
+            3 => {
+                let (session, number, is_final) = (from.u128()?, from.u64()?, from.bool()?);
+                let refusal = is_final.then(|| String::from_utf8_lossy(from.rest()).into_owned());
+                Body::Rejected { session, number, refusal }
+            }
+            4 => Body::AdminRequest { number: from.u64()?, request: Request::decode(protocol, from)? },
+            5 => Body::AdminReply { number: from.u64()?, reply: Reply::decode(from)? },
+            6 => Body::Snapshot { length: from.u64()?, message: Box::new(protobuf::decode(from.rest())?) },
+            7 => Body::Load(Load {
+                lag: Duration::from_nanos(from.u64()?),
+                cost: Duration::from_nanos(from.u64()?),
+            }),
+            8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
+            10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
+            14 => {
+                let (number, count) =
+                    (from.u64()?, from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?);
+                let heartbeats = (0..count).map(|_| Heartbeat::decode(from)).collect::<Option<_>>()?;
+                Body::Heartbeats { number, heartbeats }
+            }
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::admin_request::Operation;
+    use crate::wire::golden;
+
+    const STALL: Duration = Duration::from_secs(10);
+
+    fn frames(protocol: u8) -> Vec<Frame> {
+        let mut message = Box::new(Message::default());
+        (message.to, message.term) = (2, 7);
+        let mut bodies = vec![
+            Body::Raft(message.clone()),
+            Body::Command(b"add".to_vec()),
+            Body::Rejected { session: 1 << 90, number: 2, refusal: None },
+            Body::Rejected { session: 1 << 90, number: 2, refusal: Some("too long".to_owned()) },
+            Body::AdminRequest { number: 3, request: Request::new(Operation::Promote, 4) },
+            Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) },
+            Body::Snapshot { length: 5, message },
+        ];
+        if protocol == 2 {
+            let address = Some("10.0.0.4:7001".to_owned());
+            let request = Request { operation: Operation::SetAddress, member: 4, is_forced: true, address };
+            bodies.push(Body::AdminRequest { number: 4, request });
+            bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
+            bodies.push(Body::Digest { index: 10, digest: 11 });
+        }
+        let cluster_id = if protocol == 2 { 9 } else { 0 };
+        bodies.into_iter().map(|body| Frame { group: 1, cluster_id, body }).collect()
+    }
+
+    #[tokio::test]
+    async fn frames_match_the_golden_files() {
+        for protocol in [1, 2] {
+            let mut bytes = Vec::new();
+            frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
+            let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
+            let (mut from, mut body) = (&bytes[..], Vec::new());
+            for frame in frames(protocol) {
+                read_frame(&mut from, MAX_FRAME, &mut body, STALL).await.unwrap();
+                assert_eq!(Frame::decode(protocol, &body).unwrap(), frame);
+                assert!((0..9).all(|length| Frame::decode(protocol, &body[..length]).is_err()));
+            }
+            assert!(from.is_empty());
+        }
+    }
+
+    #[test]
+    fn merged_heartbeats_match_the_golden_file() {
+        use crate::wire::heartbeat::HeartbeatKind::*;
+
+        let heartbeat = |kind| Heartbeat { group: 1, cluster_id: 9, kind, term: 7, commit: 12 };
+        let frame =
+            |heartbeats| Frame { group: 0, cluster_id: 0, body: Body::Heartbeats { number: 3, heartbeats } };
+        let (merged, mut bytes) =
+            (frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec()), Vec::new());
+        merged.encode(2, &mut bytes).unwrap();
+        let golden = golden::check("heartbeats-2", &bytes);
+        assert_eq!(Frame::decode(2, &golden[4..]).unwrap(), merged);
+        assert!((4..golden.len()).all(|length| Frame::decode(2, &golden[4..length]).is_err()));
+        bytes.clear();
+        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(2, &mut bytes).unwrap();
+        assert!(Frame::decode(2, &bytes[4..]).is_err());
+    }
+
+    #[tokio::test]
+    async fn invalid_frames_are_rejected() {
+        let mut body = Vec::new();
+        let e = read_frame(&mut &b"GET / HTTP/1.1\r\n"[..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        assert!(e.to_string().contains("is that a member?"));
+        // An announced length alone allocates little.
+        let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        assert_eq!(e.kind(), io::ErrorKind::UnexpectedEof);
+        assert!(body.capacity() < 1 << 17);
+        assert!(Frame::decode(2, &[99; 30]).is_err());
+        assert!(Frame::decode(1, &[7; 30]).is_err(), "protocol 1 has no load reports");
+        assert!(length_prefix(MAX_FRAME as usize + 1).is_err());
+    }
+}

@@ -1,0 +1,180 @@
+//! The encoding of the handshake's messages. `docs/FORMAT.md` specifies them.
+
+use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
+use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
+
+/// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
+/// the messages that follow.
+const MAGIC: [u8; 8] = *b"seawall\x01";
+
+/// The first byte of an introduction. No regular frame starts with it.
+const INTRODUCTION: u8 = 9;
+
+/// The longest cluster name, and the longest address that a member advertises.
+pub(crate) const MAX_TEXT: usize = 255;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Messages = 1,
+    /// The connection carries one snapshot.
+    Snapshot = 2,
+}
+
+/// The caller's first message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hello {
+    pub(crate) purpose: Purpose,
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// A random number that the caller's host draws at each start, to detect two processes with the
+    /// same member id.
+    pub(crate) run: u64,
+}
+
+impl Hello {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut to = [&MAGIC[..], &[self.purpose as u8]].concat();
+        [self.from, self.to, self.run].into_iter().for_each(|number| put_u64(&mut to, number));
+        to
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Hello> {
+        let from = &mut Cursor::new(bytes);
+        let purpose = match (from.array()?, from.u8()?) {
+            (MAGIC, 1) => Purpose::Messages,
+            (MAGIC, 2) => Purpose::Snapshot,
+            _ => return None,
+        };
+        let hello = Hello { purpose, from: from.u64()?, to: from.u64()?, run: from.u64()? };
+        from.is_empty().then_some(hello)
+    }
+}
+
+/// Describes one end of a connection, from protocol 2 on. Later versions may append fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Introduction {
+    pub(crate) min_protocol: u8,
+    pub(crate) max_protocol: u8,
+    pub(crate) application_version: u32,
+    /// Whether none of the host's groups has a log entry.
+    pub(crate) is_blank: bool,
+    /// Empty if the host has no cluster name.
+    pub(crate) cluster_name: String,
+    pub(crate) address: String,
+    pub(crate) roster: Roster,
+    /// Empty unless the caller remembers the callee with another directory. Then it lists the
+    /// groups that they share, whose data the callee has lost.
+    pub(crate) lost_groups: Vec<u64>,
+}
+
+impl Introduction {
+    pub(crate) fn is_one(frame: &[u8]) -> bool {
+        frame.first() == Some(&INTRODUCTION)
+    }
+
+    pub(crate) fn party(&self, id: u64) -> Party<'_> {
+        Party { id, roster: &self.roster, is_blank: self.is_blank }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut to = vec![INTRODUCTION, self.min_protocol, self.max_protocol];
+        put_u32(&mut to, self.application_version);
+        to.push(u8::from(self.is_blank));
+        put_text(&mut to, &self.cluster_name);
+        put_text(&mut to, &self.address);
+        encode_roster(&self.roster, &mut to);
+        put_u64(&mut to, self.lost_groups.len() as u64);
+        self.lost_groups.iter().for_each(|group| put_u64(&mut to, *group));
+        to
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Introduction> {
+        let from = &mut Cursor::new(bytes);
+        from.u8().filter(|kind| *kind == INTRODUCTION)?;
+        Some(Introduction {
+            min_protocol: from.u8()?,
+            max_protocol: from.u8()?,
+            application_version: from.u32()?,
+            is_blank: from.bool()?,
+            cluster_name: from.text().filter(|name| name.len() <= MAX_TEXT)?,
+            address: from.text().filter(|address| address.len() <= MAX_TEXT)?,
+            roster: decode_roster(from)?,
+            lost_groups: from.list(Cursor::u64)?,
+        })
+    }
+}
+
+/// The callee's answer to an introduction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The callee has recorded the caller's directory.
+    Accepted,
+    Refused(String),
+    /// The callee knows no address for the caller, so it accepts only frames whose cluster id
+    /// matches that of its own replica of the frame's group.
+    Provisional,
+    /// The callee has recorded any `lost_groups` of the introduction, but refuses the connection
+    /// because it remembers the caller with another directory.
+    Unverified(String),
+}
+
+impl Verdict {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (kind, why) = match self {
+            Verdict::Accepted => (10, ""),
+            Verdict::Refused(why) => (11, why.as_str()),
+            Verdict::Provisional => (12, ""),
+            Verdict::Unverified(why) => (13, why.as_str()),
+        };
+        [&[kind], why.as_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Verdict> {
+        let (kind, why) = bytes.split_first()?;
+        let why = String::from_utf8_lossy(why).into_owned();
+        match kind {
+            10 => Some(Verdict::Accepted),
+            11 => Some(Verdict::Refused(why)),
+            12 => Some(Verdict::Provisional),
+            13 => Some(Verdict::Unverified(why)),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::golden;
+    use crate::wire::roster::DirectoryId;
+
+    fn introduction(members: u64, text: &str) -> Introduction {
+        Introduction {
+            min_protocol: 1,
+            max_protocol: 2,
+            application_version: 3,
+            is_blank: false,
+            cluster_name: text.to_owned(),
+            address: text.to_owned(),
+            roster: (1..=members).map(|id| (id, DirectoryId { log: 10 * id, nonce: 100 * id })).collect(),
+            lost_groups: vec![7],
+        }
+    }
+
+    #[test]
+    fn the_handshake_matches_the_golden_files() {
+        let hello = Hello { purpose: Purpose::Messages, from: 1, to: 2, run: 3 };
+        assert_eq!(Hello::decode(&golden::check("hello-1", &hello.encode())), Some(hello));
+        let introduction = introduction(2, "text");
+        let mut bytes = golden::check("introduction-2", &introduction.encode());
+        bytes.extend(b"a field of a later version");
+        assert_eq!(Introduction::decode(&bytes), Some(introduction));
+        let verdict = Verdict::Refused("why".to_owned());
+        assert_eq!(Verdict::decode(&golden::check("verdict-2", &verdict.encode())), Some(verdict));
+    }
+
+    #[test]
+    fn the_longest_reply_fits_the_limit_of_protocol_1() {
+        assert!(introduction(128, &"x".repeat(MAX_TEXT)).encode().len() < 4096);
+    }
+}

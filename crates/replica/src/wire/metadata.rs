@@ -1,0 +1,87 @@
+//! The replicated facts about a group itself: its cluster id, versions and member addresses.
+//!
+//! Only log entries change the metadata, and every snapshot includes it, so it is the same on all
+//! members at the same index. It stays empty until every member speaks protocol 2.
+
+use std::collections::BTreeMap;
+
+use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Metadata {
+    /// A random id that a leader sets once for the group; 0 until then. A group that has one
+    /// requires protocol 2.
+    pub(crate) cluster_id: u64,
+    /// The lowest application version among the members.
+    pub(crate) lowest_version: u32,
+    /// The highest application version that an applied command required.
+    pub(crate) required_version: u32,
+    pub(crate) addresses: BTreeMap<u64, StoredAddress>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredAddress {
+    pub(crate) address: String,
+    /// Whether the address was set at run time (`set_address`), so that it may be newer than the
+    /// addresses that the hosts were started with.
+    pub(crate) is_update: bool,
+}
+
+/// A log entry that the library proposes and applies itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Control {
+    /// Sets the cluster id, unless an earlier entry has.
+    SetClusterId(u64),
+    SetAddress(u64, StoredAddress),
+    RemoveAddress(u64),
+    SetLowestVersion(u32),
+    /// Makes every member compute the digest of its state at this entry's index.
+    CompareDigests,
+}
+
+impl StoredAddress {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+        to.push(u8::from(self.is_update));
+        put_text(to, &self.address);
+    }
+
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<StoredAddress> {
+        Some(StoredAddress { is_update: from.bool()?, address: from.text()? })
+    }
+}
+
+impl Metadata {
+    pub(crate) fn apply(&mut self, control: Control) {
+        match control {
+            Control::SetClusterId(id) if self.cluster_id == 0 => self.cluster_id = id,
+            Control::SetAddress(member, address) => drop(self.addresses.insert(member, address)),
+            Control::RemoveAddress(member) => drop(self.addresses.remove(&member)),
+            Control::SetLowestVersion(version) => self.lowest_version = version,
+            Control::SetClusterId(_) | Control::CompareDigests => {}
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Metadata::default()
+    }
+
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+        put_u64(to, self.cluster_id);
+        put_u32(to, self.lowest_version);
+        put_u32(to, self.required_version);
+        put_u64(to, self.addresses.len() as u64);
+        for (member, address) in &self.addresses {
+            put_u64(to, *member);
+            address.encode(to);
+        }
+    }
+
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Metadata> {
+        Some(Metadata {
+            cluster_id: from.u64()?,
+            lowest_version: from.u32()?,
+            required_version: from.u32()?,
+            addresses: from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?,
+        })
+    }
+}

@@ -1,0 +1,16 @@
+//! The values that members send to each other or store, and their encodings. `docs/FORMAT.md`
+//! specifies them.
+
+pub(crate) mod admin_request;
+pub(crate) mod cursor;
+pub(crate) mod dedup;
+pub(crate) mod envelope;
+pub(crate) mod frame;
+#[cfg(test)]
+pub(crate) mod golden;
+pub(crate) mod heartbeat;
+pub(crate) mod introduction;
+pub(crate) mod load;
+pub(crate) mod metadata;
+pub(crate) mod protobuf;
+pub(crate) mod roster;

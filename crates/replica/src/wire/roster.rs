@@ -1,0 +1,104 @@
+//! Decides whether two hosts belong to the same cluster, from the directory ids that they remember.
+
+use std::collections::BTreeMap;
+
+use crate::wire::cursor::{Cursor, put_u64};
+
+/// Identifies a member's data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DirectoryId {
+    /// Derived from the log's UUID, which a backup preserves.
+    pub(crate) log: u64,
+    /// A random number, drawn when the identity file is created. A backup does not include that
+    /// file.
+    pub(crate) nonce: u64,
+}
+
+/// The directories that a host knows by member id, its own included.
+pub(crate) type Roster = BTreeMap<u64, DirectoryId>;
+
+pub(crate) fn encode_roster(roster: &Roster, to: &mut Vec<u8>) {
+    put_u64(to, roster.len() as u64);
+    for (member, directory) in roster {
+        [*member, directory.log, directory.nonce].into_iter().for_each(|number| put_u64(to, number));
+    }
+}
+
+pub(crate) fn decode_roster(from: &mut Cursor<'_>) -> Option<Roster> {
+    from.list(|from| Some((from.u64()?, DirectoryId { log: from.u64()?, nonce: from.u64()? })))
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Party<'a> {
+    pub(crate) id: u64,
+    pub(crate) roster: &'a Roster,
+    /// Whether none of this host's groups has a log entry.
+    pub(crate) is_blank: bool,
+}
+
+impl Party<'_> {
+    /// Whether `other` remembers this member with another directory than it has now.
+    pub(crate) fn is_replaced_for(self, other: Party<'_>) -> bool {
+        other.roster.get(&self.id).is_some_and(|known| Some(known) != self.roster.get(&self.id))
+    }
+
+    /// Whether this member's directory has no history of its own: it is empty, or a backup of the
+    /// directory that `other` remembers and has met no member since it was restored.
+    fn is_new_for(self, other: Party<'_>) -> bool {
+        let log = |party: Party<'_>| party.roster.get(&self.id).map(|directory| directory.log);
+        self.is_blank || (self.roster.len() == 1 && log(self) == log(other))
+    }
+
+    /// Two hosts are of different clusters if their rosters (the data directory that each knows for
+    /// each member) share member ids but have a different directory for each of them, unless a
+    /// wiped or restored directory at either end explains the conflict. The result is symmetric.
+    pub(crate) fn is_same_cluster(self, other: Party<'_>) -> bool {
+        let common = || self.roster.iter().filter_map(|(id, ours)| Some(ours == other.roster.get(id)?));
+        if common().any(|agrees| agrees) || common().next().is_none() {
+            return true;
+        }
+        let ends = [(self, other), (other, self)];
+        let mut replaced = ends.into_iter().filter(|(a, b)| a.is_replaced_for(*b)).peekable();
+        replaced.peek().is_some() && replaced.all(|(a, b)| a.is_new_for(b))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member's id, whether its log has no entries, and its roster as `(member, log, nonce)`.
+    type Host<'a> = (u64, bool, &'a [(u64, u64, u64)]);
+
+    fn is_same_cluster(a: Host<'_>, b: Host<'_>) -> bool {
+        let roster = |host: Host<'_>| -> Roster {
+            host.2.iter().map(|&(id, log, nonce)| (id, DirectoryId { log, nonce })).collect()
+        };
+        let (of_a, of_b) = (roster(a), roster(b));
+        let a = Party { id: a.0, is_blank: a.1, roster: &of_a };
+        let b = Party { id: b.0, is_blank: b.1, roster: &of_b };
+        assert_eq!(a.is_same_cluster(b), b.is_same_cluster(a));
+        a.is_same_cluster(b)
+    }
+
+    #[test]
+    fn replaced_directories_are_told_from_other_clusters() {
+        let member_2 = (2, false, &[(1, 10, 10), (2, 20, 20), (3, 30, 30)][..]);
+        for (case, other, expected) in [
+            ("a known member", (1, false, &[(1, 10, 10)][..]), true),
+            ("a new member", (4, true, &[(4, 40, 40)]), true),
+            ("a wiped member", (3, true, &[(3, 31, 31)]), true),
+            ("a wiped member that met another one", (3, true, &[(1, 11, 11), (3, 31, 31)]), true),
+            ("a wiped member that has caught up", (3, false, &[(1, 10, 10), (3, 31, 31)]), true),
+            ("a restored backup", (3, false, &[(3, 30, 31)]), true),
+            ("another cluster", (1, false, &[(1, 11, 11), (2, 21, 21), (3, 31, 31)]), false),
+            ("another cluster of one", (1, false, &[(1, 11, 11)]), false),
+            ("another cluster without entries", (1, true, &[(1, 11, 11), (2, 21, 21)]), false),
+            ("another cluster with other ids", (7, false, &[(3, 31, 31), (7, 70, 70)]), false),
+            ("a cluster cloned from backups", (1, false, &[(1, 10, 11), (3, 30, 31)]), false),
+        ] {
+            assert_eq!(is_same_cluster(member_2, other), expected, "{case}");
+        }
+    }
+}
