@@ -97,6 +97,27 @@ fn crate_roots_deny_what_may_panic() {
     }
 }
 
+/// A search for a name must lead to one definition.
+#[test]
+fn types_and_constants_of_the_replica_have_unique_names() {
+    let mut files_by_name = std::collections::BTreeMap::new();
+    for (path, text) in sources_in("crates/replica/src") {
+        for item in syn::parse_file(&text).unwrap().items {
+            let name = match item {
+                syn::Item::Const(item) => item.ident,
+                syn::Item::Enum(item) => item.ident,
+                syn::Item::Struct(item) => item.ident,
+                syn::Item::Trait(item) => item.ident,
+                syn::Item::Type(item) => item.ident,
+                _ => continue,
+            };
+            let other = files_by_name.insert(name.to_string(), path.clone());
+            assert_eq!(other, None, "{name} is also in {}", path.display());
+        }
+    }
+    assert!(files_by_name.len() > 100);
+}
+
 #[test]
 fn packages_include_no_foreign_sources() {
     for (path, text) in package_sources() {

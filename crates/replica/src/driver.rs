@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::mailbox::route::{Event, Route};
 use crate::mailbox::wakeup::{Wakeup, Wakeups};
 use crate::member::Member;
-use crate::member::driver_clock::Clock;
+use crate::member::driver_clock::DriverClock;
 use crate::network::Network;
 
 /// The capacity of a driver's inbox. Senders wait when it is full.
@@ -38,7 +38,7 @@ const CHECKS_PER_TICK: usize = 32;
 /// The longest time for which a [commit notice](crate::member::outbox) is held.
 const NOTICE_DELAY: Duration = Duration::from_millis(5);
 
-enum Control {
+enum DriverCommand {
     Add(Box<Member>),
     /// Stop all members and exit. The reply comes after the nodes are dropped.
     Stop(oneshot::Sender<()>),
@@ -48,18 +48,18 @@ enum Control {
 pub(crate) struct DriverHandle {
     wakeups: Arc<Wakeups>,
     events: mpsc::Sender<Event>,
-    control: mpsc::UnboundedSender<Control>,
+    control: mpsc::UnboundedSender<DriverCommand>,
 }
 
 struct Driver {
     network: Arc<Network>,
     wakeups: Arc<Wakeups>,
     inbox: mpsc::Receiver<Event>,
-    control: mpsc::UnboundedReceiver<Control>,
+    control: mpsc::UnboundedReceiver<DriverCommand>,
     /// This host's member of each group, indexed by slot. A slot is never reused, so a late event
     /// cannot reach another group.
     slots: Vec<Option<Box<Member>>>,
-    clock: Clock,
+    clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
     /// As of the last tick: whether the log was stalled or unusable, and its corrupt ranges.
@@ -82,7 +82,7 @@ impl DriverHandle {
             inbox,
             control,
             slots: Vec::new(),
-            clock: Clock::new(Arc::clone(network), number),
+            clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
             log_condition: (false, 0),
             with_notices: BTreeSet::new(),
@@ -101,13 +101,13 @@ impl DriverHandle {
 
     /// Returns false if the driver has stopped.
     pub(crate) fn add(&self, member: Box<Member>) -> bool {
-        self.control.send(Control::Add(member)).is_ok()
+        self.control.send(DriverCommand::Add(member)).is_ok()
     }
 
     /// The receiver completes when the driver has exited.
     pub(crate) fn stop(&self) -> oneshot::Receiver<()> {
         let (reply, stopped) = oneshot::channel();
-        drop(self.control.send(Control::Stop(reply)));
+        drop(self.control.send(DriverCommand::Stop(reply)));
         stopped
     }
 }
@@ -196,9 +196,9 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, control: Control) {
+    fn obey(&mut self, control: DriverCommand) {
         match control {
-            Control::Add(mut member) => {
+            DriverCommand::Add(mut member) => {
                 let wakeup = member.mailbox().wakeup();
                 let slot = wakeup.slot();
                 // A wakeup that came while the group's entry in `slots` was still empty has been
@@ -212,7 +212,7 @@ impl Driver {
                 self.slots.resize_with(self.slots.len().max(slot + 1), || None);
                 self.put(member);
             }
-            Control::Stop(reply) => {
+            DriverCommand::Stop(reply) => {
                 for member in self.slots.iter_mut().flatten() {
                     member.set_clock(&self.clock);
                     member.begin_stop();

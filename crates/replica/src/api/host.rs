@@ -9,7 +9,7 @@ use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
 
 use crate::api::replica::Replica;
-use crate::api::running_host::Runtime;
+use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
 use crate::context::settings::{PROTOCOL, Settings};
@@ -220,7 +220,7 @@ impl HostOptions {
         // error.
         context.sync_identity().await.ok();
         let network = network::start(&context, log.clone(), link, addresses);
-        Ok(Host { runtime: Arc::new(Runtime::start(log, network)) })
+        Ok(Host { runtime: Arc::new(RunningHost::start(log, network)) })
     }
 }
 
@@ -231,7 +231,7 @@ impl HostOptions {
 /// it stops abruptly, as if the process were killed.
 #[derive(Clone)]
 pub struct Host {
-    runtime: Arc<Runtime>,
+    runtime: Arc<RunningHost>,
 }
 
 impl fmt::Debug for Host {
@@ -415,7 +415,7 @@ fn check_addresses(log: &RaftLog, addresses: &[(u64, String)]) -> Result<(u64, S
 
 /// Finds or creates a group's storage. Blocks.
 fn storage_of(
-    runtime: &Runtime,
+    runtime: &RunningHost,
     log: &RaftLog,
     group: u64,
     if_missing: IfMissing,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::api::running_host::{Runtime, Started};
+use crate::api::running_host::{RunningHost, Started};
 use crate::api::status::Status;
 use crate::application::data::Data as _;
 use crate::application::state_machine::StateMachine;
@@ -36,7 +36,7 @@ pub struct Replica<M> {
 
 /// Behind one reference count, because every proposal clones its handle.
 struct Shared<M> {
-    runtime: Arc<Runtime>,
+    runtime: Arc<RunningHost>,
     mailbox: Arc<Mailbox>,
     applier: Arc<Applier<M>>,
     route: Route,
@@ -65,7 +65,7 @@ fn after(time: Duration) -> Instant {
 }
 
 impl<M: StateMachine> Replica<M> {
-    pub(crate) fn new(runtime: Arc<Runtime>, Started { mailbox, applier, route }: Started<M>) -> Self {
+    pub(crate) fn new(runtime: Arc<RunningHost>, Started { mailbox, applier, route }: Started<M>) -> Self {
         Replica {
             timeout: runtime.context().settings.timeout,
             shared: Arc::new(Shared { runtime, mailbox, applier, route }),

@@ -12,7 +12,7 @@ use tokio::time::interval;
 
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
-use crate::apply::replicated_state::State;
+use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::driver::DriverHandle;
 use crate::error::Error;
@@ -31,10 +31,10 @@ const MAX_APPLY_BYTES: u64 = 1 << 20;
 const MAX_UNAPPLIED_BYTES: u64 = 16 << 20;
 
 /// An entry's bytes besides the command: the envelope and the node's context.
-const ENTRY_OVERHEAD: u64 = COMMAND_OVERHEAD as u64 + 82;
+const ENTRY_ENVELOPE_BYTES: u64 = COMMAND_OVERHEAD as u64 + 82;
 
 /// A running host. Dropping this value stops the host abruptly, as if the process were killed.
-pub(crate) struct Runtime {
+pub(crate) struct RunningHost {
     network: Arc<Network>,
     /// `None` after a shutdown.
     log: Mutex<Option<RaftLog>>,
@@ -61,13 +61,13 @@ pub(crate) struct Started<M> {
     pub(crate) route: Route,
 }
 
-impl Runtime {
-    pub(crate) fn start(log: RaftLog, network: Arc<Network>) -> Runtime {
+impl RunningHost {
+    pub(crate) fn start(log: RaftLog, network: Arc<Network>) -> RunningHost {
         let context = network.context();
         let drivers =
             (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
         context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
-        Runtime {
+        RunningHost {
             network,
             log: Mutex::new(Some(log)),
             closing: Arc::default(),
@@ -107,14 +107,14 @@ impl Runtime {
             _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),
             _ => storage.snapshot_source(),
         };
-        let mut state = State::recover(group, context, machine).map_err(failed)?;
+        let mut state = ReplicatedState::recover(group, context, machine).map_err(failed)?;
         state.restore(snapshot(state.applied().0)?).map_err(failed)?;
         let ((applied, term), has_digest) = (state.applied(), state.digest().map_err(failed)?.is_some());
         let config = NodeConfig::new(context.id)
             .repair_from_peers(repairs)
             .max_apply_size(MAX_APPLY_BYTES)
             .max_unapplied_size(MAX_UNAPPLIED_BYTES)
-            .max_entry_size(context.settings.largest_command + ENTRY_OVERHEAD)
+            .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
             .applied(applied, term);
         let is_new = storage.last_index().map_err(|e| Error::invalid(e.to_string()))? == 0;
         let mut node = Node::new(config, storage)?;
@@ -207,7 +207,7 @@ impl Runtime {
     }
 }
 
-impl Drop for Runtime {
+impl Drop for RunningHost {
     fn drop(&mut self) {
         self.end_replicas();
         self.context().tasks.abort();

@@ -24,7 +24,7 @@ use tokio::sync::RwLock;
 
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
-use crate::apply::replicated_state::State;
+use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::mailbox::{Activity, Mailbox};
@@ -52,7 +52,7 @@ const MAX_BATCH: usize = 4096;
 const SNAPSHOT_AFTER: u64 = 4 << 20;
 
 /// The log space of an entry besides its data.
-const ENTRY_OVERHEAD: u64 = 64;
+const ENTRY_LOG_SPACE: u64 = 64;
 
 const ENDED: &str = "the replica has ended";
 const OBSOLETE: &str = "the snapshot is no longer needed: the replica has ended, or has a newer one";
@@ -76,8 +76,8 @@ pub(crate) struct Applier<M> {
     mailbox: Arc<Mailbox>,
     is_durable: bool,
     /// An asynchronous lock, because loading a snapshot may take long. `None` once closed.
-    state: RwLock<Option<State<M>>>,
-    queue: Mutex<Queue>,
+    state: RwLock<Option<ReplicatedState<M>>>,
+    queue: Mutex<WorkQueue>,
     /// The number of coming batches that the driver must hand to a task instead of applying them
     /// itself, because it was slow to apply an earlier one; see [`INLINE_BACKOFF`].
     inline_backoff: AtomicU32,
@@ -88,7 +88,7 @@ pub(crate) struct Applier<M> {
 }
 
 #[derive(Default)]
-struct Queue {
+struct WorkQueue {
     work: VecDeque<Work>,
     has_task: bool,
     is_saving: bool,
@@ -132,7 +132,7 @@ impl<M: StateMachine> Write for Interruptible<'_, M> {
 }
 
 impl<M: StateMachine> Applier<M> {
-    pub(crate) fn new(mailbox: &Arc<Mailbox>, state: State<M>) -> Arc<Self> {
+    pub(crate) fn new(mailbox: &Arc<Mailbox>, state: ReplicatedState<M>) -> Arc<Self> {
         Arc::new(Applier {
             mailbox: Arc::clone(mailbox),
             is_durable: state.is_durable(),
@@ -150,7 +150,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns `None` if the replica has ended.
     pub(crate) async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
-        self.state.read().await.as_ref().and_then(State::machine).map(read)
+        self.state.read().await.as_ref().and_then(ReplicatedState::machine).map(read)
     }
 
     pub(crate) fn snapshots_received(&self) -> u64 {
@@ -159,7 +159,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Changes the queue, and starts the task that works through the queue unless that task is
     /// already running.
-    fn schedule(self: Arc<Self>, activity: &Arc<Activity>, change: impl FnOnce(&mut Queue)) {
+    fn schedule(self: Arc<Self>, activity: &Arc<Activity>, change: impl FnOnce(&mut WorkQueue)) {
         let mut queue = self.queue.lock();
         change(&mut queue);
         if !std::mem::replace(&mut queue.has_task, true) {
@@ -189,7 +189,7 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    fn is_snapshot_due(&self, queue: &Queue) -> bool {
+    fn is_snapshot_due(&self, queue: &WorkQueue) -> bool {
         let is_log_long = match self.context().settings.snapshot_every {
             Some(entries) => queue.entries >= entries,
             None => queue.bytes >= SNAPSHOT_AFTER.max(2 * queue.last_snapshot_length),
@@ -267,7 +267,7 @@ impl<M: StateMachine> Applier<M> {
     /// applied.
     fn apply_slice(
         &self,
-        state: &mut Option<State<M>>,
+        state: &mut Option<ReplicatedState<M>>,
         entries: &mut VecDeque<Entry>,
         time: Duration,
     ) -> Result<(Duration, u64), String> {
@@ -281,7 +281,7 @@ impl<M: StateMachine> Applier<M> {
         self.context().metrics.apply_seconds.record(elapsed);
         let mut queue = self.queue.lock();
         queue.entries += count;
-        queue.bytes += effects.bytes + count * ENTRY_OVERHEAD;
+        queue.bytes += effects.bytes + count * ENTRY_LOG_SPACE;
         // Once a snapshot covers a skipped command, a restart no longer needs
         // `HostOptions::skip_command`.
         queue.is_snapshot_requested |= !effects.skipped.is_empty();
@@ -519,8 +519,8 @@ mod tests {
     #[tokio::test]
     async fn a_view_has_the_state_the_sessions_and_the_metadata_of_its_index() {
         let machine = InMemory::new(0, |sum: &mut u64, add: u64| *sum += add);
-        let mut state = State::recover(7, &Context::for_test(), machine).unwrap();
-        let saved = |state: &State<_>| {
+        let mut state = ReplicatedState::recover(7, &Context::for_test(), machine).unwrap();
+        let saved = |state: &ReplicatedState<_>| {
             let mut bytes = Vec::new();
             state.save(&mut bytes).map(|()| bytes).unwrap()
         };
@@ -540,7 +540,8 @@ mod tests {
     async fn a_half_applied_command_is_never_read() {
         let context = Context::for_test();
         let mailbox = Mailbox::new(7, &context, Wakeup::new(0, &Arc::default()), 0);
-        let applier = Applier::new(&mailbox, State::recover(7, &context, Accounts(100, 0)).unwrap());
+        let applier =
+            Applier::new(&mailbox, ReplicatedState::recover(7, &context, Accounts(100, 0)).unwrap());
         applier.apply_all(entry(1, 5)).await.unwrap();
         assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, Some(100));
         assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().contains("at index 2"));

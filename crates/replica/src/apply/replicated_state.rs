@@ -19,13 +19,13 @@ use crate::context::settings::Guard;
 use crate::error::Error;
 use crate::mailbox::effects::Effects;
 use crate::mailbox::session::{Outcome, cached_outcome};
-use crate::wire::dedup::{CommandHeader, Verdict};
+use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
 use crate::wire::metadata::Control;
 
 const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
 
-pub(crate) struct State<M> {
+pub(crate) struct ReplicatedState<M> {
     group: u64,
     context: Arc<Context>,
     machine: M,
@@ -52,15 +52,15 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message")
 }
 
-impl<M: StateMachine> State<M> {
-    /// Recovers what a durable state machine has stored. [`State::restore`] completes the start.
+impl<M: StateMachine> ReplicatedState<M> {
+    /// Recovers what a durable state machine has stored. [`ReplicatedState::restore`] completes the start.
     pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, String> {
         let stored =
             machine.durable().map(|durable| durable.position()).transpose().map_err(|e| e.to_string())?;
         let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);
         let position = position.transpose().map_err(|e| format!("the state machine's position {e}"))?;
         let (applied, system) = position.unwrap_or_default();
-        Ok(State {
+        Ok(ReplicatedState {
             group,
             context: Arc::clone(context),
             machine,
@@ -138,7 +138,7 @@ impl<M: StateMachine> State<M> {
         catch(save)?.map_err(|e| e.to_string())
     }
 
-    /// A view that writes what [`State::save`] would write now, if the state machine offers one. It
+    /// A view that writes what [`ReplicatedState::save`] would write now, if the state machine offers one. It
     /// turns a panic into an error.
     pub(crate) fn view(&self) -> Result<Option<SnapshotView>, String> {
         let machine = self.machine().ok_or("the state machine failed earlier")?;
@@ -222,7 +222,7 @@ impl<M: StateMachine> State<M> {
             }
         };
         let outcome = match self.system.dedup.classify(index, &header) {
-            Verdict::New if self.context.settings.skipped.contains(&(self.group, index)) => {
+            Classification::New if self.context.settings.skipped.contains(&(self.group, index)) => {
                 // Record the skipped command like an applied one, so that later copies are ignored
                 // too.
                 self.system.dedup.record(&header, None);
@@ -232,10 +232,10 @@ impl<M: StateMachine> State<M> {
                     why: format!("the operator skipped the command at index {index}"),
                 })
             }
-            Verdict::New => self.execute(index, &header, required_version, command)?,
-            Verdict::Duplicate(answer) => cached_outcome(answer, self.group),
-            Verdict::Stale => return Ok(()),
-            Verdict::Evicted => {
+            Classification::New => self.execute(index, &header, required_version, command)?,
+            Classification::Duplicate(answer) => cached_outcome(answer, self.group),
+            Classification::Stale => return Ok(()),
+            Classification::Evicted => {
                 effects.is_session_evicted |= header.session == session;
                 return Ok(());
             }

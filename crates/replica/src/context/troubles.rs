@@ -11,7 +11,7 @@ use crate::context::telemetry::event;
 const CAPACITY: usize = 8;
 
 /// Characters kept of a message, part of which may come from the network.
-const MAX_LENGTH: usize = 1000;
+const MAX_MESSAGE_CHARS: usize = 1000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Troubles(Mutex<VecDeque<Trouble>>);
@@ -35,7 +35,7 @@ impl Troubles {
     /// one entry.
     pub(crate) fn record_from(&self, address: Option<&str>, message: &str) {
         let printable = |c: char| if c.is_control() { ' ' } else { c };
-        let message: String = message.chars().take(MAX_LENGTH).map(printable).collect();
+        let message: String = message.chars().take(MAX_MESSAGE_CHARS).map(printable).collect();
         let mut troubles = self.0.lock();
         let repeated = troubles.iter().position(|trouble| trouble.message == message);
         let count = repeated.and_then(|at| troubles.remove(at)).map_or(0, |trouble| trouble.count) + 1;

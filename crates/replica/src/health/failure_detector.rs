@@ -12,16 +12,16 @@ use crate::network::Received;
 pub(crate) const SILENT_TICKS: u64 = 9;
 
 #[derive(Default)]
-pub(crate) struct FailureDetector(BTreeMap<u64, Host>);
+pub(crate) struct FailureDetector(BTreeMap<u64, WatchedHost>);
 
 #[derive(Default)]
-struct Host {
+struct WatchedHost {
     received: Received,
     /// The ticks since the last host heartbeat.
     silence: u64,
 }
 
-impl Host {
+impl WatchedHost {
     fn epoch(&self) -> Option<u64> {
         (self.silence < SILENT_TICKS).then_some(self.received.epoch)
     }
@@ -34,7 +34,7 @@ impl FailureDetector {
         for (id, received) in hosts {
             let (before, host) = (self.epoch(id), self.0.entry(id).or_default());
             let is_heard = received.host_heartbeats != host.received.host_heartbeats;
-            *host = Host { received, silence: if is_heard { 0 } else { host.silence + 1 } };
+            *host = WatchedHost { received, silence: if is_heard { 0 } else { host.silence + 1 } };
             has_changed |= host.epoch() != before;
         }
         has_changed

@@ -17,9 +17,9 @@ pub(crate) const ACTIVE_TICKS: u64 = 10;
 const LOAD_TICKS: u64 = 3;
 
 #[derive(Default)]
-pub(crate) struct Liveness(Vec<Peer>);
+pub(crate) struct Liveness(Vec<PeerActivity>);
 
-struct Peer {
+struct PeerActivity {
     id: u64,
     heard_at: Option<u64>,
     load: Option<(u64, Load)>,
@@ -31,7 +31,7 @@ impl Liveness {
         self.0.retain(|peer| ids.contains(&peer.id));
         for &id in ids {
             if self.0.iter().all(|peer| peer.id != id) {
-                self.0.push(Peer { id, heard_at: None, load: None });
+                self.0.push(PeerActivity { id, heard_at: None, load: None });
             }
         }
     }
@@ -55,7 +55,7 @@ impl Liveness {
     }
 
     pub(crate) fn loads(&self, now: u64) -> impl Iterator<Item = (u64, Load)> {
-        let current = move |peer: &Peer| {
+        let current = move |peer: &PeerActivity| {
             peer.load.filter(|(at, _)| at + LOAD_TICKS >= now).map(|(_, load)| (peer.id, load))
         };
         self.0.iter().filter_map(current)

@@ -11,9 +11,9 @@ use crate::wire::roster::{Roster, decode_roster, encode_roster};
 const DIRECTORY: &str = "replica";
 const NAME: &str = "identity";
 const TEMPORARY: &str = "identity.tmp";
-const MAGIC: [u8; 8] = *b"seawallR";
+const IDENTITY_MAGIC: [u8; 8] = *b"seawallR";
 const VERSION: u8 = 1;
-const MAX_LENGTH: u64 = 256 << 20;
+const MAX_FILE_LENGTH: u64 = 256 << 20;
 
 /// The state of a group whose data this member is known to have lost or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) struct Contents {
 
 impl Contents {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = [&MAGIC[..], &[VERSION]].concat();
+        let mut to = [&IDENTITY_MAGIC[..], &[VERSION]].concat();
         encode_roster(&self.roster, &mut to);
         put_u64(&mut to, self.losses.len() as u64);
         for (group, loss) in &self.losses {
@@ -68,7 +68,7 @@ impl Contents {
         };
         let (body, checksum) = bytes.split_last_chunk().ok_or_else(corrupt)?;
         let mut from = Cursor::new(body);
-        if crc32fast::hash(body) != u32::from_le_bytes(*checksum) || from.array() != Some(MAGIC) {
+        if crc32fast::hash(body) != u32::from_le_bytes(*checksum) || from.array() != Some(IDENTITY_MAGIC) {
             return Err(corrupt());
         }
         match from.u8() {
@@ -103,7 +103,7 @@ pub(super) fn read(disk: &dyn Disk) -> io::Result<Option<Contents>> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_LENGTH)).map_err(io::Error::other)?];
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_FILE_LENGTH)).map_err(io::Error::other)?];
     read_exact_at(&*file, &mut bytes, 0)?;
     Contents::decode(&bytes).map(Some).map_err(io::Error::other)
 }

@@ -20,7 +20,7 @@ use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::health::liveness::ACTIVE_TICKS;
-use crate::leader::controller::{Controller, Group};
+use crate::leader::controller::{Controller, LedGroup};
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
@@ -39,9 +39,9 @@ const EXPIRY_TICKS: u64 = REPLY_TICKS - 2;
 const MAX_QUEUED: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct AdminQueue(VecDeque<Queued>);
+pub(crate) struct AdminQueue(VecDeque<QueuedRequest>);
 
-struct Queued {
+struct QueuedRequest {
     request: Request,
     responder: Responder,
     arrived: u64,
@@ -77,7 +77,7 @@ impl AdminQueue {
         self.0.is_empty()
     }
 
-    pub(crate) fn push(&mut self, group: &mut Group<'_>, request: Request, responder: Responder) {
+    pub(crate) fn push(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
         if request.operation == Operation::AppendEmpty {
             let appended = group.node.propose(Vec::new(), NO_TIMEOUT);
             return responder(appended.map_or_else(|e| Reply::Retry(e.to_string()), |_| Reply::Done));
@@ -86,14 +86,17 @@ impl AdminQueue {
             return responder(Reply::Retry("the leader has too many membership requests".to_owned()));
         }
         match group.mailbox.read_barrier() {
-            Ok(barrier) => {
-                self.0.push_back(Queued { request, responder, arrived: group.now, barrier: Some(barrier) })
-            }
+            Ok(barrier) => self.0.push_back(QueuedRequest {
+                request,
+                responder,
+                arrived: group.now,
+                barrier: Some(barrier),
+            }),
             Err(_) => responder(Reply::Retry("the leader is stopping".to_owned())),
         }
     }
 
-    pub(crate) fn serve(&mut self, group: &mut Group<'_>, controller: &mut Controller) {
+    pub(crate) fn serve(&mut self, group: &mut LedGroup<'_>, controller: &mut Controller) {
         while let Some(mut first) = self.0.pop_front() {
             match first.step(group, controller) {
                 Step::Reply(reply) => (first.responder)(reply),
@@ -114,8 +117,8 @@ impl Drop for AdminQueue {
     }
 }
 
-impl Queued {
-    fn step(&mut self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+impl QueuedRequest {
+    fn step(&mut self, group: &mut LedGroup<'_>, controller: &mut Controller) -> Step {
         match self.barrier.as_mut().map(oneshot::Receiver::try_recv) {
             None | Some(Ok(Ok(()))) => self.barrier = None,
             Some(Err(TryRecvError::Empty)) => {
@@ -160,7 +163,7 @@ impl Queued {
         }
     }
 
-    fn change(&self, group: &mut Group<'_>, controller: &mut Controller, kind: ConfChangeType) -> Step {
+    fn change(&self, group: &mut LedGroup<'_>, controller: &mut Controller, kind: ConfChangeType) -> Step {
         let Request { member, is_forced, .. } = self.request;
         event!(
             info,
@@ -173,7 +176,7 @@ impl Queued {
         proposed(controller.change_membership(group.node, member, kind))
     }
 
-    fn add_learner(&self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+    fn add_learner(&self, group: &mut LedGroup<'_>, controller: &mut Controller) -> Step {
         let (own, id) = (group.node.id(), self.request.member);
         if let Some(address) = self.request.address.clone() {
             group.network.set_address(id, address, Source::Fallback);
@@ -194,7 +197,12 @@ impl Queued {
         self.change(group, controller, ConfChangeType::AddLearnerNode)
     }
 
-    fn remove_voter(&self, group: &mut Group<'_>, controller: &mut Controller, mut voters: Vec<u64>) -> Step {
+    fn remove_voter(
+        &self,
+        group: &mut LedGroup<'_>,
+        controller: &mut Controller,
+        mut voters: Vec<u64>,
+    ) -> Step {
         let (own, id) = (group.node.id(), self.request.member);
         voters.retain(|voter| *voter != id);
         if voters.is_empty() {
@@ -213,7 +221,7 @@ impl Queued {
     }
 
     /// Returns `None` if the change to these voters may proceed.
-    fn check_majority(&self, group: &Group<'_>, voters: &[u64]) -> Option<Step> {
+    fn check_majority(&self, group: &LedGroup<'_>, voters: &[u64]) -> Option<Step> {
         // Count only messages from after the tick in which the request arrived: a message in that
         // same tick may have been sent before the request.
         let is_live = |id: u64| id == group.node.id() || group.liveness.was_heard_since(id, self.arrived + 1);
@@ -232,7 +240,7 @@ impl Queued {
         )))
     }
 
-    fn set_address(&self, group: &mut Group<'_>, controller: &mut Controller) -> Step {
+    fn set_address(&self, group: &mut LedGroup<'_>, controller: &mut Controller) -> Step {
         let Some(address) = self.request.address.clone() else { return refuse("the address is empty") };
         let (id, address) = (self.request.member, StoredAddress { address, is_update: true });
         // Use the new address at once, because the member that moved may be needed to commit the

@@ -15,7 +15,7 @@ use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, Metadata, StoredAddress};
 
 /// A group as its leader sees it during one turn of the driver.
-pub(crate) struct Group<'a> {
+pub(crate) struct LedGroup<'a> {
     pub(crate) node: &'a mut Node,
     pub(crate) network: &'a Arc<Network>,
     pub(crate) mailbox: &'a Mailbox,
@@ -42,7 +42,7 @@ impl Controller {
     }
 
     /// Whether the applied membership and metadata include every change in the log.
-    pub(crate) fn is_settled(&self, group: &Group<'_>) -> bool {
+    pub(crate) fn is_settled(&self, group: &LedGroup<'_>) -> bool {
         group.applied >= self.last_change
     }
 
@@ -71,7 +71,7 @@ impl Controller {
 
     /// Proposes the entries that bring the group's replicated metadata up to date: the cluster id,
     /// the lowest application version, and the members' addresses.
-    pub(crate) fn update_metadata(&mut self, group: &mut Group<'_>) {
+    pub(crate) fn update_metadata(&mut self, group: &mut LedGroup<'_>) {
         let generation = group.network.generation();
         if self.reviewed == Some(generation) || !self.is_settled(group) {
             return;
@@ -86,7 +86,7 @@ impl Controller {
     }
 
     /// Starts a digest comparison if one is due and the log has grown since the last.
-    pub(crate) fn compare_digests(&mut self, group: &mut Group<'_>) {
+    pub(crate) fn compare_digests(&mut self, group: &mut LedGroup<'_>) {
         let (settings, (tick, index)) = (&group.network.context().settings, self.last_comparison);
         let is_due = settings.ticks(group.now - tick) >= settings.digest_interval && group.applied > index;
         if is_due && group.metadata.cluster_id != 0 {
@@ -97,7 +97,7 @@ impl Controller {
     }
 }
 
-fn missing_updates(group: &Group<'_>) -> Vec<Control> {
+fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
     let (network, metadata, mut updates) = (group.network, group.metadata, Vec::new());
     let conf = group.node.conf_state();
     let members = [conf.voters, conf.learners, conf.voters_outgoing].concat();

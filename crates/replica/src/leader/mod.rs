@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use crate::context::telemetry::Metrics;
 use crate::leader::admin_queue::AdminQueue;
-use crate::leader::controller::{Controller, Group};
+use crate::leader::controller::{Controller, LedGroup};
 use crate::wire::admin_request::{Request, Responder};
 
 /// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
 /// its own commands to less, so this limit is reached only with many members, commands that their
 /// proposers have abandoned, or old followers.
-const MAX_UNAPPLIED_BYTES: u64 = 64 << 20;
+const MAX_APPENDED_BYTES: u64 = 64 << 20;
 
 /// A command's session and number.
 type CommandId = (u128, u64);
@@ -62,7 +62,7 @@ impl Leader {
         if forwarded.is_some_and(|id| self.forwarded.contains(&id)) {
             return Ok(());
         }
-        if self.unapplied_bytes >= MAX_UNAPPLIED_BYTES {
+        if self.unapplied_bytes >= MAX_APPENDED_BYTES {
             return Err(Rejection::Busy);
         }
         let bytes = entry.len() as u64;
@@ -104,12 +104,12 @@ impl Leader {
         !self.admin.is_empty()
     }
 
-    pub(crate) fn request(&mut self, group: &mut Group<'_>, request: Request, responder: Responder) {
+    pub(crate) fn request(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
         self.admin.push(group, request, responder);
     }
 
     /// Serves admin requests, and proposes the library's own entries.
-    pub(crate) fn maintain(&mut self, group: &mut Group<'_>, has_digest: bool) {
+    pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
         self.controller.update_metadata(group);
         self.admin.serve(group, &mut self.controller);
         if has_digest {

@@ -35,7 +35,7 @@ use crate::context::troubles::Troubles;
 use crate::error::Error;
 use crate::mailbox::admission::{Admission, Backlog};
 use crate::mailbox::effects::Effects;
-use crate::mailbox::session::{Command, Outcome, Pause, Session};
+use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
 use crate::util::timestamp::Timestamp;
@@ -45,7 +45,7 @@ use crate::wire::load::Load;
 use crate::wire::metadata::Metadata;
 
 /// The memory of a pending command besides its bytes.
-const COMMAND_OVERHEAD: u64 = 256;
+const PENDING_COMMAND_MEMORY: u64 = 256;
 
 /// Tells a linearizable read that it may proceed.
 pub(crate) type Reader = oneshot::Sender<Result<(), Error>>;
@@ -240,14 +240,15 @@ impl Mailbox {
         inner.admission.check(backlog, max_backlog).map_err(overloaded)?;
         // One group gets at most half of the host's budget for pending bytes, so that a group
         // without a leader does not block the others.
-        let size = bytes.len() as u64 + COMMAND_OVERHEAD;
+        let size = bytes.len() as u64 + PENDING_COMMAND_MEMORY;
         let fits_group = inner.session.is_idle() || inner.session.bytes() + size <= max_bytes / 2;
         let reservation = fits_group.then(|| self.context.pending_bytes.reserve(size, max_bytes)).flatten();
         let too_large =
             "overloaded: too many bytes of commands are pending (`HostOptions::max_pending_bytes`)";
         let reservation = reservation.ok_or_else(|| overloaded(too_large.to_owned()))?;
         let applied = inner.progress.applied;
-        let submitted = inner.session.submit(applied, Command { bytes, required_version, reservation });
+        let submitted =
+            inner.session.submit(applied, AdmittedCommand { bytes, required_version, reservation });
         drop(inner);
         self.wakeup.wake_driver();
         submitted.ok_or_else(|| {

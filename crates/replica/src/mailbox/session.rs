@@ -31,7 +31,7 @@ pub(crate) type Outcome = Result<Vec<u8>, Error>;
 
 /// An encoded command that has passed admission.
 #[derive(Debug)]
-pub(crate) struct Command {
+pub(crate) struct AdmittedCommand {
     pub(crate) bytes: Vec<u8>,
     pub(crate) required_version: u32,
     pub(crate) reservation: Reservation,
@@ -64,7 +64,7 @@ pub(crate) enum Pause {
 
 #[derive(Debug)]
 struct Pending {
-    command: Command,
+    command: AdmittedCommand,
     /// The number of times the command was sent and may have reached the log.
     copies: u32,
     /// The tick at which to resend; `None` if queued, or known to be in the leader's log.
@@ -107,7 +107,7 @@ impl Session {
     pub(crate) fn submit(
         &mut self,
         applied: u64,
-        command: Command,
+        command: AdmittedCommand,
     ) -> Option<(u64, oneshot::Receiver<Outcome>)> {
         let number = self.next;
         if number == 1 {
@@ -168,7 +168,7 @@ impl Session {
             // commands anyway, so they need no resend timer.
             pending.resend_at = (!is_leader).then(|| now + (RESEND_TICKS << pending.copies.min(6)));
             pending.copies += 1;
-            let Command { bytes, required_version, reservation } = &pending.command;
+            let AdmittedCommand { bytes, required_version, reservation } = &pending.command;
             self.sent_bytes += reservation.bytes();
             let header = CommandHeader { session: self.id, opened: self.opened, number, below };
             entries.push((
@@ -266,9 +266,9 @@ mod tests {
     use super::*;
     use crate::context::Context;
 
-    fn command(length: usize) -> Command {
+    fn command(length: usize) -> AdmittedCommand {
         let reservation = Context::for_test().pending_bytes.reserve(length as u64, u64::MAX).unwrap();
-        Command { bytes: vec![0; length], required_version: 0, reservation }
+        AdmittedCommand { bytes: vec![0; length], required_version: 0, reservation }
     }
 
     fn headers(entries: &[(u64, Vec<u8>)]) -> Vec<(u64, u64)> {
@@ -355,8 +355,11 @@ mod tests {
     #[test]
     fn pending_commands_stay_within_the_deduplication_window() {
         let (mut session, budget) = (Session::new(), Context::for_test().pending_bytes.clone());
-        let command =
-            || Command { bytes: Vec::new(), required_version: 0, reservation: budget.reserve(0, 0).unwrap() };
+        let command = || AdmittedCommand {
+            bytes: Vec::new(),
+            required_version: 0,
+            reservation: budget.reserve(0, 0).unwrap(),
+        };
         let pending: Vec<_> = (0..WINDOW).map(|_| session.submit(0, command()).unwrap()).collect();
         assert!(session.submit(0, command()).is_none());
         session.withdraw(pending[0].0);

@@ -11,7 +11,7 @@ use crate::network::Network;
 /// other groups try again after their next election timeout.
 const ELECTIONS_PER_TICK: u32 = 256;
 
-pub(crate) struct Clock {
+pub(crate) struct DriverClock {
     network: Arc<Network>,
     /// The driver's number on this host.
     driver: usize,
@@ -22,9 +22,9 @@ pub(crate) struct Clock {
     elections: u32,
 }
 
-impl Clock {
-    pub(crate) fn new(network: Arc<Network>, driver: usize) -> Clock {
-        Clock {
+impl DriverClock {
+    pub(crate) fn new(network: Arc<Network>, driver: usize) -> DriverClock {
+        DriverClock {
             network,
             driver,
             now: 0,

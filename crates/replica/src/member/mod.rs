@@ -19,14 +19,14 @@ use crate::context::telemetry::{GroupMetrics, GroupSample, event};
 use crate::error::Error;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
-use crate::leader::controller::Group;
+use crate::leader::controller::LedGroup;
 use crate::leader::{Leader, Rejection};
 use crate::mailbox::reads::Reads;
 use crate::mailbox::route::{EventKind, Report, Route};
 use crate::mailbox::session::Pause;
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::member::digests::Digests;
-use crate::member::driver_clock::Clock;
+use crate::member::driver_clock::DriverClock;
 use crate::member::outbox::Outbox;
 use crate::member::quiescence::{IdleGroup, Quiescence};
 use crate::network::{Interest, Network, Source, send_snapshot};
@@ -55,7 +55,7 @@ const SAMPLE_TICKS: u64 = 10;
 const LARGE_BATCH: u64 = 64 << 10;
 
 /// The memory of an entry besides its data.
-const ENTRY_OVERHEAD: u64 = 128;
+const ENTRY_MEMORY: u64 = 128;
 
 /// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
 /// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
@@ -192,7 +192,7 @@ impl Member {
 
     /// Catches up with the ticks that the driver may have skipped. Must precede the driver's other
     /// calls.
-    pub(crate) fn set_clock(&mut self, clock: &Clock) {
+    pub(crate) fn set_clock(&mut self, clock: &DriverClock) {
         if std::mem::replace(&mut self.now, clock.now()) == clock.now() {
             return;
         }
@@ -219,12 +219,12 @@ impl Member {
     }
 
     /// Calls `work` if this member leads.
-    fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut Group<'_>)) {
+    fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut LedGroup<'_>)) {
         let Member { node, network, mailbox, metadata, liveness, applied, now, .. } = self;
         if let Some(leader) = &mut self.leader {
             work(
                 leader,
-                &mut Group { node, network, mailbox, metadata, liveness, applied: *applied, now: *now },
+                &mut LedGroup { node, network, mailbox, metadata, liveness, applied: *applied, now: *now },
             );
         }
     }
@@ -616,7 +616,7 @@ impl Member {
         let (last, _) = work.last();
         let (bytes, change) = match &work {
             Apply::Entries(entries) => (
-                entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_OVERHEAD).sum(),
+                entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_MEMORY).sum(),
                 entries
                     .iter()
                     .rfind(|entry| entry.get_entry_type() != EntryType::EntryNormal)
@@ -645,7 +645,7 @@ impl Member {
             && self.leader_since.elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
     }
 
-    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut Clock) {
+    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {
         self.check_leader();
         if let Some(output) = output {
             self.act_on(output, clock);
@@ -653,7 +653,7 @@ impl Member {
         self.review_quiescence(clock.hosts());
     }
 
-    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut Clock) {
+    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
         let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
         if has(MessageType::MsgRequestVote) {
             self.context().metrics.elections.increment(1);
@@ -675,7 +675,7 @@ impl Member {
         }
     }
 
-    fn act_on(&mut self, out: Output, clock: &mut Clock) {
+    fn act_on(&mut self, out: Output, clock: &mut DriverClock) {
         self.send_messages(out.messages, clock);
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
         out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use super::handshake::Caller;
+use super::network::Network;
 use super::peer::Source;
-use super::router::Network;
 use crate::context::settings::Guard;
 use crate::mailbox::route::Route;
 

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::network::Network;
 use super::peer::{Peer, Versions};
-use super::router::Network;
 use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;

@@ -15,18 +15,18 @@ use crate::wire::heartbeat::Heartbeat;
 
 #[derive(Default)]
 pub(super) struct HeartbeatChannel {
-    outgoing: Mutex<Outgoing>,
-    incoming: Mutex<Incoming>,
+    outgoing: Mutex<OutgoingHeartbeats>,
+    incoming: Mutex<IncomingHeartbeats>,
 }
 
 #[derive(Default)]
-struct Outgoing {
+struct OutgoingHeartbeats {
     frames: u64,
     heartbeats: Vec<Heartbeat>,
 }
 
 #[derive(Default)]
-struct Incoming {
+struct IncomingHeartbeats {
     /// The connection and the number of the frame that would continue the epoch.
     expected: (u64, u64),
     progress: Received,
@@ -39,7 +39,7 @@ pub(crate) struct Received {
     pub(crate) host_heartbeats: u64,
 }
 
-impl Outgoing {
+impl OutgoingHeartbeats {
     fn take_frame(&mut self) -> Frame {
         self.frames += 1;
         let body = Body::Heartbeats { number: self.frames, heartbeats: std::mem::take(&mut self.heartbeats) };

@@ -13,9 +13,10 @@
 mod cluster_id_check;
 mod handshake;
 mod heartbeat_channel;
+#[allow(clippy::module_inception)] // The file is named after its type.
+mod network;
 mod peer;
 mod receiving;
-mod router;
 mod runs;
 mod sending;
 mod snapshots;
@@ -28,8 +29,8 @@ use std::sync::Arc;
 use seawall::raft::RaftLog;
 
 pub(crate) use self::heartbeat_channel::Received;
+pub(crate) use self::network::{Link, Network};
 pub(crate) use self::peer::{Interest, Source};
-pub(crate) use self::router::{Link, Network};
 pub(crate) use self::snapshots::send_snapshot;
 use crate::context::Context;
 

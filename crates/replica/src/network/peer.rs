@@ -73,13 +73,13 @@ pub(super) struct Peer {
     /// The number of [`Interest`] guards, which keep a connection to this peer open even without
     /// traffic.
     interest: AtomicUsize,
-    control: Queue,
-    bulk: Queue,
+    control: SendQueue,
+    bulk: SendQueue,
     heartbeats: HeartbeatChannel,
 }
 
-struct Queue {
-    frames: mpsc::Sender<Queued>,
+struct SendQueue {
+    frames: mpsc::Sender<QueuedFrame>,
     usage: Arc<Usage>,
     retry: Notify,
 }
@@ -97,7 +97,7 @@ enum Key {
     Command { session: u128, number: u64 },
 }
 
-pub(super) struct Queued {
+pub(super) struct QueuedFrame {
     pub(super) frame: Frame,
     /// The frame's share of its queue's limits, held until the frame has been written.
     pub(super) charge: Charge,
@@ -138,9 +138,9 @@ impl Peer {
         address: (String, Source),
         generation: Arc<AtomicU64>,
         unreachable: Gauge,
-    ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<Queued>); 2]) {
+    ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<QueuedFrame>); 2]) {
         let ((control, of_control), (bulk, of_bulk)) = (mpsc::channel(MAX_FRAMES), mpsc::channel(MAX_FRAMES));
-        let queue = |frames| Queue { frames, usage: Arc::default(), retry: Notify::new() };
+        let queue = |frames| SendQueue { frames, usage: Arc::default(), retry: Notify::new() };
         let peer = Peer {
             id,
             addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
@@ -261,7 +261,7 @@ impl Peer {
         &self.heartbeats
     }
 
-    fn queue(&self, lane: Lane) -> &Queue {
+    fn queue(&self, lane: Lane) -> &SendQueue {
         if lane == Lane::Bulk { &self.bulk } else { &self.control }
     }
 
@@ -289,6 +289,6 @@ impl Peer {
         }
         let queued = queue.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
         let charge = Charge { usage: Arc::clone(&queue.usage), bytes, key };
-        queued + bytes <= MAX_BYTES && queue.frames.try_send(Queued { frame, charge }).is_ok()
+        queued + bytes <= MAX_BYTES && queue.frames.try_send(QueuedFrame { frame, charge }).is_ok()
     }
 }

@@ -10,12 +10,12 @@ use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
 use super::handshake::{self, Caller, Incoming};
-use super::router::Network;
+use super::network::Network;
 use super::snapshots;
 use crate::mailbox::route::EventKind;
 use crate::network::transport::Connection;
 use crate::util::random::random_id;
-use crate::wire::frame::{Body, Frame, MAX_FRAME, read_frame, write_frame};
+use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
 
@@ -29,10 +29,7 @@ const MAX_CONNECTIONS: usize = 1024;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A caller that sends no byte for this long is gone, because a live one would send keepalives.
-const DEAD_AFTER: Duration = Duration::from_secs(20);
-
-/// The interval of keepalives to a caller of protocol 2.
-const KEEPALIVE: Duration = Duration::from_secs(2);
+const CALLER_DEAD_AFTER: Duration = Duration::from_secs(20);
 
 /// Frames of up to this many bytes bypass the limit on inbound bytes, so heartbeats never wait for
 /// it.
@@ -98,7 +95,7 @@ async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&
 async fn send_keepalives(mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
     loop {
         sleep(KEEPALIVE).await;
-        if write_frame(&mut to, &[], DEAD_AFTER).await.is_err() {
+        if write_frame(&mut to, &[], CALLER_DEAD_AFTER).await.is_err() {
             return std::future::pending().await;
         }
     }
@@ -124,7 +121,7 @@ async fn read(
                 network.context().troubles.record_from(address, &why);
             }
         }
-        read_frame(&mut from, MAX_FRAME, &mut bytes, DEAD_AFTER).await?;
+        read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
     }
 }
 

@@ -8,37 +8,34 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::connect;
-use super::peer::{Lane, Peer, Queued};
-use super::router::Network;
-use crate::wire::frame::{CHUNK, write_bytes};
+use super::network::Network;
+use super::peer::{Lane, Peer, QueuedFrame};
+use crate::wire::frame::{CHUNK, KEEPALIVE, write_bytes};
 use crate::wire::introduction::Purpose;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// An idle connection gets a keepalive after this time.
-const KEEPALIVE: Duration = Duration::from_secs(2);
-
 /// A connection is dead if the peer's keepalives stop for this long. A successful write proves
 /// nothing, because it only fills a buffer. Protocol 1 sends nothing back, so there the only sign
 /// is a write that makes no progress for this long.
-const DEAD_AFTER: Duration = Duration::from_secs(10);
+const CALLEE_DEAD_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a write may make no progress in protocol 2. There, keepalives show that a peer which
-/// applies backpressure is alive, so this is much longer than `DEAD_AFTER`.
+/// applies backpressure is alive, so this is much longer than `CALLEE_DEAD_AFTER`.
 const MAX_BACKPRESSURE: Duration = Duration::from_secs(120);
 
 struct Sender {
     network: Arc<Network>,
     peer: Arc<Peer>,
     lane: Lane,
-    queue: Receiver<Queued>,
+    queue: Receiver<QueuedFrame>,
     /// A frame that was taken from the queue and is not yet written.
-    next: Option<Queued>,
+    next: Option<QueuedFrame>,
     backoff: Duration,
 }
 
-pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane, queue: Receiver<Queued>) {
+pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane, queue: Receiver<QueuedFrame>) {
     let sender = Sender { network: Arc::clone(network), peer, lane, queue, next: None, backoff: MIN_BACKOFF };
     network.context().tasks.spawn(sender.run());
 }
@@ -106,11 +103,11 @@ impl Sender {
 
     /// Writes frames until that fails, and returns why.
     async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: u8) -> String {
-        let stall = if protocol >= 2 { MAX_BACKPRESSURE } else { DEAD_AFTER };
+        let stall = if protocol >= 2 { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
         let (mut bytes, mut charges) = (Vec::new(), Vec::new());
         loop {
             while bytes.len() < CHUNK
-                && let Some(Queued { frame, charge }) =
+                && let Some(QueuedFrame { frame, charge }) =
                     self.next.take().or_else(|| self.queue.try_recv().ok())
             {
                 if frame.protocol() > protocol {
@@ -139,10 +136,12 @@ impl Sender {
 /// failure.
 async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: u8) -> String {
     loop {
-        match timeout(DEAD_AFTER, from.read(&mut [0; 64])).await {
+        match timeout(CALLEE_DEAD_AFTER, from.read(&mut [0; 64])).await {
             Ok(Ok(0)) => return "the peer closed the connection".to_owned(),
             Ok(Err(e)) => return e.to_string(),
-            Err(_) if protocol >= 2 => return format!("no sign of life for {} s", DEAD_AFTER.as_secs()),
+            Err(_) if protocol >= 2 => {
+                return format!("no sign of life for {} s", CALLEE_DEAD_AFTER.as_secs());
+            }
             Ok(Ok(_)) | Err(_) => {}
         }
     }

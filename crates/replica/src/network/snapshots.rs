@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
 use super::handshake::{Caller, connect};
-use super::router::Network;
+use super::network::Network;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::transport::Connection;
 use crate::wire::envelope::check_snapshot;

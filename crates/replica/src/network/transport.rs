@@ -97,11 +97,11 @@ impl Transport for Tcp {
 }
 
 /// A [`Transport::Stream`] as a trait object.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait AnyStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> AnyStream for T {}
 
-pub(crate) type Connection = Box<dyn Stream>;
+pub(crate) type Connection = Box<dyn AnyStream>;
 
 type Opening<'a, T = Connection> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 

@@ -56,7 +56,7 @@ pub(crate) struct CommandHeader {
 
 /// The verdict on one copy of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Classification {
     /// This is the first copy: apply it, and [`Dedup::record`] the answer.
     New,
     /// The command was applied before. `None` if its answer is no longer cached.
@@ -69,7 +69,7 @@ pub(crate) enum Verdict {
 
 /// The applied commands that a session may still resend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Session {
+struct SessionRecord {
     /// The log index of the session's last command.
     used: u64,
     /// The session will not resend numbers below this one.
@@ -84,15 +84,15 @@ struct Session {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dedup {
     floor: u64,
-    sessions: BTreeMap<u128, Session>,
+    sessions: BTreeMap<u128, SessionRecord>,
 }
 
 impl Dedup {
     /// Classifies a copy of a command that was committed at this index.
-    pub(crate) fn classify(&mut self, index: u64, header: &CommandHeader) -> Verdict {
+    pub(crate) fn classify(&mut self, index: u64, header: &CommandHeader) -> Classification {
         if !self.sessions.contains_key(&header.session) {
             if header.opened < self.floor {
-                return Verdict::Evicted;
+                return Classification::Evicted;
             }
             self.evict_if_full();
             self.drop_idle_answers(index);
@@ -100,13 +100,13 @@ impl Dedup {
         let session = self.sessions.entry(header.session).or_default();
         session.used = index;
         if header.number < session.below {
-            return Verdict::Stale;
+            return Classification::Stale;
         }
         let oldest = header.number.saturating_add(1).saturating_sub(WINDOW);
         session.drop_below(header.below.min(header.number).max(oldest));
         match session.applied.get(&header.number) {
-            Some(answer) => Verdict::Duplicate(answer.clone()),
-            None => Verdict::New,
+            Some(answer) => Classification::Duplicate(answer.clone()),
+            None => Classification::New,
         }
     }
 
@@ -174,7 +174,8 @@ impl Dedup {
         let from = &mut Cursor::new(bytes);
         let session = |from: &mut Cursor<'_>| {
             let id = from.u128()?;
-            let mut session = Session { used: from.u64()?, below: from.u64()?, ..Session::default() };
+            let mut session =
+                SessionRecord { used: from.u64()?, below: from.u64()?, ..SessionRecord::default() };
             for _ in 0..from.u64()? {
                 let (number, length) = (from.u64()?, from.u64()?);
                 let answer = if length == u64::MAX { None } else { Some(from.bytes(length)?.to_vec()) };
@@ -187,7 +188,7 @@ impl Dedup {
     }
 }
 
-impl Session {
+impl SessionRecord {
     fn drop_below(&mut self, below: u64) {
         self.below = self.below.max(below);
         while let Some(first) = self.applied.first_entry().filter(|first| *first.key() < self.below) {
@@ -218,28 +219,28 @@ mod tests {
     }
 
     /// Applies the command if it is new, with its index as the answer.
-    fn apply(dedup: &mut Dedup, index: u64, header: CommandHeader) -> Verdict {
+    fn apply(dedup: &mut Dedup, index: u64, header: CommandHeader) -> Classification {
         let verdict = dedup.classify(index, &header);
-        if verdict == Verdict::New {
+        if verdict == Classification::New {
             dedup.record(&header, Some(index.to_le_bytes().to_vec()));
         }
         verdict
     }
 
-    fn answer(index: u64) -> Verdict {
-        Verdict::Duplicate(Some(index.to_le_bytes().to_vec()))
+    fn answer(index: u64) -> Classification {
+        Classification::Duplicate(Some(index.to_le_bytes().to_vec()))
     }
 
     #[test]
     fn a_duplicate_gets_the_original_answer() {
         let mut dedup = Dedup::default();
-        assert_eq!(apply(&mut dedup, 1, header(7, 0, 1, 1)), Verdict::New);
-        assert_eq!(apply(&mut dedup, 2, header(7, 0, 2, 1)), Verdict::New);
+        assert_eq!(apply(&mut dedup, 1, header(7, 0, 1, 1)), Classification::New);
+        assert_eq!(apply(&mut dedup, 2, header(7, 0, 2, 1)), Classification::New);
         assert_eq!(apply(&mut dedup, 3, header(7, 0, 1, 1)), answer(1));
-        assert_eq!(apply(&mut dedup, 4, header(8, 0, 1, 1)), Verdict::New);
+        assert_eq!(apply(&mut dedup, 4, header(8, 0, 1, 1)), Classification::New);
         // The session has finished command 1, so a late copy of it must not count as new.
-        assert_eq!(apply(&mut dedup, 5, header(7, 0, 3, 2)), Verdict::New);
-        assert_eq!(apply(&mut dedup, 6, header(7, 0, 1, 1)), Verdict::Stale);
+        assert_eq!(apply(&mut dedup, 5, header(7, 0, 3, 2)), Classification::New);
+        assert_eq!(apply(&mut dedup, 6, header(7, 0, 1, 1)), Classification::Stale);
         assert_eq!(apply(&mut dedup, 7, header(7, 0, 2, 2)), answer(2));
         assert_eq!(Dedup::decode(&dedup.encode()), Some(dedup));
     }
@@ -248,13 +249,16 @@ mod tests {
     fn an_evicted_session_is_not_mistaken_for_a_new_one() {
         let mut dedup = Dedup::default();
         for session in 0..=MAX_SESSIONS as u64 {
-            assert_eq!(apply(&mut dedup, session + 1, header(session.into(), session, 1, 1)), Verdict::New);
+            assert_eq!(
+                apply(&mut dedup, session + 1, header(session.into(), session, 1, 1)),
+                Classification::New
+            );
         }
         assert!(dedup.may_have_evicted(0, 0));
-        assert_eq!(apply(&mut dedup, 100, header(0, 0, 1, 1)), Verdict::Evicted);
-        assert_eq!(apply(&mut dedup, 101, header(0, 0, 2, 1)), Verdict::Evicted);
+        assert_eq!(apply(&mut dedup, 100, header(0, 0, 1, 1)), Classification::Evicted);
+        assert_eq!(apply(&mut dedup, 101, header(0, 0, 2, 1)), Classification::Evicted);
         // A session that was opened after the last command of every evicted session is new.
-        assert_eq!(apply(&mut dedup, 102, header(1000, 101, 1, 1)), Verdict::New);
+        assert_eq!(apply(&mut dedup, 102, header(1000, 101, 1, 1)), Classification::New);
     }
 
     #[test]
@@ -262,12 +266,12 @@ mod tests {
         let mut dedup = Dedup::default();
         let large = || Some(vec![1; MAX_ANSWER_BYTES / 2]);
         for number in [2, 3, 1] {
-            assert_eq!(dedup.classify(number, &header(7, 0, number, 1)), Verdict::New);
+            assert_eq!(dedup.classify(number, &header(7, 0, number, 1)), Classification::New);
             dedup.record(&header(7, 0, number, 1), large());
         }
         assert_eq!(Dedup::decode(&dedup.encode()), Some(dedup.clone()));
-        assert_eq!(dedup.classify(4, &header(7, 0, 1, 1)), Verdict::Duplicate(None));
-        assert_eq!(dedup.classify(5, &header(7, 0, 3, 1)), Verdict::Duplicate(large()));
+        assert_eq!(dedup.classify(4, &header(7, 0, 1, 1)), Classification::Duplicate(None));
+        assert_eq!(dedup.classify(5, &header(7, 0, 3, 1)), Classification::Duplicate(large()));
         assert_eq!(dedup.answer(7, 1), Some(None));
         assert_eq!(dedup.answer(7, 4), None);
     }
@@ -282,10 +286,10 @@ mod tests {
         apply(&mut dedup, IDLE_ENTRIES + 4, header(9, IDLE_ENTRIES, 1, 1));
         // Only the last two sessions are not idle yet.
         assert!((2 * MAX_ANSWER_BYTES..3 * MAX_ANSWER_BYTES).contains(&dedup.encode().len()));
-        assert_eq!(apply(&mut dedup, IDLE_ENTRIES + 5, header(0, 0, 1, 1)), Verdict::Duplicate(None));
+        assert_eq!(apply(&mut dedup, IDLE_ENTRIES + 5, header(0, 0, 1, 1)), Classification::Duplicate(None));
         assert_eq!(
             apply(&mut dedup, IDLE_ENTRIES + 6, header(4, 4, 1, 1)),
-            Verdict::Duplicate(Some(vec![1; MAX_ANSWER_BYTES]))
+            Classification::Duplicate(Some(vec![1; MAX_ANSWER_BYTES]))
         );
     }
 
@@ -318,14 +322,14 @@ mod tests {
 
             let decided = members.each_mut().map(|member| apply(member, index, command));
             assert!(decided.iter().all(|verdict| *verdict == decided[0]), "{decided:?}");
-            if decided[0] == Verdict::New {
+            if decided[0] == Classification::New {
                 assert!(applied.insert((command.session, command.number)), "{command:?} again");
             }
             verdicts.insert(match decided[0] {
-                Verdict::New => "new",
-                Verdict::Duplicate(_) => "repeated",
-                Verdict::Stale => "past",
-                Verdict::Evicted => "forgotten",
+                Classification::New => "new",
+                Classification::Duplicate(_) => "repeated",
+                Classification::Stale => "past",
+                Classification::Evicted => "forgotten",
             });
             if below(100) == 0 {
                 let snapshot = members[0].encode();

@@ -23,6 +23,10 @@ pub(crate) const MAX_FRAME: u32 = 17 << 20;
 /// A connection's buffers are shrunk to twice this size after use.
 pub(crate) const CHUNK: usize = 256 << 10;
 
+/// An idle connection gets a keepalive after this time. From protocol 2 on, the callee sends them
+/// too.
+pub(crate) const KEEPALIVE: Duration = Duration::from_secs(2);
+
 /// The most heartbeats in one frame.
 pub(crate) const MAX_HEARTBEATS: usize = 4096;
 
@@ -275,7 +279,7 @@ mod tests {
     use crate::wire::admin_request::Operation;
     use crate::wire::golden;
 
-    const STALL: Duration = Duration::from_secs(10);
+    const PATIENCE: Duration = Duration::from_secs(10);
 
     fn frames(protocol: u8) -> Vec<Frame> {
         let mut message = Box::new(Message::default());
@@ -308,7 +312,7 @@ mod tests {
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
             let (mut from, mut body) = (&bytes[..], Vec::new());
             for frame in frames(protocol) {
-                read_frame(&mut from, MAX_FRAME, &mut body, STALL).await.unwrap();
+                read_frame(&mut from, MAX_FRAME, &mut body, PATIENCE).await.unwrap();
                 assert_eq!(Frame::decode(protocol, &body).unwrap(), frame);
                 assert!((0..9).all(|length| Frame::decode(protocol, &body[..length]).is_err()));
             }
@@ -337,10 +341,11 @@ mod tests {
     #[tokio::test]
     async fn invalid_frames_are_rejected() {
         let mut body = Vec::new();
-        let e = read_frame(&mut &b"GET / HTTP/1.1\r\n"[..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        let e =
+            read_frame(&mut &b"GET / HTTP/1.1\r\n"[..], MAX_FRAME, &mut body, PATIENCE).await.unwrap_err();
         assert!(e.to_string().contains("is that a member?"));
         // An announced length alone allocates little.
-        let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, STALL).await.unwrap_err();
+        let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, PATIENCE).await.unwrap_err();
         assert_eq!(e.kind(), io::ErrorKind::UnexpectedEof);
         assert!(body.capacity() < 1 << 17);
         assert!(Frame::decode(2, &[99; 30]).is_err());

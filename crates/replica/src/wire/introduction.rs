@@ -5,7 +5,7 @@ use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
 
 /// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
 /// the messages that follow.
-const MAGIC: [u8; 8] = *b"seawall\x01";
+const HELLO_MAGIC: [u8; 8] = *b"seawall\x01";
 
 /// The first byte of an introduction. No regular frame starts with it.
 const INTRODUCTION: u8 = 9;
@@ -33,7 +33,7 @@ pub(crate) struct Hello {
 
 impl Hello {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = [&MAGIC[..], &[self.purpose as u8]].concat();
+        let mut to = [&HELLO_MAGIC[..], &[self.purpose as u8]].concat();
         [self.from, self.to, self.run].into_iter().for_each(|number| put_u64(&mut to, number));
         to
     }
@@ -41,8 +41,8 @@ impl Hello {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Hello> {
         let from = &mut Cursor::new(bytes);
         let purpose = match (from.array()?, from.u8()?) {
-            (MAGIC, 1) => Purpose::Messages,
-            (MAGIC, 2) => Purpose::Snapshot,
+            (HELLO_MAGIC, 1) => Purpose::Messages,
+            (HELLO_MAGIC, 2) => Purpose::Snapshot,
             _ => return None,
         };
         let hello = Hello { purpose, from: from.u64()?, to: from.u64()?, run: from.u64()? };

@@ -69,10 +69,10 @@ mod tests {
     use super::*;
 
     /// A member's id, whether its log has no entries, and its roster as `(member, log, nonce)`.
-    type Host<'a> = (u64, bool, &'a [(u64, u64, u64)]);
+    type Introduced<'a> = (u64, bool, &'a [(u64, u64, u64)]);
 
-    fn is_same_cluster(a: Host<'_>, b: Host<'_>) -> bool {
-        let roster = |host: Host<'_>| -> Roster {
+    fn is_same_cluster(a: Introduced<'_>, b: Introduced<'_>) -> bool {
+        let roster = |host: Introduced<'_>| -> Roster {
             host.2.iter().map(|&(id, log, nonce)| (id, DirectoryId { log, nonce })).collect()
         };
         let (of_a, of_b) = (roster(a), roster(b));

@@ -11,7 +11,7 @@ use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::heartbeat_channel::Received;
-use super::peer::{Interest, Lane, Peer, Queued, Source, Versions};
+use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
 use crate::context::Context;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::runs::Runs;
@@ -37,7 +37,7 @@ pub(crate) struct Link {
 
 /// Starts the task that serves one send queue. It is passed in as a function pointer to avoid a
 /// module cycle: `sending` already depends on this module.
-pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane, mpsc::Receiver<Queued>);
+pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane, mpsc::Receiver<QueuedFrame>);
 
 pub(crate) struct Network {
     context: Arc<Context>,
