@@ -5,6 +5,7 @@ use crate::identity::IdentityFile;
 use crate::wire::envelope::{Payload, SystemState, check_snapshot};
 use crate::wire::frame::Frame;
 use crate::wire::introduction::{Hello, Introduction, Verdict};
+use crate::wire::protocol::Protocol;
 
 /// Fuzzes the decoders of the handshake's messages.
 pub fn handshake(input: &[u8]) {
@@ -30,7 +31,7 @@ pub fn frame(mut input: &[u8]) {
 }
 
 fn frame_body(input: &[u8]) {
-    for protocol in [1, 2] {
+    for protocol in [Protocol::V1, Protocol::V2] {
         let mut bytes = Vec::new();
         if let Ok(frame) = Frame::decode(protocol, input)
             && frame.encode(protocol, &mut bytes).is_ok()
@@ -50,7 +51,7 @@ pub fn envelope(input: &[u8]) {
         assert_eq!(SystemState::from_position(&state.position(at)), Ok((at, state)));
     }
     if let Ok((state, version)) = SystemState::read_snapshot_header(&mut &*input) {
-        assert_eq!(check_snapshot(input, 2, version), Ok(()));
+        assert_eq!(check_snapshot(input, Protocol::V2, version), Ok(()));
         let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
         assert_eq!(again.ok().map(|(state, _)| state), Some(state));
     }

@@ -12,12 +12,13 @@ use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
-use crate::context::settings::{PROTOCOL, Settings};
+use crate::context::settings::Settings;
 use crate::error::Error;
 use crate::identity::Identity;
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link, Source};
 use crate::wire::introduction::MAX_TEXT;
+use crate::wire::protocol::Protocol;
 
 /// The upper bound for `largest_command`, because a command must fit into one network frame.
 const MAX_COMMAND: u64 = 16 << 20;
@@ -120,7 +121,7 @@ impl HostOptions {
     /// a rollback possible. The identity checks, stored addresses, application versions, digests
     /// and the repair of corruption need protocol 2.
     pub fn max_protocol(mut self, version: u8) -> Self {
-        self.settings.max_protocol = version;
+        self.settings.max_protocol = Protocol(version);
         self
     }
 
@@ -336,7 +337,7 @@ impl Host {
         let (log, context) = (self.runtime.log(group)?, self.runtime.context());
         let not_started =
             || Error::invalid(format!("group {group} has not been started on this host; open it first"));
-        let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?;
+        let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?.cluster_id();
         context.identity.mark_deleted(group, cluster_id);
         context.sync_identity().await.map_err(Error::invalid)?;
         let removed = context.tasks.block(move || log.remove_group(group)).await;
@@ -379,8 +380,8 @@ fn check_settings(settings: &Settings) -> Result<(), Error> {
         format!("a command may have {MAX_COMMAND} bytes at most, and not {}", settings.largest_command)
     } else if settings.cluster_name.len() > MAX_TEXT {
         format!("`cluster_name` may have {MAX_TEXT} bytes at most")
-    } else if !(1..=PROTOCOL).contains(&settings.max_protocol) {
-        format!("`max_protocol` must be from 1 to {PROTOCOL}")
+    } else if !(Protocol::V1..=Protocol::NEWEST).contains(&settings.max_protocol) {
+        format!("`max_protocol` must be from 1 to {}", Protocol::NEWEST)
     } else {
         return Ok(());
     };

@@ -21,6 +21,7 @@ use crate::mailbox::route::{EventKind, Route};
 use crate::member::{Member, Parts};
 use crate::network::Network;
 use crate::wire::envelope::COMMAND_OVERHEAD;
+use crate::wire::protocol::Protocol;
 
 /// The log is purged at this interval if it has grown by this many bytes, or has corruption.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
@@ -97,7 +98,7 @@ impl RunningHost {
     ) -> Result<Started<M>, Error> {
         let (context, group) = (self.context(), storage.id());
         let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
-        let repairs = context.settings.max_protocol >= 2;
+        let repairs = context.settings.max_protocol.includes(Protocol::V2);
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
         // replace is verified in full before it is loaded.
         let conf = storage.conf_state();
@@ -160,16 +161,16 @@ impl RunningHost {
         Ok(Started { mailbox, applier, route })
     }
 
-    /// Stops a group's replica and drops its state machine. Returns the group's cluster id, or
+    /// Stops a group's replica and drops its state machine. Returns the group's route, or
     /// `None` if the group has not been started on this host.
-    pub(crate) async fn stop_group(&self, group: u64) -> Option<u64> {
+    pub(crate) async fn stop_group(&self, group: u64) -> Option<Route> {
         let Registration { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
         route.send(EventKind::Stop).await;
         mailbox.finished().await;
         if let Some(applier) = applier.upgrade() {
             applier.close().await;
         }
-        Some(route.cluster_id())
+        Some(route)
     }
 
     /// Forgets a group that has been stopped.

@@ -8,6 +8,7 @@ use seawall::raft::{Membership, NodeStatus, PeerState};
 use crate::mailbox::Mailbox;
 use crate::mailbox::route::Report;
 use crate::network::Network;
+use crate::wire::cluster_id::ClusterId;
 
 /// A replica's view of its group: the leader or why there is none, lagging members, pending work
 /// and recent problems. `Display` formats it for an operator.
@@ -86,7 +87,7 @@ impl Status {
         report: Report,
         mailbox: &Mailbox,
         network: &Network,
-        cluster_id: u64,
+        cluster_id: Option<ClusterId>,
         snapshots_received: u64,
     ) -> Status {
         let (Report { node, is_quiescent, since, lags, diverged }, view) =
@@ -101,7 +102,7 @@ impl Status {
                 state: peer.map(|peer| peer.state).filter(|_| id != node.id),
                 is_active: peer.map(|peer| peer.recent_active),
                 trouble: network.error(id),
-                protocol: versions.map(|versions| versions.protocol),
+                protocol: versions.map(|versions| versions.protocol.0),
                 application_version: versions.map(|versions| versions.application),
                 apply_lag: lags.iter().find(|(member, _)| *member == id).map(|(_, lag)| *lag),
                 diverged_at: diverged.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
@@ -120,7 +121,7 @@ impl Status {
             members,
             troubles: [mailbox.troubles().lines(), network.context().troubles.lines()].concat(),
             node,
-            cluster_id: (cluster_id != 0).then(|| format!("{cluster_id:016x}")),
+            cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,
             is_quiescent,
         }

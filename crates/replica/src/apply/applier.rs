@@ -528,7 +528,9 @@ mod tests {
         let (view, expected, before) =
             (state.view().unwrap().unwrap(), saved(&state), state.system().clone());
         let mut later: VecDeque<_> = [entry(2, 6), entry(3, 0)].into_iter().flatten().collect();
-        later[1].data = Payload::Control(Control::SetClusterId(9)).encode().into();
+        later[1].data = Payload::Control(Control::SetClusterId(crate::wire::cluster_id::ClusterId::random()))
+            .encode()
+            .into();
         state.apply(&mut later, 0, Duration::MAX).unwrap();
         assert!(state.system().dedup != before.dedup && state.system().metadata != before.metadata);
         let mut viewed = Vec::new();

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The newest protocol version that this release speaks.
-pub(crate) const PROTOCOL: u8 = 2;
+use crate::wire::protocol::Protocol;
 
 /// Entries kept in the log below a snapshot, so that a follower that lags a little needs no
 /// snapshot.
@@ -40,7 +39,7 @@ pub(crate) struct Settings {
     pub(crate) snapshot_every: Option<u64>,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
-    pub(crate) max_protocol: u8,
+    pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Duration,
@@ -65,7 +64,7 @@ impl Default for Settings {
             largest_command: 8 << 20,
             snapshot_every: None,
             cluster_name: String::new(),
-            max_protocol: PROTOCOL,
+            max_protocol: Protocol::NEWEST,
             application_version: 0,
             max_pending_bytes: 128 << 20,
             max_backlog: Duration::from_secs(1),

@@ -5,6 +5,7 @@ use std::io;
 
 use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u32, put_u64};
 use crate::wire::roster::{Roster, decode_roster, encode_roster};
 
@@ -24,7 +25,7 @@ pub(super) enum Loss {
     /// The member has caught up since the loss, so further reports of the same loss are ignored.
     Recovered,
     /// The application deleted the group, which had this cluster id.
-    Deleted(u64),
+    Deleted(ClusterId),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,13 +44,13 @@ impl Contents {
         put_u64(&mut to, self.losses.len() as u64);
         for (group, loss) in &self.losses {
             let (kind, cluster_id) = match loss {
-                Loss::Pending => (1, 0),
-                Loss::Recovered => (2, 0),
-                Loss::Deleted(cluster_id) => (3, *cluster_id),
+                Loss::Pending => (1, None),
+                Loss::Recovered => (2, None),
+                Loss::Deleted(cluster_id) => (3, Some(*cluster_id)),
             };
             put_u64(&mut to, *group);
             to.push(kind);
-            put_u64(&mut to, cluster_id);
+            ClusterId::encode(cluster_id, &mut to);
         }
         put_u64(&mut to, self.failed_batches.len() as u64);
         for (group, (first, last)) in &self.failed_batches {
@@ -82,7 +83,7 @@ impl Contents {
         let loss = |from: &mut Cursor<'_>| match (from.u64()?, from.u8()?, from.u64()?) {
             (group, 1, _) => Some((group, Loss::Pending)),
             (group, 2, _) => Some((group, Loss::Recovered)),
-            (group, 3, cluster_id) => Some((group, Loss::Deleted(cluster_id))),
+            (group, 3, cluster_id) => Some((group, Loss::Deleted(ClusterId::new(cluster_id)?))),
             _ => None,
         };
         Some(Contents {
@@ -133,7 +134,12 @@ mod tests {
     fn the_file_matches_the_golden_file_and_every_flipped_bit_is_detected() {
         let contents = Contents {
             roster: [(1, DirectoryId { log: 10, nonce: 11 })].into(),
-            losses: [(5, Loss::Pending), (6, Loss::Recovered), (7, Loss::Deleted(9))].into(),
+            losses: [
+                (5, Loss::Pending),
+                (6, Loss::Recovered),
+                (7, Loss::Deleted(ClusterId::new(9).unwrap())),
+            ]
+            .into(),
             failed_batches: [(5, (100, 120))].into(),
         };
         let bytes = golden::check("identity-1", &contents.encode());

@@ -28,6 +28,7 @@ use seawall::io::Disk;
 pub(crate) use self::file::Contents as IdentityFile;
 use self::file::{Contents, Loss};
 use crate::util::random::random_id;
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::roster::{DirectoryId, Roster};
 
 /// The maximum number of roster entries (member ids with their directory ids) sent in one
@@ -156,10 +157,10 @@ impl Identity {
 
     /// Notes that the group is about to be deleted. The cluster id is kept, because only it
     /// distinguishes the deleted group from a new one with the same group id.
-    pub(crate) fn mark_deleted(&self, group: u64, cluster_id: u64) {
+    pub(crate) fn mark_deleted(&self, group: u64, cluster_id: Option<ClusterId>) {
         self.update(|contents| {
             contents.failed_batches.remove(&group);
-            if cluster_id != 0 {
+            if let Some(cluster_id) = cluster_id {
                 contents.losses.insert(group, Loss::Deleted(cluster_id));
             }
             true
@@ -169,7 +170,7 @@ impl Identity {
     /// Takes the cluster id of a peer's replica of the group. If this host deleted a group with
     /// that cluster id, the group still exists on other hosts, so the replica that was created here
     /// since is marked as having lost its data.
-    pub(crate) fn check_deleted(&self, group: u64, cluster_id: u64) {
+    pub(crate) fn check_deleted(&self, group: u64, cluster_id: ClusterId) {
         self.update(|Contents { losses, .. }| {
             losses.get(&group) == Some(&Loss::Deleted(cluster_id))
                 && losses.insert(group, Loss::Pending).is_some()

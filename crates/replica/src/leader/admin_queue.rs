@@ -25,6 +25,7 @@ use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
 use crate::wire::metadata::{Control, StoredAddress};
+use crate::wire::protocol::Protocol;
 
 /// A learner may be promoted when it lacks at most this many entries.
 const MAX_PROMOTION_LAG: u64 = 1000;
@@ -188,7 +189,7 @@ impl QueuedRequest {
         };
         // The entry with the learner's address precedes the membership change in the log, so every
         // member that knows the new learner also knows its address.
-        if group.metadata.cluster_id != 0
+        if group.metadata.all_speak(Protocol::V2)
             && let Err(e) = controller
                 .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
         {
@@ -247,7 +248,7 @@ impl QueuedRequest {
         // entry that stores the address.
         group.network.set_address(id, address.address.clone(), Source::Replicated);
         match group.metadata.addresses.get(&id) {
-            _ if group.metadata.cluster_id == 0 => {
+            _ if !group.metadata.all_speak(Protocol::V2) => {
                 retry("addresses are stored only once every member speaks protocol 2")
             }
             Some(stored) if *stored == address => DONE,

@@ -10,9 +10,10 @@ use crate::health::liveness::Liveness;
 use crate::mailbox::Mailbox;
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::{Network, Source};
-use crate::util::random::random_id;
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, Metadata, StoredAddress};
+use crate::wire::protocol::Protocol;
 
 /// A group as its leader sees it during one turn of the driver.
 pub(crate) struct LedGroup<'a> {
@@ -89,7 +90,7 @@ impl Controller {
     pub(crate) fn compare_digests(&mut self, group: &mut LedGroup<'_>) {
         let (settings, (tick, index)) = (&group.network.context().settings, self.last_comparison);
         let is_due = settings.ticks(group.now - tick) >= settings.digest_interval && group.applied > index;
-        if is_due && group.metadata.cluster_id != 0 {
+        if is_due && group.metadata.all_speak(Protocol::V2) {
             let proposed = group.node.propose(Payload::Control(Control::CompareDigests).encode(), NO_TIMEOUT);
             self.last_comparison =
                 proposed.map_or(self.last_comparison, |entry| (group.now, entry.position().0));
@@ -103,13 +104,13 @@ fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
     let members = [conf.voters, conf.learners, conf.voters_outgoing].concat();
     let versions: Vec<_> = members.iter().filter_map(|id| network.versions(*id)).collect();
     let are_all_known = versions.len() == members.len();
-    if metadata.cluster_id == 0 {
+    if !metadata.all_speak(Protocol::V2) {
         // A member that speaks only protocol 1 would fail on any metadata entry, so propose none
         // until all members are known to speak protocol 2.
-        if !are_all_known || versions.iter().any(|versions| versions.protocol < 2) {
+        if !are_all_known || versions.iter().any(|versions| !versions.protocol.includes(Protocol::V2)) {
             return updates;
         }
-        updates.push(Control::SetClusterId(random_id()));
+        updates.push(Control::SetClusterId(ClusterId::random()));
     }
     let lowest = versions.iter().map(|versions| versions.application).min().unwrap_or(0);
     if lowest < metadata.lowest_version || (lowest > metadata.lowest_version && are_all_known) {

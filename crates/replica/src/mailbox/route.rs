@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::wire::admin_request::{Request, Responder};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::load::Load;
 
@@ -100,12 +101,12 @@ impl Route {
         Route { driver, slot, cluster_id: Arc::default() }
     }
 
-    pub(crate) fn cluster_id(&self) -> u64 {
-        self.cluster_id.load(Ordering::Acquire)
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+        ClusterId::new(self.cluster_id.load(Ordering::Acquire))
     }
 
-    pub(crate) fn set_cluster_id(&self, id: u64) {
-        self.cluster_id.store(id, Ordering::Release);
+    pub(crate) fn set_cluster_id(&self, id: Option<ClusterId>) {
+        self.cluster_id.store(ClusterId::number(id), Ordering::Release);
     }
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.

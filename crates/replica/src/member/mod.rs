@@ -35,6 +35,7 @@ use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::metadata::Metadata;
+use crate::wire::protocol::Protocol;
 
 /// Ticks that a stopping member waits for another member to take over leadership and for its
 /// pending commands.
@@ -706,8 +707,8 @@ impl Member {
     }
 
     fn is_idle(&self) -> bool {
-        // Without a cluster id, a peer may speak protocol 1, which has no host heartbeats.
-        self.metadata.cluster_id != 0
+        // Protocol 1 has no host heartbeats.
+        self.metadata.all_speak(Protocol::V2)
             && self.unapplied.is_empty()
             && self.stop_at.is_none()
             && !(self.is_recovering || self.unrecorded_loss.is_some() || self.is_rereading)

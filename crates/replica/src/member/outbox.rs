@@ -12,13 +12,14 @@ use std::sync::Arc;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use crate::network::Network;
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 
 pub(crate) struct Outbox {
     network: Arc<Network>,
     group: u64,
-    cluster_id: u64,
+    cluster_id: Option<ClusterId>,
     /// At most one for each follower.
     notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is
@@ -28,10 +29,10 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     pub(crate) fn new(network: Arc<Network>, group: u64) -> Outbox {
-        Outbox { network, group, cluster_id: 0, notices: Vec::new(), awaited: BTreeMap::new() }
+        Outbox { network, group, cluster_id: None, notices: Vec::new(), awaited: BTreeMap::new() }
     }
 
-    pub(crate) fn set_cluster_id(&mut self, id: u64) {
+    pub(crate) fn set_cluster_id(&mut self, id: Option<ClusterId>) {
         self.cluster_id = id;
     }
 
@@ -62,7 +63,7 @@ impl Outbox {
         kind_of_request: impl FnOnce() -> HeartbeatKind,
     ) -> bool {
         let (to, term, commit) = (message.to, message.term, message.commit);
-        match HeartbeatKind::of(&message).filter(|_| self.cluster_id != 0) {
+        match HeartbeatKind::of(&message).filter(|_| self.cluster_id.is_some()) {
             Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
             Some(kind) => self.send_heartbeat(to, kind, term, commit),
             None if message.get_msg_type() == MessageType::MsgAppend => {

@@ -11,6 +11,8 @@ use super::network::Network;
 use super::peer::Source;
 use crate::context::settings::Guard;
 use crate::mailbox::route::Route;
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::protocol::Protocol;
 
 /// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
 /// must be dropped. `theirs` is the frame's cluster id.
@@ -18,7 +20,7 @@ pub(super) fn screen(
     network: &Arc<Network>,
     caller: &mut Caller,
     group: u64,
-    theirs: u64,
+    theirs: Option<ClusterId>,
 ) -> Result<Option<Route>, String> {
     let (context, from) = (network.context(), caller.id);
     let Some(route) = network.route(group) else { return Ok(None) };
@@ -26,22 +28,24 @@ pub(super) fn screen(
     if !context.settings.enforces(Guard::ClusterIdentity) {
         return Ok(Some(route));
     }
-    if ours != 0 && caller.versions.protocol < 2 {
+    if ours.is_some() && !caller.versions.protocol.includes(Protocol::V2) {
         return Err(format!(
             "group {group} requires protocol 2, and member {from} speaks protocol 1: upgrade that member, or check \
              whether it belongs to another cluster"
         ));
     }
-    if ours != 0 && theirs != 0 && ours != theirs {
+    if let (Some(ours), Some(theirs)) = (ours, theirs)
+        && ours != theirs
+    {
         return Err(format!(
-            "group {group} of member {from} belongs to another cluster: its cluster id is {theirs:016x}, not {ours:016x}"
+            "group {group} of member {from} belongs to another cluster: its cluster id is {theirs}, not {ours}"
         ));
     }
-    if ours == 0 && theirs != 0 {
+    if let (None, Some(theirs)) = (ours, theirs) {
         context.identity.check_deleted(group, theirs);
     }
     if let Some(address) = caller.unconfirmed_address.take() {
-        if ours == 0 || theirs == 0 || address.is_empty() {
+        if ours.is_none() || theirs.is_none() || address.is_empty() {
             caller.unconfirmed_address = Some(address);
             return Err(format!("member {} has no address of member {from}: give it one", context.id));
         }

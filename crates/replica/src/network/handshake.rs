@@ -25,6 +25,7 @@ use crate::context::telemetry::event;
 use crate::network::transport::Connection;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
 use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
+use crate::wire::protocol::Protocol;
 
 /// The timeout for connecting and the handshake together. It exceeds the five seconds that a DNS
 /// resolver usually takes to fail over to its next server.
@@ -46,7 +47,7 @@ async fn receive(stream: &mut Connection, max_length: u32) -> Result<Vec<u8>, St
 fn introduce(network: &Network, peer: u64) -> Introduction {
     let context = network.context();
     Introduction {
-        min_protocol: 1,
+        min_protocol: Protocol::V1,
         max_protocol: context.settings.max_protocol,
         application_version: context.settings.application_version,
         is_blank: network.is_blank(),
@@ -67,7 +68,7 @@ fn negotiate(
 ) -> Result<Versions, String> {
     let context = network.context();
     let (id, protocol) = (context.id, ours.max_protocol.min(theirs.max_protocol));
-    if protocol < theirs.min_protocol.max(2) {
+    if protocol < theirs.min_protocol.max(Protocol::V2) {
         return Err(format!(
             "member {peer} speaks protocols {} to {}, and member {id} at most {}: upgrade the older one",
             theirs.min_protocol, theirs.max_protocol, ours.max_protocol
@@ -126,7 +127,7 @@ async fn call(
     let invalid = || "the listener there is not a member".to_owned();
     send(stream, &Hello { purpose, from: context.id, to: peer, run: network.run() }.encode()).await?;
     let theirs = match receive(stream, MAX_GREETING).await?.split_first() {
-        Some((0, rest)) if rest.is_empty() || context.settings.max_protocol < 2 => {
+        Some((0, rest)) if rest.is_empty() || !context.settings.max_protocol.includes(Protocol::V2) => {
             return Ok(Versions::LEGACY);
         }
         Some((0, rest)) => Introduction::decode(rest).ok_or_else(invalid)?,
@@ -210,7 +211,8 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
             return Err(why);
         }
     };
-    let ours = (network.context().settings.max_protocol >= 2).then(|| introduce(network, from));
+    let ours =
+        network.context().settings.max_protocol.includes(Protocol::V2).then(|| introduce(network, from));
     send(&mut stream, &[vec![0], ours.as_ref().map(Introduction::encode).unwrap_or_default()].concat())
         .await?;
     let frame = receive(&mut stream, MAX_FRAME).await?;

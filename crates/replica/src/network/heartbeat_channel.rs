@@ -43,7 +43,7 @@ impl OutgoingHeartbeats {
     fn take_frame(&mut self) -> Frame {
         self.frames += 1;
         let body = Body::Heartbeats { number: self.frames, heartbeats: std::mem::take(&mut self.heartbeats) };
-        Frame { group: 0, cluster_id: 0, body }
+        Frame { group: 0, cluster_id: None, body }
     }
 }
 

@@ -18,9 +18,11 @@ use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::Heartbeat;
+use crate::wire::protocol::Protocol;
 
 /// The maximum number of snapshots that a host sends at the same time.
 const MAX_SNAPSHOTS: usize = 8;
@@ -231,7 +233,7 @@ impl Network {
     }
 
     pub(super) fn has_cluster_id(&self) -> bool {
-        self.routes.read().values().any(|route| route.cluster_id() != 0)
+        self.routes.read().values().any(|route| route.cluster_id().is_some())
     }
 
     /// Sends an admin request to a member, which may no longer be the leader.
@@ -239,7 +241,7 @@ impl Network {
         &self,
         to: u64,
         group: u64,
-        cluster_id: u64,
+        cluster_id: Option<ClusterId>,
         request: Request,
     ) -> oneshot::Receiver<Reply> {
         let ((sender, receiver), number) = (oneshot::channel(), random_id());
@@ -310,7 +312,9 @@ impl Network {
         }
         ticked.clear();
         for peer in self.peers.read().values() {
-            if peer.has_interest() && peer.versions().is_some_and(|versions| versions.protocol >= 2) {
+            if peer.has_interest()
+                && peer.versions().is_some_and(|versions| versions.protocol.includes(Protocol::V2))
+            {
                 peer.heartbeats().send_host_heartbeat(|frame| _ = peer.send(frame));
             }
         }

@@ -12,6 +12,7 @@ use super::heartbeat_channel::HeartbeatChannel;
 use crate::context::telemetry::{Gauge, event};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
+use crate::wire::protocol::Protocol;
 
 /// The limits of one send queue. Further frames are dropped, and Raft or the proposing replica
 /// resends them.
@@ -24,13 +25,13 @@ const LARGE: usize = 64 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     /// The highest protocol version that both hosts speak.
-    pub(crate) protocol: u8,
+    pub(crate) protocol: Protocol,
     pub(crate) application: u32,
 }
 
 impl Versions {
     /// Protocol 1 does not carry an application version.
-    pub(super) const LEGACY: Versions = Versions { protocol: 1, application: 0 };
+    pub(super) const LEGACY: Versions = Versions { protocol: Protocol::V1, application: 0 };
 }
 
 /// Where an address comes from, which decides its precedence.

@@ -18,6 +18,7 @@ use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
+use crate::wire::protocol::Protocol;
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
 /// an application's transport may block in its own handshake.
@@ -81,7 +82,7 @@ async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&
     let from = BufReader::with_capacity(1 << 16, from);
     let ended = tokio::select! {
         ended = read(network, caller, address, from, first_frame.unwrap_or_default()) => ended,
-        ended = send_keepalives(to), if protocol >= 2 => ended,
+        ended = send_keepalives(to), if protocol.includes(Protocol::V2) => ended,
     };
     match ended {
         Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(format!("member {id}: {e}")),

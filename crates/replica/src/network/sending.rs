@@ -12,6 +12,7 @@ use super::network::Network;
 use super::peer::{Lane, Peer, QueuedFrame};
 use crate::wire::frame::{CHUNK, KEEPALIVE, write_bytes};
 use crate::wire::introduction::Purpose;
+use crate::wire::protocol::Protocol;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -102,8 +103,8 @@ impl Sender {
     }
 
     /// Writes frames until that fails, and returns why.
-    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: u8) -> String {
-        let stall = if protocol >= 2 { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
+    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: Protocol) -> String {
+        let stall = if protocol.includes(Protocol::V2) { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
         let (mut bytes, mut charges) = (Vec::new(), Vec::new());
         loop {
             while bytes.len() < CHUNK
@@ -134,12 +135,12 @@ impl Sender {
 
 /// Reads the connection's return direction until the peer is gone, and returns a description of the
 /// failure.
-async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: u8) -> String {
+async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: Protocol) -> String {
     loop {
         match timeout(CALLEE_DEAD_AFTER, from.read(&mut [0; 64])).await {
             Ok(Ok(0)) => return "the peer closed the connection".to_owned(),
             Ok(Err(e)) => return e.to_string(),
-            Err(_) if protocol >= 2 => {
+            Err(_) if protocol.includes(Protocol::V2) => {
                 return format!("no sign of life for {} s", CALLEE_DEAD_AFTER.as_secs());
             }
             Ok(Ok(_)) | Err(_) => {}

@@ -13,6 +13,7 @@ use super::handshake::{Caller, connect};
 use super::network::Network;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::transport::Connection;
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::check_snapshot;
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
@@ -65,7 +66,7 @@ async fn read_chunk(
 async fn send(
     network: &Network,
     group: u64,
-    cluster_id: u64,
+    cluster_id: Option<ClusterId>,
     snapshot: OutgoingSnapshot,
 ) -> Result<(), String> {
     let peer = network.peer(snapshot.to()).ok_or("its address is not known")?;

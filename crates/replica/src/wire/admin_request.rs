@@ -4,6 +4,7 @@
 //! caller repeats it, across leader changes, until a leader confirms that state.
 
 use crate::wire::cursor::{Cursor, put_text, put_u64};
+use crate::wire::protocol::Protocol;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -47,20 +48,24 @@ impl Request {
     }
 
     /// The lowest protocol version that has this operation.
-    pub(crate) fn protocol(&self) -> u8 {
-        if matches!(self.operation, Operation::SetAddress | Operation::AppendEmpty) { 2 } else { 1 }
+    pub(crate) fn protocol(&self) -> Protocol {
+        if matches!(self.operation, Operation::SetAddress | Operation::AppendEmpty) {
+            Protocol::V2
+        } else {
+            Protocol::V1
+        }
     }
 
-    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         to.push(self.operation as u8);
         put_u64(to, self.member);
-        if protocol >= 2 {
+        if protocol.includes(Protocol::V2) {
             to.push(u8::from(self.is_forced));
             put_text(to, self.address.as_deref().unwrap_or_default());
         }
     }
 
-    pub(crate) fn decode(protocol: u8, from: &mut Cursor<'_>) -> Option<Request> {
+    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Request> {
         let operation = match from.u8()? {
             1 => Operation::AddLearner,
             2 => Operation::Promote,
@@ -71,7 +76,7 @@ impl Request {
             _ => return None,
         };
         let mut request = Request::new(operation, from.u64()?);
-        if protocol >= 2 {
+        if protocol.includes(Protocol::V2) {
             request.is_forced = from.bool()?;
             request.address = Some(from.text()?).filter(|address| !address.is_empty());
         }

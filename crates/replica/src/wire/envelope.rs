@@ -7,9 +7,11 @@
 
 use std::io::{self, Read};
 
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u32, put_u64};
 use crate::wire::dedup::{CommandHeader, Dedup};
 use crate::wire::metadata::{Control, Metadata, StoredAddress};
+use crate::wire::protocol::Protocol;
 
 /// The maximum number of bytes that the envelope adds to a command.
 pub(crate) const COMMAND_OVERHEAD: usize = 46;
@@ -84,7 +86,7 @@ impl<'a> Payload<'a> {
                 let header = CommandHeader { session, opened, number, below };
                 return Some(Payload::Command { header, required_version, command: from.rest() });
             }
-            1 => Control::SetClusterId(from.u64()?),
+            1 => Control::SetClusterId(ClusterId::new(from.u64()?)?),
             2 => Control::SetAddress(from.u64()?, StoredAddress::decode(from)?),
             3 => Control::RemoveAddress(from.u64()?),
             4 => Control::SetLowestVersion(from.u32()?),
@@ -99,7 +101,7 @@ fn encode_control(control: &Control) -> Vec<u8> {
     match control {
         Control::SetClusterId(id) => {
             to.push(1);
-            put_u64(&mut to, *id);
+            ClusterId::encode(Some(*id), &mut to);
         }
         Control::SetAddress(member, address) => {
             to.push(2);
@@ -189,9 +191,13 @@ impl SystemState {
 }
 
 /// Checks, from a snapshot's first bytes, that a member with these versions can load it.
-pub(crate) fn check_snapshot(start: &[u8], protocol: u8, application_version: u32) -> Result<(), String> {
+pub(crate) fn check_snapshot(
+    start: &[u8],
+    protocol: Protocol,
+    application_version: u32,
+) -> Result<(), String> {
     let (version, mut from) = open(start).map_err(|e| format!("the snapshot {e}"))?;
-    if version > protocol {
+    if version > protocol.0 {
         return Err(format!("the snapshot requires protocol {version}, and the member speaks {protocol}"));
     }
     match from.u32().filter(|_| version >= 2) {
@@ -220,7 +226,8 @@ mod tests {
         state.dedup.record(&HEADER, Some(b"answer".to_vec()));
         if version == 2 {
             let addresses = [(4, address())].into();
-            state.metadata = Metadata { cluster_id: 9, lowest_version: 3, required_version: 2, addresses };
+            state.metadata =
+                Metadata { cluster_id: ClusterId::new(9), lowest_version: 3, required_version: 2, addresses };
         }
         state
     }
@@ -232,7 +239,7 @@ mod tests {
         for (name, payload) in [
             ("entry-1-command", command(0)),
             ("entry-2-command", command(7)),
-            ("entry-2-cluster-id", Payload::Control(Control::SetClusterId(9))),
+            ("entry-2-cluster-id", Payload::Control(Control::SetClusterId(ClusterId::new(9).unwrap()))),
             ("entry-2-set-address", Payload::Control(Control::SetAddress(4, address()))),
             ("entry-2-remove-address", Payload::Control(Control::RemoveAddress(4))),
             ("entry-2-lowest-version", Payload::Control(Control::SetLowestVersion(3))),
@@ -266,15 +273,15 @@ mod tests {
         assert_eq!(SystemState::from_position(&[3; 50]), Err(EnvelopeError::Newer(3)));
         let e = SystemState::read_snapshot_header(&mut &[3; 50][..]).unwrap_err();
         assert!(e.to_string().contains("newer"), "{e}");
-        assert!(check_snapshot(&[3; 50], 2, 0).unwrap_err().contains("newer"));
+        assert!(check_snapshot(&[3; 50], Protocol::V2, 0).unwrap_err().contains("newer"));
     }
 
     #[test]
     fn a_snapshot_is_checked_against_both_versions_of_its_receiver() {
-        assert_eq!(check_snapshot(&system_state(1).snapshot_header(0), 1, 0), Ok(()));
+        assert_eq!(check_snapshot(&system_state(1).snapshot_header(0), Protocol::V1, 0), Ok(()));
         let header = system_state(1).snapshot_header(4);
-        assert!(check_snapshot(&header, 1, 4).unwrap_err().contains("protocol 2"));
-        assert!(check_snapshot(&header, 2, 3).unwrap_err().contains("application version 4"));
-        assert_eq!(check_snapshot(&header, 2, 4), Ok(()));
+        assert!(check_snapshot(&header, Protocol::V1, 4).unwrap_err().contains("protocol 2"));
+        assert!(check_snapshot(&header, Protocol::V2, 3).unwrap_err().contains("application version 4"));
+        assert_eq!(check_snapshot(&header, Protocol::V2, 4), Ok(()));
     }
 }

@@ -10,10 +10,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::wire::admin_request::{Reply, Request};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::load::Load;
 use crate::wire::protobuf;
+use crate::wire::protocol::Protocol;
 
 /// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
 /// at most 1 MiB of entries.
@@ -33,8 +35,8 @@ pub(crate) const MAX_HEARTBEATS: usize = 4096;
 #[derive(Debug, PartialEq)]
 pub(crate) struct Frame {
     pub(crate) group: u64,
-    /// The group's cluster id at the sender; 0 if it has none yet, and in protocol 1.
-    pub(crate) cluster_id: u64,
+    /// The group's cluster id at the sender; `None` if it has none yet, and in protocol 1.
+    pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) body: Body,
 }
 
@@ -158,17 +160,17 @@ impl Frame {
     }
 
     /// The lowest protocol version that a peer must speak to be sent this frame.
-    pub(crate) fn protocol(&self) -> u8 {
+    pub(crate) fn protocol(&self) -> Protocol {
         match &self.body {
-            _ if self.cluster_id != 0 => 2,
-            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => 2,
+            _ if self.cluster_id.is_some() => Protocol::V2,
+            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
             Body::AdminRequest { request, .. } => request.protocol(),
-            _ => 1,
+            _ => Protocol::V1,
         }
     }
 
     /// Appends the frame with its length prefix.
-    pub(crate) fn encode(&self, protocol: u8, to: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) -> io::Result<()> {
         let start = to.len();
         to.extend([0; 4]);
         to.push(match self.body {
@@ -185,8 +187,8 @@ impl Frame {
             Body::Heartbeats { .. } => 14,
         });
         put_u64(to, self.group);
-        if protocol >= 2 {
-            put_u64(to, self.cluster_id);
+        if protocol.includes(Protocol::V2) {
+            ClusterId::encode(self.cluster_id, to);
         }
         self.body.encode(protocol, to);
         let prefix = length_prefix(to.len() - start - 4)?;
@@ -195,11 +197,11 @@ impl Frame {
     }
 
     /// Decodes a frame without its length prefix.
-    pub(crate) fn decode(protocol: u8, bytes: &[u8]) -> io::Result<Frame> {
+    pub(crate) fn decode(protocol: Protocol, bytes: &[u8]) -> io::Result<Frame> {
         let from = &mut Cursor::new(bytes);
         let mut decode = || {
             let (kind, group) = (from.u8()?, from.u64()?);
-            let cluster_id = if protocol >= 2 { from.u64()? } else { 0 };
+            let cluster_id = if protocol.includes(Protocol::V2) { ClusterId::decode(from)? } else { None };
             Some(Frame { group, cluster_id, body: Body::decode(protocol, kind, from)? })
         };
         let frame = decode().filter(|frame| frame.protocol() <= protocol);
@@ -208,7 +210,7 @@ impl Frame {
 }
 
 impl Body {
-    fn encode(&self, protocol: u8, to: &mut Vec<u8>) {
+    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
             Body::Raft(message) => protobuf::encode(message, to),
             Body::Command(entry) => to.extend_from_slice(entry),
@@ -244,7 +246,7 @@ impl Body {
         }
     }
 
-    fn decode(protocol: u8, kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
+    fn decode(protocol: Protocol, kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
         Some(match kind {
             1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
             2 => Body::Command(from.rest().to_vec()),
@@ -281,7 +283,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    fn frames(protocol: u8) -> Vec<Frame> {
+    fn frames(protocol: Protocol) -> Vec<Frame> {
         let mut message = Box::new(Message::default());
         (message.to, message.term) = (2, 7);
         let mut bodies = vec![
@@ -293,20 +295,20 @@ mod tests {
             Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) },
             Body::Snapshot { length: 5, message },
         ];
-        if protocol == 2 {
+        if protocol == Protocol::V2 {
             let address = Some("10.0.0.4:7001".to_owned());
             let request = Request { operation: Operation::SetAddress, member: 4, is_forced: true, address };
             bodies.push(Body::AdminRequest { number: 4, request });
             bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
             bodies.push(Body::Digest { index: 10, digest: 11 });
         }
-        let cluster_id = if protocol == 2 { 9 } else { 0 };
+        let cluster_id = if protocol == Protocol::V2 { ClusterId::new(9) } else { None };
         bodies.into_iter().map(|body| Frame { group: 1, cluster_id, body }).collect()
     }
 
     #[tokio::test]
     async fn frames_match_the_golden_files() {
-        for protocol in [1, 2] {
+        for protocol in [Protocol::V1, Protocol::V2] {
             let mut bytes = Vec::new();
             frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
@@ -324,18 +326,22 @@ mod tests {
     fn merged_heartbeats_match_the_golden_file() {
         use crate::wire::heartbeat::HeartbeatKind::*;
 
-        let heartbeat = |kind| Heartbeat { group: 1, cluster_id: 9, kind, term: 7, commit: 12 };
-        let frame =
-            |heartbeats| Frame { group: 0, cluster_id: 0, body: Body::Heartbeats { number: 3, heartbeats } };
+        let heartbeat =
+            |kind| Heartbeat { group: 1, cluster_id: ClusterId::new(9), kind, term: 7, commit: 12 };
+        let frame = |heartbeats| Frame {
+            group: 0,
+            cluster_id: None,
+            body: Body::Heartbeats { number: 3, heartbeats },
+        };
         let (merged, mut bytes) =
             (frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec()), Vec::new());
-        merged.encode(2, &mut bytes).unwrap();
+        merged.encode(Protocol::V2, &mut bytes).unwrap();
         let golden = golden::check("heartbeats-2", &bytes);
-        assert_eq!(Frame::decode(2, &golden[4..]).unwrap(), merged);
-        assert!((4..golden.len()).all(|length| Frame::decode(2, &golden[4..length]).is_err()));
+        assert_eq!(Frame::decode(Protocol::V2, &golden[4..]).unwrap(), merged);
+        assert!((4..golden.len()).all(|length| Frame::decode(Protocol::V2, &golden[4..length]).is_err()));
         bytes.clear();
-        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(2, &mut bytes).unwrap();
-        assert!(Frame::decode(2, &bytes[4..]).is_err());
+        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(Protocol::V2, &mut bytes).unwrap();
+        assert!(Frame::decode(Protocol::V2, &bytes[4..]).is_err());
     }
 
     #[tokio::test]
@@ -348,8 +354,8 @@ mod tests {
         let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, PATIENCE).await.unwrap_err();
         assert_eq!(e.kind(), io::ErrorKind::UnexpectedEof);
         assert!(body.capacity() < 1 << 17);
-        assert!(Frame::decode(2, &[99; 30]).is_err());
-        assert!(Frame::decode(1, &[7; 30]).is_err(), "protocol 1 has no load reports");
+        assert!(Frame::decode(Protocol::V2, &[99; 30]).is_err());
+        assert!(Frame::decode(Protocol::V1, &[7; 30]).is_err(), "protocol 1 has no load reports");
         assert!(length_prefix(MAX_FRAME as usize + 1).is_err());
     }
 }

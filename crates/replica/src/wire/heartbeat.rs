@@ -2,12 +2,13 @@
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat {
     pub(crate) group: u64,
-    pub(crate) cluster_id: u64,
+    pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) kind: HeartbeatKind,
     pub(crate) term: u64,
     pub(crate) commit: u64,
@@ -56,7 +57,9 @@ impl Heartbeat {
 
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         to.push(self.kind as u8);
-        [self.group, self.cluster_id, self.term, self.commit].into_iter().for_each(|n| put_u64(to, n));
+        [self.group, ClusterId::number(self.cluster_id), self.term, self.commit]
+            .into_iter()
+            .for_each(|n| put_u64(to, n));
     }
 
     pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Heartbeat> {
@@ -71,7 +74,7 @@ impl Heartbeat {
         Some(Heartbeat {
             kind,
             group: from.u64()?,
-            cluster_id: from.u64()?,
+            cluster_id: ClusterId::decode(from)?,
             term: from.u64()?,
             commit: from.u64()?,
         })

@@ -1,6 +1,7 @@
 //! The encoding of the handshake's messages. `docs/FORMAT.md` specifies them.
 
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
+use crate::wire::protocol::Protocol;
 use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
 
 /// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
@@ -53,8 +54,8 @@ impl Hello {
 /// Describes one end of a connection, from protocol 2 on. Later versions may append fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Introduction {
-    pub(crate) min_protocol: u8,
-    pub(crate) max_protocol: u8,
+    pub(crate) min_protocol: Protocol,
+    pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
     /// Whether none of the host's groups has a log entry.
     pub(crate) is_blank: bool,
@@ -77,7 +78,7 @@ impl Introduction {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = vec![INTRODUCTION, self.min_protocol, self.max_protocol];
+        let mut to = vec![INTRODUCTION, self.min_protocol.0, self.max_protocol.0];
         put_u32(&mut to, self.application_version);
         to.push(u8::from(self.is_blank));
         put_text(&mut to, &self.cluster_name);
@@ -92,8 +93,8 @@ impl Introduction {
         let from = &mut Cursor::new(bytes);
         from.u8().filter(|kind| *kind == INTRODUCTION)?;
         Some(Introduction {
-            min_protocol: from.u8()?,
-            max_protocol: from.u8()?,
+            min_protocol: Protocol(from.u8()?),
+            max_protocol: Protocol(from.u8()?),
             application_version: from.u32()?,
             is_blank: from.bool()?,
             cluster_name: from.text().filter(|name| name.len() <= MAX_TEXT)?,
@@ -150,8 +151,8 @@ mod tests {
 
     fn introduction(members: u64, text: &str) -> Introduction {
         Introduction {
-            min_protocol: 1,
-            max_protocol: 2,
+            min_protocol: Protocol::V1,
+            max_protocol: Protocol::V2,
             application_version: 3,
             is_blank: false,
             cluster_name: text.to_owned(),

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
+use crate::wire::protocol::Protocol;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
-    /// A random id that a leader sets once for the group; 0 until then. A group that has one
-    /// requires protocol 2.
-    pub(crate) cluster_id: u64,
+    /// A random id that a leader sets once for the group; see [`Metadata::all_speak`].
+    pub(crate) cluster_id: Option<ClusterId>,
     /// The lowest application version among the members.
     pub(crate) lowest_version: u32,
     /// The highest application version that an applied command required.
@@ -31,7 +32,7 @@ pub(crate) struct StoredAddress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
     /// Sets the cluster id, unless an earlier entry has.
-    SetClusterId(u64),
+    SetClusterId(ClusterId),
     SetAddress(u64, StoredAddress),
     RemoveAddress(u64),
     SetLowestVersion(u32),
@@ -53,12 +54,18 @@ impl StoredAddress {
 impl Metadata {
     pub(crate) fn apply(&mut self, control: Control) {
         match control {
-            Control::SetClusterId(id) if self.cluster_id == 0 => self.cluster_id = id,
+            Control::SetClusterId(id) => _ = self.cluster_id.get_or_insert(id),
             Control::SetAddress(member, address) => drop(self.addresses.insert(member, address)),
             Control::RemoveAddress(member) => drop(self.addresses.remove(&member)),
             Control::SetLowestVersion(version) => self.lowest_version = version,
-            Control::SetClusterId(_) | Control::CompareDigests => {}
+            Control::CompareDigests => {}
         }
+    }
+
+    /// Whether all members are known to speak this protocol, so that the group requires it for good.
+    pub(crate) fn all_speak(&self, protocol: Protocol) -> bool {
+        let lowest = if self.cluster_id.is_some() { Protocol::V2 } else { Protocol::V1 };
+        lowest.includes(protocol)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -66,7 +73,7 @@ impl Metadata {
     }
 
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
-        put_u64(to, self.cluster_id);
+        ClusterId::encode(self.cluster_id, to);
         put_u32(to, self.lowest_version);
         put_u32(to, self.required_version);
         put_u64(to, self.addresses.len() as u64);
@@ -78,7 +85,7 @@ impl Metadata {
 
     pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Metadata> {
         Some(Metadata {
-            cluster_id: from.u64()?,
+            cluster_id: ClusterId::decode(from)?,
             lowest_version: from.u32()?,
             required_version: from.u32()?,
             addresses: from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?,

@@ -2,6 +2,7 @@
 //! specifies them.
 
 pub(crate) mod admin_request;
+pub(crate) mod cluster_id;
 pub(crate) mod cursor;
 pub(crate) mod dedup;
 pub(crate) mod envelope;
@@ -13,4 +14,5 @@ pub(crate) mod introduction;
 pub(crate) mod load;
 pub(crate) mod metadata;
 pub(crate) mod protobuf;
+pub(crate) mod protocol;
 pub(crate) mod roster;

@@ -1,0 +1,25 @@
+//! The versions of the protocol between members.
+
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Protocol(pub(crate) u8);
+
+impl Protocol {
+    pub(crate) const V1: Protocol = Protocol(1);
+    /// Adds introductions, cluster ids, replicated metadata, merged heartbeats, keepalives in both
+    /// directions, and repairs.
+    pub(crate) const V2: Protocol = Protocol(2);
+    pub(crate) const NEWEST: Protocol = Protocol::V2;
+
+    /// Whether this version has everything that `other` has.
+    pub(crate) fn includes(self, other: Protocol) -> bool {
+        self >= other
+    }
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
