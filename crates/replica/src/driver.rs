@@ -251,7 +251,7 @@ impl Driver {
                 self.with_notices.insert(member.mailbox().wakeup().slot());
             }
             if let Some(e) = failed.get(&group) {
-                member.mailbox().fail(e.to_string());
+                member.mailbox().fail(e);
             }
             // When the whole host stops, every member keeps voting until all can stop.
             if self.stoppers.is_empty() && member.can_stop() {

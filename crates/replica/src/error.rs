@@ -1,5 +1,7 @@
 //! The errors of this crate.
 
+use std::fmt::Display;
+
 use seawall::raft::NodeError;
 
 /// The error of a call on a host or a replica.
@@ -115,8 +117,12 @@ impl Error {
         matches!(self, Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. })
     }
 
-    pub(crate) fn invalid(what: impl Into<String>) -> Error {
-        Error::Invalid { what: what.into() }
+    pub(crate) fn invalid(what: impl Display) -> Error {
+        Error::Invalid { what: what.to_string() }
+    }
+
+    pub(crate) fn failed(group: u64, why: impl Display) -> Error {
+        Error::Failed { group, why: why.to_string() }
     }
 }
 

@@ -211,10 +211,9 @@ impl HostOptions {
         let (disk, uuid) = (Arc::clone(log.wal().disk()), log.wal().uuid());
         let uuid = uuid.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
         let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
-        let identity =
-            identity.map_err(|e| e.to_string()).and_then(|loaded| loaded).map_err(Error::invalid)?;
+        let identity = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
         if let (rate @ 1.., interval) = self.settings.scrub {
-            log.scrub_in_background(rate, interval).map_err(|e| Error::invalid(e.to_string()))?;
+            log.scrub_in_background(rate, interval).map_err(Error::invalid)?;
         }
         let context = Context::new(id, self.settings, identity);
         // A host with a full disk must still start, so that it can compact. The status shows the
@@ -330,18 +329,18 @@ impl Host {
     /// hosts. The application deletes the data of a [durable](crate::Durable) state machine itself.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the group has not been started on this host, or the identity file
-    /// cannot be written; [`Error::Storage`] if the log fails. The replica may be stopped even
-    /// then.
+    /// [`Error::Invalid`] if the group has not been started on this host. [`Error::Failed`] if the
+    /// identity file cannot be written, or [`Error::Storage`] if the log fails; the replica is then
+    /// stopped, and the call can be repeated.
     pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
         let (log, context) = (self.runtime.log(group)?, self.runtime.context());
         let not_started =
             || Error::invalid(format!("group {group} has not been started on this host; open it first"));
         let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?.cluster_id();
         context.identity.mark_deleted(group, cluster_id);
-        context.sync_identity().await.map_err(Error::invalid)?;
+        context.sync_identity().await.map_err(|e| Error::failed(group, e))?;
         let removed = context.tasks.block(move || log.remove_group(group)).await;
-        removed.map_err(|why| Error::Failed { group, why })??;
+        removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
         Ok(())
     }
@@ -364,7 +363,7 @@ impl Host {
             let started = runtime.start_group(storage_of(&runtime, &log, group, if_missing)?, machine)?;
             Ok(Replica::new(runtime, started))
         });
-        starting.await.map_err(|why| Error::Failed { group, why })?
+        starting.await.map_err(|e| Error::failed(group, e))?
     }
 }
 

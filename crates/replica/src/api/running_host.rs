@@ -6,12 +6,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use seawall::groups::Position;
 use seawall::raft::raft::Storage as _;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
+use crate::apply::error::ApplyError;
 use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::driver::DriverHandle;
@@ -97,7 +99,7 @@ impl RunningHost {
         machine: M,
     ) -> Result<Started<M>, Error> {
         let (context, group) = (self.context(), storage.id());
-        let failed = |why| Error::Failed { group, why: format!("its state cannot be loaded: {why}") };
+        let failed = |e: ApplyError| Error::failed(group, format_args!("its state cannot be loaded: {e}"));
         let repairs = context.settings.max_protocol.includes(Protocol::V2);
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
         // replace is verified in full before it is loaded.
@@ -109,15 +111,16 @@ impl RunningHost {
             _ => storage.snapshot_source(),
         };
         let mut state = ReplicatedState::recover(group, context, machine).map_err(failed)?;
-        state.restore(snapshot(state.applied().0)?).map_err(failed)?;
-        let ((applied, term), has_digest) = (state.applied(), state.digest().map_err(failed)?.is_some());
+        state.restore(snapshot(state.applied().index)?).map_err(failed)?;
+        let Position { index: applied, term } = state.applied();
+        let has_digest = state.digest().map_err(failed)?.is_some();
         let config = NodeConfig::new(context.id)
             .repair_from_peers(repairs)
             .max_apply_size(MAX_APPLY_BYTES)
             .max_unapplied_size(MAX_UNAPPLIED_BYTES)
             .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
             .applied(applied, term);
-        let is_new = storage.last_index().map_err(|e| Error::invalid(e.to_string()))? == 0;
+        let is_new = storage.last_index().map_err(Error::invalid)? == 0;
         let mut node = Node::new(config, storage)?;
 
         // One voter of a new group campaigns at once, to save an election timeout. Which one
@@ -228,9 +231,10 @@ async fn purge(log: RaftLog, context: Arc<Context>) {
         }
         last = next;
         let log = log.clone();
-        let purged = context.tasks.block(move || log.purge().map(drop).map_err(|e| e.to_string())).await;
-        if let Err(why) = purged.and_then(|purged| purged) {
-            context.troubles.record(&format!("cannot free log segments: {why}"));
+        match context.tasks.block(move || log.purge()).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(e)) => context.troubles.record(format_args!("cannot free log segments: {e}")),
+            Err(e) => context.troubles.record(format_args!("cannot free log segments: {e}")),
         }
     }
 }

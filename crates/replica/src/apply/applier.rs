@@ -18,15 +18,18 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use seawall::groups::Position;
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::{Apply, Error as StoreError, IncomingSnapshot, NodeError, SnapshotSink, SnapshotWriter};
 use tokio::sync::RwLock;
 
+use super::error::ApplyError;
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
 use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::context::telemetry::event;
+use crate::mailbox::admission::AppliedBatch;
 use crate::mailbox::{Activity, Mailbox};
 
 /// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
@@ -53,9 +56,6 @@ const SNAPSHOT_AFTER: u64 = 4 << 20;
 
 /// The log space of an entry besides its data.
 const ENTRY_LOG_SPACE: u64 = 64;
-
-const ENDED: &str = "the replica has ended";
-const OBSOLETE: &str = "the snapshot is no longer needed: the replica has ended, or has a newer one";
 
 /// An [`Applier`] without its state machine's type, for the driver and the host.
 pub(crate) trait AnyApplier: Send + Sync {
@@ -123,7 +123,11 @@ struct Interruptible<'a, M> {
 
 impl<M: StateMachine> Write for Interruptible<'_, M> {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        if self.applier.is_save_obsolete() { Err(io::Error::other(OBSOLETE)) } else { self.sink.write(buf) }
+        if self.applier.is_save_obsolete() {
+            Err(io::Error::other(ApplyError::ObsoleteSnapshot))
+        } else {
+            self.sink.write(buf)
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -238,44 +242,42 @@ impl<M: StateMachine> Applier<M> {
         if self.is_slow.load(Ordering::Relaxed) {
             self.inline_backoff.store(INLINE_BACKOFF, Ordering::Relaxed);
         }
-        state.as_ref().map(|state| state.applied().0)
+        state.as_ref().map(|state| state.applied().index)
     }
 
-    async fn apply_all(self: &Arc<Self>, mut entries: VecDeque<Entry>) -> Result<(), String> {
+    async fn apply_all(self: &Arc<Self>, mut entries: VecDeque<Entry>) -> Result<(), ApplyError> {
         while !entries.is_empty() {
-            let (elapsed, count);
+            let batch;
             if self.is_durable || self.is_slow.load(Ordering::Relaxed) {
-                let (this, slice) =
-                    (Arc::clone(self), if self.is_durable { DURABLE_SLICE } else { LONG_SLICE });
+                let this = Arc::clone(self);
+                let slice = if self.is_durable { DURABLE_SLICE } else { LONG_SLICE };
                 let applying = self.context().tasks.block(move || {
                     let measured = this.apply_slice(&mut this.state.blocking_write(), &mut entries, slice);
                     measured.map(|measured| (measured, entries))
                 });
-                ((elapsed, count), entries) = applying.await??;
+                (batch, entries) = applying.await??;
             } else {
-                (elapsed, count) =
-                    self.apply_slice(&mut *self.state.write().await, &mut entries, SHORT_SLICE)?;
+                batch = self.apply_slice(&mut *self.state.write().await, &mut entries, SHORT_SLICE)?;
                 tokio::task::yield_now().await;
             }
-            self.mailbox.record_batch(elapsed, count);
+            self.mailbox.record_batch(batch);
             self.mailbox.wakeup().wake_driver();
         }
         Ok(())
     }
 
-    /// Applies entries for one time slice. Returns the time taken and the number of entries
-    /// applied.
+    /// Applies entries for one time slice.
     fn apply_slice(
         &self,
         state: &mut Option<ReplicatedState<M>>,
         entries: &mut VecDeque<Entry>,
         time: Duration,
-    ) -> Result<(Duration, u64), String> {
-        let (state, started) = (state.as_mut().ok_or(ENDED)?, Instant::now());
+    ) -> Result<AppliedBatch, ApplyError> {
+        let (state, started) = (state.as_mut().ok_or(ApplyError::Ended)?, Instant::now());
         let applied = state.apply(entries, self.mailbox.session_id(), time);
         // Fail the replica while the lock on the state is held, so that the next reader learns the
         // reason.
-        let effects = applied.inspect_err(|why| self.mailbox.fail(why.clone()))?;
+        let effects = applied.inspect_err(|why| self.mailbox.fail(why))?;
         let (elapsed, count) = (started.elapsed(), effects.entries);
         self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
         self.context().metrics.apply_seconds.record(elapsed);
@@ -287,33 +289,34 @@ impl<M: StateMachine> Applier<M> {
         queue.is_snapshot_requested |= !effects.skipped.is_empty();
         drop(queue);
         for index in &effects.skipped {
-            self.mailbox.troubles().record(&format!("skipped the command at index {index}, as configured"));
+            self.mailbox.troubles().record(format!("skipped the command at index {index}, as configured"));
         }
-        self.mailbox.applied(state.applied().0, effects);
-        Ok((elapsed, count))
+        self.mailbox.applied(state.applied().index, effects);
+        Ok(AppliedBatch { elapsed, entries: count })
     }
 
     /// Replaces the state with another member's snapshot.
-    async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), String> {
+    async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), ApplyError> {
         let (this, index) = (Arc::clone(self), snapshot.index());
         self.is_save_superseded.store(true, Ordering::Relaxed);
-        let failed = move |why: &String| format!("the snapshot at index {index} cannot be loaded: {why}");
+        let failed = move |source| ApplyError::Install { index, source: Box::new(source) };
         let installing = self.context().tasks.block(move || {
-            let mut data = snapshot.reader().map_err(|e| e.to_string())?;
+            let mut data = snapshot.reader().map_err(|e| failed(e.into()))?;
             let length = data.len();
             let mut state = this.state.blocking_write();
-            let state = state.as_mut().ok_or(ENDED)?;
-            state
-                .load((index, snapshot.term()), &mut data)
-                .inspect_err(|why| this.mailbox.fail(failed(why)))?;
+            let state = state.as_mut().ok_or(ApplyError::Ended)?;
+            let loaded = state.load(Position { index, term: snapshot.term() }, &mut data);
+            loaded.map_err(failed).inspect_err(|e| this.mailbox.fail(e))?;
             let mut queue = this.queue.lock();
-            (queue.entries, queue.bytes, queue.last_snapshot_length) = (0, 0, length);
+            queue.entries = 0;
+            queue.bytes = 0;
+            queue.last_snapshot_length = length;
             queue.snapshots_received += 1;
             drop(queue);
             this.mailbox.snapshot_installed(index, state.system());
-            Ok::<_, String>(())
+            Ok::<_, ApplyError>(())
         });
-        installing.await?.map_err(|why| failed(&why))?;
+        installing.await??;
         self.context().metrics.snapshots_received.increment(1);
         event!(
             info,
@@ -329,7 +332,7 @@ impl<M: StateMachine> Applier<M> {
     /// next attempt comes when another one is due.
     async fn save(self: Arc<Self>, activity: &Arc<Activity>) {
         self.is_save_superseded.store(false, Ordering::Relaxed);
-        let index = self.state.read().await.as_ref().map_or(0, |state| state.applied().0);
+        let index = self.state.read().await.as_ref().map_or(0, |state| state.applied().index);
         let Ok(writer) = self.mailbox.request_writer(index).await else {
             // The group already has a snapshot at this index, or is receiving one.
             self.queue.lock().is_saving = false;
@@ -338,14 +341,15 @@ impl<M: StateMachine> Applier<M> {
         let (this, context) = (Arc::clone(&self), Arc::clone(self.mailbox.context()));
         let captured = match context.tasks.block(move || this.capture(writer)).await {
             Ok(Ok(captured)) => captured,
-            Ok(Err(why)) | Err(why) => return self.finish_saving(index, Err(why)),
+            Ok(Err(e)) => return self.finish_saving(index, Err(e)),
+            Err(e) => return self.finish_saving(index, Err(e.into())),
         };
         // The activity makes a stop of the group wait until the view, which may hold a transaction
         // of the application's database, is dropped.
         let (this, activity) = (Arc::clone(&self), Arc::clone(activity));
         context.tasks.spawn(async move {
             let stored = self.context().tasks.block(move || this.store(captured)).await;
-            self.finish_saving(index, stored.and_then(|stored| stored));
+            self.finish_saving(index, stored.unwrap_or_else(|e| Err(e.into())));
             // Another snapshot may have become due meanwhile, in a group that is now idle.
             if self.is_snapshot_due(&self.queue.lock()) && !self.mailbox.has_ended() {
                 self.schedule(&activity, |_| {});
@@ -354,9 +358,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Takes the state machine's view, or else lets it write its state.
-    fn capture(&self, writer: SnapshotWriter) -> Result<Captured, String> {
+    fn capture(&self, writer: SnapshotWriter) -> Result<Captured, ApplyError> {
         let state = self.state.blocking_read();
-        let state = state.as_ref().ok_or(ENDED)?;
+        let state = state.as_ref().ok_or(ApplyError::Ended)?;
         match state.view()? {
             Some(view) => Ok(Captured::View(writer, view)),
             None => self.write(writer, |to| state.save(to)).map(Captured::Written),
@@ -366,36 +370,34 @@ impl<M: StateMachine> Applier<M> {
     fn write(
         &self,
         writer: SnapshotWriter,
-        save: impl FnOnce(&mut dyn Write) -> Result<(), String>,
-    ) -> Result<SnapshotSink, String> {
+        save: impl FnOnce(&mut dyn Write) -> Result<(), ApplyError>,
+    ) -> Result<SnapshotSink, ApplyError> {
         let mut sink = writer.sink().map_err(|e| match e {
-            NodeError::Storage(e) => self.store_failed(&e),
-            e => e.to_string(),
+            NodeError::Storage(e) => self.store_failed(e),
+            e => e.into(),
         })?;
         save(&mut Interruptible { sink: &mut sink, applier: self })?;
         // The application may have ignored a refused write.
-        if self.is_save_obsolete() { Err(OBSOLETE.to_owned()) } else { Ok(sink) }
+        if self.is_save_obsolete() { Err(ApplyError::ObsoleteSnapshot) } else { Ok(sink) }
     }
 
     /// Completes a snapshot durably. Returns its length.
-    fn store(&self, captured: Captured) -> Result<u64, String> {
+    fn store(&self, captured: Captured) -> Result<u64, ApplyError> {
         let sink = match captured {
             Captured::Written(sink) => sink,
-            Captured::View(writer, view) => {
-                self.write(writer, |to| view.save(to).map_err(|e| e.to_string()))?
-            }
+            Captured::View(writer, view) => self.write(writer, |to| Ok(view.save(to)?))?,
         };
         let length = sink.written();
-        sink.finish().map(|()| length).map_err(|e| self.store_failed(&e))
+        sink.finish().map(|()| length).map_err(|e| self.store_failed(e))
     }
 
-    /// Describes an error of the log. The log learns of a received snapshot before the applier
+    /// Converts an error of the log. The log learns of a received snapshot before the applier
     /// does.
-    fn store_failed(&self, error: &StoreError) -> String {
+    fn store_failed(&self, error: StoreError) -> ApplyError {
         if matches!(error, StoreError::SnapshotNotNewer { .. }) {
             self.is_save_superseded.store(true, Ordering::Relaxed);
         }
-        error.to_string()
+        error.into()
     }
 
     /// Whether the snapshot that is being saved is no longer needed. Once true, this stays true
@@ -404,7 +406,7 @@ impl<M: StateMachine> Applier<M> {
         self.is_save_superseded.load(Ordering::Relaxed) || self.mailbox.has_ended()
     }
 
-    fn finish_saving(&self, index: u64, length: Result<u64, String>) {
+    fn finish_saving(&self, index: u64, length: Result<u64, ApplyError>) {
         let (context, is_obsolete, mut queue) = (self.context(), self.is_save_obsolete(), self.queue.lock());
         queue.is_saving = false;
         if let Ok(length) = length {
@@ -427,7 +429,7 @@ impl<M: StateMachine> Applier<M> {
             Err(_) if is_obsolete => {}
             Err(why) => {
                 context.metrics.snapshots_failed.increment(1);
-                self.mailbox.troubles().record(&format!("no snapshot was saved at {index}: {why}"));
+                self.mailbox.troubles().record(format!("no snapshot was saved at {index}: {why}"));
             }
         }
     }
@@ -546,7 +548,7 @@ mod tests {
             Applier::new(&mailbox, ReplicatedState::recover(7, &context, Accounts(100, 0)).unwrap());
         applier.apply_all(entry(1, 5)).await.unwrap();
         assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, Some(100));
-        assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().contains("at index 2"));
+        assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().to_string().contains("at index 2"));
         assert!(applier.apply_all(entry(3, 5)).await.is_err());
         assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, None);
         assert!(mailbox.has_ended());

@@ -1,4 +1,5 @@
 //! Runs the state machines: committed entries, and the saving and loading of snapshots.
 
 pub(crate) mod applier;
+pub(crate) mod error;
 pub(crate) mod replicated_state;

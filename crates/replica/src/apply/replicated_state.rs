@@ -4,47 +4,53 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use seawall::groups::Position;
 use seawall::raft::SnapshotSource;
 use seawall::raft::raft::eraftpb::{Entry, EntryType};
 
+use super::error::{ApplicationError, ApplyError, Versioned};
 use crate::application::data::Data as _;
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
 use crate::context::settings::Guard;
 use crate::error::Error;
-use crate::mailbox::effects::Effects;
+use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{Outcome, cached_outcome};
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
 use crate::wire::metadata::Control;
-
-const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
 
 pub(crate) struct ReplicatedState<M> {
     group: u64,
     context: Arc<Context>,
     machine: M,
     system: SystemState,
-    /// The index and term of the last applied entry.
-    applied: (u64, u64),
+    /// The last applied entry.
+    applied: Position,
     is_durable: bool,
     /// False while the state is being changed, and for good if the change fails, so that nobody
     /// reads a half-changed state.
     is_consistent: bool,
-    /// The first and last index of a transaction that failed in an earlier run. These entries get
+    /// The indexes of a transaction that failed in an earlier run. These entries get
     /// one transaction each, so that a repeated failure names one command.
-    failed_batch: Option<(u64, u64)>,
+    failed_batch: Option<RangeInclusive<u64>>,
 }
 
 /// Calls the application's code and turns a panic into its message.
-fn catch<T>(call: impl FnOnce() -> T) -> Result<T, String> {
+fn catch<T>(call: impl FnOnce() -> T) -> Result<T, ApplicationError> {
     // Unwind safety does not matter: after a panic in a change, the state is never used again.
-    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| panic_message(&*panic).to_owned())
+    catch_unwind(AssertUnwindSafe(call))
+        .map_err(|panic| ApplicationError::Panic(panic_message(&*panic).to_owned()))
+}
+
+fn catch_io<T>(call: impl FnOnce() -> io::Result<T>) -> Result<T, ApplicationError> {
+    Ok(catch(call)??)
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
@@ -54,11 +60,10 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 
 impl<M: StateMachine> ReplicatedState<M> {
     /// Recovers what a durable state machine has stored. [`ReplicatedState::restore`] completes the start.
-    pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, String> {
-        let stored =
-            machine.durable().map(|durable| durable.position()).transpose().map_err(|e| e.to_string())?;
+    pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, ApplyError> {
+        let stored = machine.durable().map(|durable| durable.position()).transpose()?;
         let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);
-        let position = position.transpose().map_err(|e| format!("the state machine's position {e}"))?;
+        let position = position.transpose().map_err(ApplyError::Position)?;
         let (applied, system) = position.unwrap_or_default();
         Ok(ReplicatedState {
             group,
@@ -73,11 +78,11 @@ impl<M: StateMachine> ReplicatedState<M> {
     }
 
     /// Loads a snapshot that is later than the recovered state, if there is one.
-    pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), String> {
+    pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), ApplyError> {
         if let Some(mut snapshot) = snapshot {
-            self.load((snapshot.index(), snapshot.term()), &mut snapshot)?;
+            self.load(Position { index: snapshot.index(), term: snapshot.term() }, &mut snapshot)?;
         }
-        self.check_version("the stored state", self.system.metadata.required_version)
+        self.check_version(Versioned::StoredState, self.system.metadata.required_version)
     }
 
     /// The state machine; `None` after a failure that may have left it half changed.
@@ -89,7 +94,7 @@ impl<M: StateMachine> ReplicatedState<M> {
         &self.system
     }
 
-    pub(crate) fn applied(&self) -> (u64, u64) {
+    pub(crate) fn applied(&self) -> Position {
         self.applied
     }
 
@@ -97,54 +102,48 @@ impl<M: StateMachine> ReplicatedState<M> {
         self.is_durable
     }
 
-    pub(crate) fn digest(&self) -> Result<Option<u64>, String> {
-        catch(|| self.machine.digest()).map_err(|why| format!("`StateMachine::digest` panicked: {why}"))
+    pub(crate) fn digest(&self) -> Result<Option<u64>, ApplyError> {
+        catch(|| self.machine.digest()).map_err(ApplyError::DigestPanic)
     }
 
-    fn check_version(&self, what: &str, required: u32) -> Result<(), String> {
+    fn check_version(&self, what: Versioned, required: u32) -> Result<(), ApplyError> {
         let own = self.context.settings.application_version;
         if required > own && self.context.settings.enforces(Guard::ApplicationVersion) {
-            return Err(format!(
-                "{what} requires application version {required}, and this member has {own}; upgrade it"
-            ));
+            return Err(ApplyError::OldApplication { what, required, own });
         }
         Ok(())
     }
 
-    fn begin(&mut self) -> Result<(), String> {
+    fn begin(&mut self) -> Result<(), ApplyError> {
         if !std::mem::take(&mut self.is_consistent) {
-            return Err("the state machine failed earlier".to_owned());
+            return Err(ApplyError::FailedEarlier);
         }
-        let begun = catch(|| self.machine.durable().map_or(Ok(()), |durable| durable.begin()));
-        begun
-            .and_then(|begun| begun.map_err(|e| e.to_string()))
-            .map_err(|e| format!("the state machine's transaction has failed to begin: {e}"))
+        catch_io(|| self.machine.durable().map_or(Ok(()), |durable| durable.begin()))
+            .map_err(ApplyError::Begin)
     }
 
-    fn commit(&mut self) -> Result<(), String> {
+    fn commit(&mut self) -> Result<(), ApplicationError> {
         if let Some(durable) = self.machine.durable() {
-            catch(|| durable.commit(&self.system.position(self.applied)))?.map_err(|e| e.to_string())?;
+            catch_io(|| durable.commit(&self.system.position(self.applied)))?;
         }
         self.is_consistent = true;
         Ok(())
     }
 
-    pub(crate) fn save(&self, to: &mut dyn Write) -> Result<(), String> {
-        let machine = self.machine().ok_or("the state machine failed earlier")?;
+    pub(crate) fn save(&self, to: &mut dyn Write) -> Result<(), ApplyError> {
+        let machine = self.machine().ok_or(ApplyError::FailedEarlier)?;
         let save = || {
             to.write_all(&self.system.snapshot_header(machine.snapshot_version()))?;
             machine.save(to)
         };
-        catch(save)?.map_err(|e| e.to_string())
+        Ok(catch_io(save)?)
     }
 
-    /// A view that writes what [`ReplicatedState::save`] would write now, if the state machine offers one. It
-    /// turns a panic into an error.
-    pub(crate) fn view(&self) -> Result<Option<SnapshotView>, String> {
-        let machine = self.machine().ok_or("the state machine failed earlier")?;
-        let Some(view) = catch(|| machine.snapshot_view())?.map_err(|e| e.to_string())? else {
-            return Ok(None);
-        };
+    /// A view that writes what [`ReplicatedState::save`] would write now, if the state machine
+    /// offers one. It turns a panic into an error.
+    pub(crate) fn view(&self) -> Result<Option<SnapshotView>, ApplyError> {
+        let machine = self.machine().ok_or(ApplyError::FailedEarlier)?;
+        let Some(view) = catch_io(|| machine.snapshot_view())? else { return Ok(None) };
         let header = self.system.snapshot_header(catch(|| machine.snapshot_version())?);
         Ok(Some(SnapshotView::new(move |to| {
             to.write_all(&header)?;
@@ -152,16 +151,16 @@ impl<M: StateMachine> ReplicatedState<M> {
         })))
     }
 
-    /// Replaces the whole state with a snapshot at this index and term.
-    pub(crate) fn load(&mut self, at: (u64, u64), from: &mut dyn Read) -> Result<(), String> {
+    /// Replaces the whole state with a snapshot at this position.
+    pub(crate) fn load(&mut self, at: Position, from: &mut dyn Read) -> Result<(), ApplyError> {
         let mut from = io::BufReader::new(from);
-        let (system, required_version) =
-            SystemState::read_snapshot_header(&mut from).map_err(|e| e.to_string())?;
-        self.check_version("it", required_version)?;
+        let (system, required_version) = SystemState::read_snapshot_header(&mut from)?;
+        self.check_version(Versioned::Snapshot, required_version)?;
         self.begin()?;
-        (self.system, self.applied) = (system, at);
-        catch(|| self.machine.load(&mut from))?.map_err(|e| e.to_string())?;
-        self.commit().map_err(|e| format!("the state machine's transaction has failed: {e}"))
+        self.system = system;
+        self.applied = at;
+        catch_io(|| self.machine.load(&mut from))?;
+        self.commit().map_err(ApplyError::CommitOfSnapshot)
     }
 
     /// Applies entries from the front, in one transaction, until none is left or `time` is used up.
@@ -171,13 +170,15 @@ impl<M: StateMachine> ReplicatedState<M> {
         entries: &mut VecDeque<Entry>,
         session: u128,
         time: Duration,
-    ) -> Result<Effects, String> {
-        let (mut effects, first, failed_batch) = (Effects::default(), self.applied.0 + 1, self.failed_batch);
-        let is_suspect = |index| failed_batch.is_some_and(|(first, last)| (first..=last).contains(&index));
+    ) -> Result<Effects, ApplyError> {
+        let mut effects = Effects::default();
+        let first = self.applied.index + 1;
+        let failed_batch = self.failed_batch.clone();
+        let is_suspect = |index| failed_batch.as_ref().is_some_and(|batch| batch.contains(&index));
         self.begin()?;
         let started = Instant::now();
         while let Some(entry) = entries.pop_front() {
-            self.applied = (entry.index, entry.term);
+            self.applied = Position { index: entry.index, term: entry.term };
             effects.entries += 1;
             effects.bytes += entry.data.len() as u64;
             if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
@@ -187,32 +188,27 @@ impl<M: StateMachine> ReplicatedState<M> {
                 break;
             }
         }
-        self.commit().map_err(|why| self.commit_failed(first, &why))?;
+        self.commit().map_err(|source| self.commit_failed(first, source))?;
         Ok(effects)
     }
 
-    fn commit_failed(&self, first: u64, why: &str) -> String {
-        let last = self.applied.0;
+    fn commit_failed(&self, first: u64, source: ApplicationError) -> ApplyError {
+        let last = self.applied.index;
         if first == last {
-            return format!(
-                "the state machine's transaction has failed at index {last}: {why}. If the command there is the cause: {RUNBOOK}"
-            );
+            return ApplyError::CommitOfCommand { index: last, source };
         }
-        self.context.identity.set_failed_batch(self.group, (first, last));
-        let next = match self.context.sync_identity_blocking() {
-            Ok(()) => ". The next start applies them one at a time, to find the command",
-            Err(_) => "",
-        };
-        format!("the state machine's transaction has failed at indexes {first} to {last}: {why}{next}")
+        self.context.identity.set_failed_batch(self.group, first..=last);
+        let is_recorded = self.context.sync_identity_blocking().is_ok();
+        ApplyError::CommitOfBatch { first, last, is_recorded, source }
     }
 
-    fn apply_entry(&mut self, entry: &Entry, session: u128, effects: &mut Effects) -> Result<(), String> {
+    fn apply_entry(&mut self, entry: &Entry, session: u128, effects: &mut Effects) -> Result<(), ApplyError> {
         let index = entry.index;
         let (header, required_version, command) = match Payload::decode(&entry.data) {
-            Err(e) => return Err(format!("the entry at index {index} {e}")),
+            Err(source) => return Err(ApplyError::Entry { index, source }),
             Ok(Payload::Command { header, required_version, command }) => (header, required_version, command),
             Ok(Payload::Control(Control::CompareDigests)) => {
-                effects.digest = self.digest()?.map(|digest| (index, digest));
+                effects.digest = self.digest()?.map(|value| Digest { index, value });
                 return Ok(());
             }
             Ok(Payload::Control(control)) => {
@@ -252,17 +248,16 @@ impl<M: StateMachine> ReplicatedState<M> {
         header: &CommandHeader,
         required_version: u32,
         command: &[u8],
-    ) -> Result<Outcome, String> {
+    ) -> Result<Outcome, ApplyError> {
         if required_version > self.system.metadata.required_version {
-            self.check_version(&format!("the command at index {index}"), required_version)?;
+            self.check_version(Versioned::Command(index), required_version)?;
             self.system.metadata.required_version = required_version;
         }
         let command = catch(|| M::Command::decode(command))
-            .map_err(|why| format!("decoding the command at index {index} panicked: {why}. {RUNBOOK}"))?
-            .map_err(|e| format!("the command at index {index} cannot be decoded: {e}. {RUNBOOK}"))?;
-        let answer = catch(|| self.machine.apply_at(index, command).encode()).map_err(|why| {
-            format!("the state machine panicked at the command at index {index}: {why}. {RUNBOOK}")
-        })?;
+            .map_err(|source| ApplyError::DecoderPanic { index, source })?
+            .map_err(|source| ApplyError::Undecodable { index, source })?;
+        let answer = catch(|| self.machine.apply_at(index, command).encode())
+            .map_err(|source| ApplyError::ApplyPanic { index, source })?;
         self.system.dedup.record(header, answer.as_ref().ok().cloned());
         Ok(answer
             .map_err(|e| Error::NoAnswer { group: self.group, why: format!("it cannot be encoded: {e}") }))

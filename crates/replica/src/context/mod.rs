@@ -13,7 +13,7 @@ use crate::context::settings::Settings;
 use crate::context::tasks::Tasks;
 use crate::context::telemetry::Metrics;
 use crate::context::troubles::Troubles;
-use crate::identity::Identity;
+use crate::identity::{Identity, IdentityError};
 
 pub(crate) struct Context {
     /// This member's id.
@@ -37,7 +37,7 @@ impl Context {
 
     /// Makes the changes to the identity file durable. A failure is also recorded in `troubles`,
     /// and the next call tries again.
-    pub(crate) async fn sync_identity(self: &Arc<Self>) -> Result<(), String> {
+    pub(crate) async fn sync_identity(self: &Arc<Self>) -> Result<(), IdentityError> {
         if self.identity.is_synced() {
             return Ok(());
         }
@@ -45,7 +45,7 @@ impl Context {
         self.tasks.block(move || this.sync_identity_blocking()).await?
     }
 
-    pub(crate) fn sync_identity_blocking(&self) -> Result<(), String> {
+    pub(crate) fn sync_identity_blocking(&self) -> Result<(), IdentityError> {
         self.identity.sync().inspect_err(|why| self.troubles.record(why))
     }
 

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::{JoinError, JoinSet, spawn_blocking};
 
 #[derive(Debug)]
 pub(crate) struct Tasks {
@@ -28,18 +28,18 @@ impl Tasks {
         }
     }
 
-    /// Runs a function on the blocking pool. The error is the message of a panic.
+    /// Runs a function on the blocking pool. Fails if it panics.
     pub(crate) async fn block<T: Send + 'static>(
         &self,
         function: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, JoinError> {
         let is_running = self.blocking.subscribe();
         let done = spawn_blocking(move || {
             let done = function();
             drop(is_running);
             done
         });
-        done.await.map_err(|e| e.to_string())
+        done.await
     }
 
     /// Aborts all tasks.

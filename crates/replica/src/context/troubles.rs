@@ -1,6 +1,7 @@
 //! A short history of problems that did not stop a replica, for [`Status`](crate::Status).
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -27,15 +28,15 @@ struct Trouble {
 }
 
 impl Troubles {
-    pub(crate) fn record(&self, message: &str) {
+    pub(crate) fn record(&self, message: impl Display) {
         self.record_from(None, message);
     }
 
     /// Records a problem with a connection from `address`. Repetitions of a message are counted in
     /// one entry.
-    pub(crate) fn record_from(&self, address: Option<&str>, message: &str) {
+    pub(crate) fn record_from(&self, address: Option<&str>, message: impl Display) {
         let printable = |c: char| if c.is_control() { ' ' } else { c };
-        let message: String = message.chars().take(MAX_MESSAGE_CHARS).map(printable).collect();
+        let message: String = message.to_string().chars().take(MAX_MESSAGE_CHARS).map(printable).collect();
         let mut troubles = self.0.lock();
         let repeated = troubles.iter().position(|trouble| trouble.message == message);
         let count = repeated.and_then(|at| troubles.remove(at)).map_or(0, |trouble| trouble.count) + 1;
@@ -76,7 +77,7 @@ mod tests {
             troubles.lines(),
             ["frequent (0 s ago, 100 times, from 10.0.0.9:99)", "rare problem (5 s ago)"]
         );
-        (0..100).for_each(|n| troubles.record(&n.to_string()));
+        (0..100).for_each(|n| troubles.record(n));
         assert_eq!(troubles.lines().len(), CAPACITY);
     }
 }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 
 use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 
+use super::error::FormatError;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u32, put_u64};
 use crate::wire::roster::{Roster, decode_roster, encode_roster};
@@ -32,9 +34,9 @@ pub(super) enum Loss {
 pub(crate) struct Contents {
     pub(super) roster: Roster,
     pub(super) losses: BTreeMap<u64, Loss>,
-    /// By group, the first and last index of the durable state machine's last failed transaction.
+    /// By group, the indexes of the durable state machine's last failed transaction.
     /// The next start applies these entries one at a time, to find the command that fails.
-    pub(super) failed_batches: BTreeMap<u64, (u64, u64)>,
+    pub(super) failed_batches: BTreeMap<u64, RangeInclusive<u64>>,
 }
 
 impl Contents {
@@ -53,29 +55,24 @@ impl Contents {
             ClusterId::encode(cluster_id, &mut to);
         }
         put_u64(&mut to, self.failed_batches.len() as u64);
-        for (group, (first, last)) in &self.failed_batches {
-            [*group, *first, *last].into_iter().for_each(|number| put_u64(&mut to, number));
+        for (group, batch) in &self.failed_batches {
+            [*group, *batch.start(), *batch.end()].into_iter().for_each(|number| put_u64(&mut to, number));
         }
         let checksum = crc32fast::hash(&to);
         put_u32(&mut to, checksum);
         to
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, String> {
-        let corrupt = || {
-            "it is corrupt. Delete it; the other members then treat this one as having lost its data, \
-             and bring it up to date"
-                .to_owned()
-        };
-        let (body, checksum) = bytes.split_last_chunk().ok_or_else(corrupt)?;
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, FormatError> {
+        let (body, checksum) = bytes.split_last_chunk().ok_or(FormatError::Corrupt)?;
         let mut from = Cursor::new(body);
         if crc32fast::hash(body) != u32::from_le_bytes(*checksum) || from.array() != Some(IDENTITY_MAGIC) {
-            return Err(corrupt());
+            return Err(FormatError::Corrupt);
         }
         match from.u8() {
-            Some(VERSION) => Contents::decode_body(&mut from).ok_or_else(corrupt),
-            Some(newer @ 2..) => Err(format!("its version {newer} is newer than this seawall-replica")),
-            _ => Err(corrupt()),
+            Some(VERSION) => Contents::decode_body(&mut from).ok_or(FormatError::Corrupt),
+            Some(newer @ 2..) => Err(FormatError::Newer(newer)),
+            _ => Err(FormatError::Corrupt),
         }
     }
 
@@ -89,7 +86,7 @@ impl Contents {
         Some(Contents {
             roster: decode_roster(from)?,
             losses: from.list(loss)?,
-            failed_batches: from.list(|from| Some((from.u64()?, (from.u64()?, from.u64()?))))?,
+            failed_batches: from.list(|from| Some((from.u64()?, from.u64()?..=from.u64()?)))?,
         })
     }
 }
@@ -140,17 +137,17 @@ mod tests {
                 (7, Loss::Deleted(ClusterId::new(9).unwrap())),
             ]
             .into(),
-            failed_batches: [(5, (100, 120))].into(),
+            failed_batches: [(5, 100..=120)].into(),
         };
         let bytes = golden::check("identity-1", &contents.encode());
         assert_eq!(Contents::decode(&bytes), Ok(contents));
         for bit in 0..8 * bytes.len() {
             let mut corrupt = bytes.clone();
             corrupt[bit / 8] ^= 1 << (bit % 8);
-            assert!(Contents::decode(&corrupt).unwrap_err().contains("corrupt"));
+            assert_eq!(Contents::decode(&corrupt), Err(FormatError::Corrupt));
         }
         let mut newer = b"seawallR\x02".to_vec();
         newer.extend(crc32fast::hash(&newer).to_le_bytes());
-        assert!(Contents::decode(&newer).unwrap_err().contains("newer"));
+        assert_eq!(Contents::decode(&newer), Err(FormatError::Newer(2)));
     }
 }

@@ -16,14 +16,17 @@
 //!
 //! This state is local and not in the Raft log, because it must take effect before any election.
 
+mod error;
 mod file;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use seawall::io::Disk;
 
+pub(crate) use self::error::IdentityError;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::file::Contents as IdentityFile;
 use self::file::{Contents, Loss};
@@ -51,8 +54,9 @@ pub(crate) struct Identity {
 impl Identity {
     /// Reads the identity file of member `id`. If it is missing or belongs to another log, the
     /// directory gets a new id.
-    pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Identity, String> {
-        let stored = file::read(&*disk).map_err(|e| format!("cannot read {}: {e}", file::path(&*disk)))?;
+    pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Identity, IdentityError> {
+        let stored =
+            file::read(&*disk).map_err(|source| IdentityError::Read { path: file::path(&*disk), source })?;
         let stored = stored.filter(|stored| stored.roster.get(&id).is_some_and(|own| own.log == log));
         let generation = AtomicU64::new(u64::from(stored.is_none()));
         let new = || Contents {
@@ -79,14 +83,15 @@ impl Identity {
     }
 
     /// Writes the identity file if its contents have changed. Blocks.
-    pub(crate) fn sync(&self) -> Result<(), String> {
+    pub(crate) fn sync(&self) -> Result<(), IdentityError> {
         let disk = self.disk.lock();
         if self.is_synced() {
             return Ok(());
         }
-        let disk = disk.as_deref().ok_or("the host is shut down")?;
+        let disk = disk.as_deref().ok_or(IdentityError::Closed)?;
         let (generation, bytes) = (self.generation(), self.contents.lock().encode());
-        file::write(disk, &bytes).map_err(|e| format!("cannot write {}: {e}", file::path(disk)))?;
+        file::write(disk, &bytes)
+            .map_err(|source| IdentityError::Write { path: file::path(disk), source })?;
         self.synced_generation.store(generation, Ordering::Release);
         Ok(())
     }
@@ -177,11 +182,11 @@ impl Identity {
         });
     }
 
-    pub(crate) fn failed_batch(&self, group: u64) -> Option<(u64, u64)> {
-        self.contents.lock().failed_batches.get(&group).copied()
+    pub(crate) fn failed_batch(&self, group: u64) -> Option<RangeInclusive<u64>> {
+        self.contents.lock().failed_batches.get(&group).cloned()
     }
 
-    pub(crate) fn set_failed_batch(&self, group: u64, batch: (u64, u64)) {
-        self.update(|contents| contents.failed_batches.insert(group, batch) != Some(batch));
+    pub(crate) fn set_failed_batch(&self, group: u64, batch: RangeInclusive<u64>) {
+        self.update(|contents| contents.failed_batches.insert(group, batch.clone()) != Some(batch));
     }
 }

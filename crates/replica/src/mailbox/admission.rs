@@ -19,6 +19,22 @@ const MAX_SAMPLES: usize = 16;
 const MIN_SAMPLES: usize = 3;
 const MIN_MEASURED: Duration = Duration::from_millis(60);
 
+/// The reason why a command is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Overload {
+    #[error(
+        "overloaded: this member is slow to apply, and needs {} ms for its backlog (`HostOptions::max_backlog`)",
+        .0.as_millis()
+    )]
+    Backlog(Duration),
+    #[error("overloaded: member {peer} is {} ms behind in applying", .lag.as_millis())]
+    LaggingPeer { peer: u64, lag: Duration },
+    #[error("overloaded: too many bytes of commands are pending (`HostOptions::max_pending_bytes`)")]
+    PendingBytes,
+    #[error("overloaded: too many commands of this replica have no outcome yet")]
+    PendingCommands,
+}
+
 /// The queue lengths of one member of a group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backlog {
@@ -29,17 +45,24 @@ pub(crate) struct Backlog {
     pub(crate) members: u64,
 }
 
+/// One time slice of the state machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AppliedBatch {
+    pub(crate) elapsed: Duration,
+    pub(crate) entries: u64,
+}
+
 /// Estimates the apply cost of one replica and decides on admission.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
-    /// Duration and entry count of the latest batches since the state machine was last idle.
-    samples: VecDeque<(Duration, u64)>,
+    /// The latest batches since the state machine was last idle.
+    samples: VecDeque<AppliedBatch>,
     cost: Option<Duration>,
     /// The latest estimate of the time to apply one entry. Unlike `cost`, it is kept when the state
     /// machine goes idle.
     last_cost: Duration,
-    /// The id and apply lag of a peer for whose sake this member refuses new commands.
-    lagging_peer: Option<(u64, Duration)>,
+    /// A peer for whose sake this member refuses new commands.
+    lagging_peer: Option<Overload>,
 }
 
 fn times(cost: Duration, entries: u64) -> Duration {
@@ -47,12 +70,12 @@ fn times(cost: Duration, entries: u64) -> Duration {
 }
 
 impl Admission {
-    pub(crate) fn record_batch(&mut self, elapsed: Duration, entries: u64) {
-        self.samples.push_front((elapsed, entries));
+    pub(crate) fn record_batch(&mut self, batch: AppliedBatch) {
+        self.samples.push_front(batch);
         self.samples.truncate(MAX_SAMPLES);
         let slowest = self.samples.iter().max().copied().unwrap_or_default();
-        let time = self.samples.iter().map(|sample| sample.0).sum::<Duration>() - slowest.0;
-        let entries = self.samples.iter().map(|sample| sample.1).sum::<u64>() - slowest.1;
+        let time = self.samples.iter().map(|sample| sample.elapsed).sum::<Duration>() - slowest.elapsed;
+        let entries = self.samples.iter().map(|sample| sample.entries).sum::<u64>() - slowest.entries;
         let is_reliable = self.samples.len() > MIN_SAMPLES && time >= MIN_MEASURED;
         self.cost = u32::try_from(entries).ok().and_then(|n| time.checked_div(n)).filter(|_| is_reliable);
         self.last_cost = self.cost.unwrap_or(self.last_cost);
@@ -76,7 +99,7 @@ impl Admission {
         let is_comparable = |load: &Load| !load.cost.is_zero() && load.cost <= times(self.last_cost, 5) / 4;
         let is_lagging = |load: &Load| load.lag > times(limit / 4, 3) && load.lag < times(limit, 2);
         let mut lagging = peers.filter(|(_, load)| is_comparable(load) && is_lagging(load));
-        self.lagging_peer = lagging.next().map(|(id, load)| (id, load.lag));
+        self.lagging_peer = lagging.next().map(|(peer, load)| Overload::LaggingPeer { peer, lag: load.lag });
     }
 
     /// Refuses a new command, with a reason, if this member's backlog is too long or a peer lags
@@ -86,22 +109,13 @@ impl Admission {
     /// `limit`. Between half and all of `limit`, a command is admitted only if this member's own
     /// backlog is within an equal share (`limit / 2 / members`), so that a busy member cannot
     /// starve others.
-    pub(crate) fn check(&self, backlog: Backlog, limit: Duration) -> Result<(), String> {
+    pub(crate) fn check(&self, backlog: Backlog, limit: Duration) -> Result<(), Overload> {
         let cost = self.cost.unwrap_or_default();
         let (own, total) = (times(cost, backlog.own), times(cost, backlog.total.max(backlog.own)));
         if total > limit || (total > limit / 2 && times(own, backlog.members) > limit / 2) {
-            return Err(format!(
-                "overloaded: this member is slow to apply, and needs {} ms for its backlog \
-                 (`HostOptions::max_backlog`)",
-                total.as_millis()
-            ));
+            return Err(Overload::Backlog(total));
         }
-        match self.lagging_peer {
-            Some((peer, lag)) => {
-                Err(format!("overloaded: member {peer} is {} ms behind in applying", lag.as_millis()))
-            }
-            None => Ok(()),
-        }
+        self.lagging_peer.map_or(Ok(()), Err)
     }
 }
 
@@ -118,7 +132,7 @@ mod tests {
     /// The admission state of a member whose state machine is busy and takes 2 ms per entry.
     fn busy() -> Admission {
         let mut admission = Admission::default();
-        (0..5).for_each(|_| admission.record_batch(ms(20), 10));
+        (0..5).for_each(|_| admission.record_batch(AppliedBatch { elapsed: ms(20), entries: 10 }));
         admission
     }
 
@@ -140,7 +154,7 @@ mod tests {
     fn one_pause_is_not_overload() {
         let mut admission = Admission::default();
         for elapsed in [1, 1, 5000, 1, 1, 1] {
-            admission.record_batch(ms(elapsed), 64);
+            admission.record_batch(AppliedBatch { elapsed: ms(elapsed), entries: 64 });
             assert!(admits(&admission, 10_000, 10_000));
         }
     }

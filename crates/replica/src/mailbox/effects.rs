@@ -3,6 +3,13 @@
 use super::session::Outcome;
 use crate::wire::metadata::Metadata;
 
+/// The digest of the state at a log index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Digest {
+    pub(crate) index: u64,
+    pub(crate) value: u64,
+}
+
 /// The results of applying a batch.
 #[derive(Default)]
 pub(crate) struct Effects {
@@ -11,8 +18,8 @@ pub(crate) struct Effects {
     pub(crate) is_session_evicted: bool,
     /// The group's new metadata, if the batch changed it.
     pub(crate) metadata: Option<Metadata>,
-    /// The index and value of the last digest that was computed.
-    pub(crate) digest: Option<(u64, u64)>,
+    /// The last digest that was computed.
+    pub(crate) digest: Option<Digest>,
     /// The indexes of commands that the operator had skipped.
     pub(crate) skipped: Vec<u64>,
     pub(crate) entries: u64,

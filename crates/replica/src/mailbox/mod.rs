@@ -19,6 +19,7 @@ pub(crate) mod view;
 pub(crate) mod wakeup;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -33,8 +34,8 @@ use crate::context::settings::Guard;
 use crate::context::telemetry::{ProposalOutcome, event};
 use crate::context::troubles::Troubles;
 use crate::error::Error;
-use crate::mailbox::admission::{Admission, Backlog};
-use crate::mailbox::effects::Effects;
+use crate::mailbox::admission::{Admission, AppliedBatch, Backlog, Overload};
+use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
@@ -93,8 +94,7 @@ struct Inner {
 pub(crate) struct Progress {
     pub(crate) applied: u64,
     pub(crate) metadata: Option<Metadata>,
-    /// The index and value of the latest state digest.
-    pub(crate) digest: Option<(u64, u64)>,
+    pub(crate) digest: Option<Digest>,
     pub(crate) save: Option<SaveRequest>,
     /// The index of a snapshot that has become durable.
     pub(crate) saved: Option<u64>,
@@ -119,7 +119,7 @@ pub(crate) struct FailOnDrop(pub(crate) Arc<Mailbox>);
 impl Drop for FailOnDrop {
     fn drop(&mut self) {
         if !self.0.has_ended() {
-            self.0.fail("its driver task ended unexpectedly; see the panic message".to_owned());
+            self.0.fail("its driver task ended unexpectedly; see the panic message");
         }
     }
 }
@@ -185,7 +185,8 @@ impl Mailbox {
         inner.session.is_idle() && inner.readers.is_empty() && inner.waiting.is_empty()
     }
 
-    pub(crate) fn fail(&self, why: String) {
+    pub(crate) fn fail(&self, why: impl Display) {
+        let why = why.to_string();
         if !self.has_ended() {
             self.context.metrics.failures.increment(1);
             event!(error, "replica failed", member = self.context.id, group = self.group, error = why);
@@ -222,9 +223,9 @@ impl Mailbox {
         required_version: u32,
     ) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
         let (settings, members) = (&self.context.settings, self.view.borrow().members().count() as u64);
-        let overloaded = |why: String| {
+        let overloaded = |why: Overload| {
             self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
-            Error::Unavailable { group: self.group, why }
+            Error::Unavailable { group: self.group, why: why.to_string() }
         };
         let (max_bytes, max_backlog) = match settings.enforces(Guard::Admission) {
             true => (settings.max_pending_bytes, settings.max_backlog),
@@ -243,17 +244,13 @@ impl Mailbox {
         let size = bytes.len() as u64 + PENDING_COMMAND_MEMORY;
         let fits_group = inner.session.is_idle() || inner.session.bytes() + size <= max_bytes / 2;
         let reservation = fits_group.then(|| self.context.pending_bytes.reserve(size, max_bytes)).flatten();
-        let too_large =
-            "overloaded: too many bytes of commands are pending (`HostOptions::max_pending_bytes`)";
-        let reservation = reservation.ok_or_else(|| overloaded(too_large.to_owned()))?;
+        let reservation = reservation.ok_or_else(|| overloaded(Overload::PendingBytes))?;
         let applied = inner.progress.applied;
         let submitted =
             inner.session.submit(applied, AdmittedCommand { bytes, required_version, reservation });
         drop(inner);
         self.wakeup.wake_driver();
-        submitted.ok_or_else(|| {
-            overloaded("overloaded: too many commands of this replica have no outcome yet".to_owned())
-        })
+        submitted.ok_or_else(|| overloaded(Overload::PendingCommands))
     }
 
     /// Abandons a command. Returns true if it certainly has no effect.
@@ -411,8 +408,8 @@ impl Mailbox {
         self.applied(index, Effects { metadata: Some(system.metadata.clone()), ..Effects::default() });
     }
 
-    pub(crate) fn record_batch(&self, elapsed: Duration, entries: u64) {
-        self.inner.lock().admission.record_batch(elapsed, entries);
+    pub(crate) fn record_batch(&self, batch: AppliedBatch) {
+        self.inner.lock().admission.record_batch(batch);
     }
 
     pub(crate) fn applier_idle(&self) {

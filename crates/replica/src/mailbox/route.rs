@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::Message;
-use seawall::raft::{NodeStatus, RepairMessage, SnapshotReceiving};
+use seawall::raft::{NodeResult, NodeStatus, RepairMessage, SnapshotReceiving};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -67,7 +67,7 @@ pub(crate) enum EventKind {
     /// The data of the snapshot in this message is about to arrive.
     ReceiveSnapshot {
         message: Box<Message>,
-        reply: oneshot::Sender<Result<SnapshotReceiving, String>>,
+        reply: oneshot::Sender<NodeResult<SnapshotReceiving>>,
     },
     SnapshotSent {
         to: u64,

@@ -21,6 +21,7 @@ use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
 use crate::leader::controller::LedGroup;
 use crate::leader::{Leader, Rejection};
+use crate::mailbox::effects::Digest;
 use crate::mailbox::reads::Reads;
 use crate::mailbox::route::{EventKind, Report, Route};
 use crate::mailbox::session::Pause;
@@ -214,8 +215,8 @@ impl Member {
             // Backpressure is not a problem.
             Ok(()) | Err(NodeError::Busy { .. }) => {}
             // This member would serve a history that the group has abandoned.
-            Err(e @ NodeError::Diverged { .. }) => self.mailbox.fail(e.to_string()),
-            Err(e) => self.mailbox.troubles().record(&e.to_string()),
+            Err(e @ NodeError::Diverged { .. }) => self.mailbox.fail(e),
+            Err(e) => self.mailbox.troubles().record(e),
         }
     }
 
@@ -400,7 +401,7 @@ impl Member {
         self.digests.evaluate(&[&self.peers[..], &[self.node.id()]].concat(), self.now);
         for (member, index) in self.digests.diverged().filter(|(member, _)| !before.contains(member)) {
             event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
-            self.mailbox.troubles().record(&format!(
+            self.mailbox.troubles().record(format!(
                 "the state of member {member} has diverged: its digest at index {index} differs"
             ));
         }
@@ -456,7 +457,7 @@ impl Member {
             EventKind::Digest { .. } => {}
             EventKind::ReceiveSnapshot { message, reply } => {
                 // The connection that waits for this reply may be gone.
-                drop(reply.send(self.node.receive_snapshot(*message).map_err(|e| e.to_string())));
+                drop(reply.send(self.node.receive_snapshot(*message)));
             }
             EventKind::SnapshotSent { to, delivered } => {
                 let reported = self.node.report_snapshot(to, delivered);
@@ -544,7 +545,7 @@ impl Member {
             self.set_metadata(metadata);
         }
         self.report_applied(progress.applied);
-        if let Some((index, digest)) = progress.digest {
+        if let Some(Digest { index, value: digest }) = progress.digest {
             self.digests.record(self.node.id(), index, digest, self.now);
             self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
         }

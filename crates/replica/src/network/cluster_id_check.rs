@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::error::Refusal;
 use super::handshake::Caller;
 use super::network::Network;
 use super::peer::Source;
@@ -21,7 +22,7 @@ pub(super) fn screen(
     caller: &mut Caller,
     group: u64,
     theirs: Option<ClusterId>,
-) -> Result<Option<Route>, String> {
+) -> Result<Option<Route>, Refusal> {
     let (context, from) = (network.context(), caller.id);
     let Some(route) = network.route(group) else { return Ok(None) };
     let ours = route.cluster_id();
@@ -29,17 +30,13 @@ pub(super) fn screen(
         return Ok(Some(route));
     }
     if ours.is_some() && !caller.versions.protocol.includes(Protocol::V2) {
-        return Err(format!(
-            "group {group} requires protocol 2, and member {from} speaks protocol 1: upgrade that member, or check \
-             whether it belongs to another cluster"
-        ));
+        let spoken = caller.versions.protocol;
+        return Err(Refusal::OldProtocol { group, required: Protocol::V2, peer: from, spoken });
     }
     if let (Some(ours), Some(theirs)) = (ours, theirs)
         && ours != theirs
     {
-        return Err(format!(
-            "group {group} of member {from} belongs to another cluster: its cluster id is {theirs}, not {ours}"
-        ));
+        return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
     }
     if let (None, Some(theirs)) = (ours, theirs) {
         context.identity.check_deleted(group, theirs);
@@ -47,7 +44,7 @@ pub(super) fn screen(
     if let Some(address) = caller.unconfirmed_address.take() {
         if ours.is_none() || theirs.is_none() || address.is_empty() {
             caller.unconfirmed_address = Some(address);
-            return Err(format!("member {} has no address of member {from}: give it one", context.id));
+            return Err(Refusal::UnknownMember { own: context.id, peer: from });
         }
         network.set_address(from, address, Source::Fallback);
     }

@@ -14,10 +14,12 @@
 //! Anyone can call and claim a member id. A caller that is refused, or that cannot show its
 //! directory, must therefore not change how this host treats the real member with that id.
 
+use std::io;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::error::{ConnectionError, Refusal, UnreachablePeer};
 use super::network::Network;
 use super::peer::{Peer, Versions};
 use crate::context::settings::Guard;
@@ -34,13 +36,13 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum length in bytes of all handshake messages but the caller's introduction.
 const MAX_GREETING: u32 = 4096;
 
-async fn send(stream: &mut Connection, body: &[u8]) -> Result<(), String> {
-    write_frame(stream, body, TIMEOUT).await.map_err(|e| e.to_string())
+async fn send(stream: &mut Connection, body: &[u8]) -> io::Result<()> {
+    write_frame(stream, body, TIMEOUT).await
 }
 
-async fn receive(stream: &mut Connection, max_length: u32) -> Result<Vec<u8>, String> {
+async fn receive(stream: &mut Connection, max_length: u32) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
-    read_frame(stream, max_length, &mut body, TIMEOUT).await.map_err(|e| e.to_string())?;
+    read_frame(stream, max_length, &mut body, TIMEOUT).await?;
     Ok(body)
 }
 
@@ -65,30 +67,26 @@ fn negotiate(
     ours: &Introduction,
     peer: u64,
     theirs: &Introduction,
-) -> Result<Versions, String> {
+) -> Result<Versions, Refusal> {
     let context = network.context();
     let (id, protocol) = (context.id, ours.max_protocol.min(theirs.max_protocol));
     if protocol < theirs.min_protocol.max(Protocol::V2) {
-        return Err(format!(
-            "member {peer} speaks protocols {} to {}, and member {id} at most {}: upgrade the older one",
-            theirs.min_protocol, theirs.max_protocol, ours.max_protocol
-        ));
+        let Introduction { min_protocol: min, max_protocol: max, .. } = *theirs;
+        return Err(Refusal::NoCommonProtocol { own: id, own_max: ours.max_protocol, peer, min, max });
     }
     let (our_name, their_name) = (&ours.cluster_name, &theirs.cluster_name);
     if !our_name.is_empty() && !their_name.is_empty() && our_name != their_name {
-        return Err(format!(
-            "member {peer} belongs to another cluster, {their_name:?}, than member {id}, {our_name:?}: check the \
-             addresses"
-        ));
+        return Err(Refusal::OtherClusterName {
+            own: id,
+            ours: our_name.clone(),
+            peer,
+            theirs: their_name.clone(),
+        });
     }
     if !ours.party(id).is_same_cluster(theirs.party(peer))
         && context.settings.enforces(Guard::ClusterIdentity)
     {
-        return Err(format!(
-            "member {peer} belongs to another cluster than member {id}: they know different directories under the \
-             same member ids. Check the addresses. If these are right, members were started again with empty \
-             directories and have formed a new cluster"
-        ));
+        return Err(Refusal::OtherDirectories { own: id, peer });
     }
     Ok(Versions { protocol, application: theirs.application_version })
 }
@@ -98,22 +96,22 @@ pub(super) async fn connect(
     network: &Network,
     peer: &Peer,
     purpose: Purpose,
-) -> Result<(Connection, Versions), String> {
+) -> Result<(Connection, Versions), UnreachablePeer> {
     let address = peer.address();
     let connecting = async {
-        let mut stream = network.transport().open(&address).await.map_err(|e| e.to_string())?;
+        let mut stream = network.transport().open(&address).await?;
         #[cfg(feature = "tls")]
         if let Some(tls) = network.tls() {
-            stream = tls.connect(peer.id(), stream).await?;
+            stream = tls.connect(peer.id(), stream).await.map_err(ConnectionError::Tls)?;
         }
         let versions = call(network, peer.id(), purpose, &mut stream).await?;
         peer.set_versions(versions);
         Ok((stream, versions))
     };
-    let timed_out = |_| Err(format!("no connection within {} s", TIMEOUT.as_secs()));
-    timeout(TIMEOUT, connecting).await.unwrap_or_else(timed_out).map_err(|why| {
+    let timed_out = |_| Err(ConnectionError::ConnectTimeout(TIMEOUT));
+    timeout(TIMEOUT, connecting).await.unwrap_or_else(timed_out).map_err(|source| {
         peer.address_failed(&address);
-        format!("{address}: {why}")
+        UnreachablePeer { address, source }
     })
 }
 
@@ -122,16 +120,18 @@ async fn call(
     peer: u64,
     purpose: Purpose,
     stream: &mut Connection,
-) -> Result<Versions, String> {
+) -> Result<Versions, ConnectionError> {
     let context = network.context();
-    let invalid = || "the listener there is not a member".to_owned();
+    let invalid = || ConnectionError::NotAMember;
     send(stream, &Hello { purpose, from: context.id, to: peer, run: network.run() }.encode()).await?;
     let theirs = match receive(stream, MAX_GREETING).await?.split_first() {
         Some((0, rest)) if rest.is_empty() || !context.settings.max_protocol.includes(Protocol::V2) => {
             return Ok(Versions::LEGACY);
         }
         Some((0, rest)) => Introduction::decode(rest).ok_or_else(invalid)?,
-        Some((_, why)) => return Err(String::from_utf8_lossy(why).into_owned()),
+        Some((_, why)) => {
+            return Err(ConnectionError::RefusedByPeer(String::from_utf8_lossy(why).into_owned()));
+        }
         None => return Err(invalid()),
     };
     let mut ours = introduce(network, peer);
@@ -149,18 +149,18 @@ async fn call(
     let versions = negotiated?;
     let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
     let outcome = match verdict {
-        Verdict::Refused(why) => return Err(why),
-        Verdict::Unverified(why) if !is_replaced => return Err(why),
+        Verdict::Refused(why) => return Err(ConnectionError::RefusedByPeer(why)),
+        Verdict::Unverified(why) if !is_replaced => return Err(ConnectionError::RefusedByPeer(why)),
         Verdict::Provisional if !is_replaced => return Ok(versions),
-        Verdict::Unverified(why) => Err(why),
+        Verdict::Unverified(why) => Err(ConnectionError::RefusedByPeer(why)),
         Verdict::Accepted | Verdict::Provisional => Ok(versions),
     };
     if !context.identity.record(peer, &theirs.roster, is_replaced) {
-        return Err(format!("the directory of member {peer} changed during the handshake"));
+        return Err(Refusal::DirectoryChanged { peer }.into());
     }
     if is_replaced {
         event!(warn, "a member has a new directory", member = context.id, peer = peer);
-        context.troubles.record(&format!(
+        context.troubles.record(format!(
             "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
         ));
     }
@@ -187,28 +187,31 @@ pub(super) struct Caller {
 }
 
 /// Answers a handshake. The caller is told the reason for a refusal.
-pub(super) async fn accept(network: &Network, stream: Connection) -> Result<Incoming, String> {
-    let timed_out = |_| format!("a caller did not complete its handshake within {} s", TIMEOUT.as_secs());
+pub(super) async fn accept(network: &Network, stream: Connection) -> Result<Incoming, ConnectionError> {
+    let timed_out = |_| ConnectionError::HandshakeTimeout(TIMEOUT);
     timeout(TIMEOUT, answer(network, stream)).await.map_err(timed_out)?
 }
 
-async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, String> {
+async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, ConnectionError> {
     #[cfg(feature = "tls")]
     let mut certificate = None;
     #[cfg(feature = "tls")]
     if let Some(tls) = network.tls() {
-        (stream, certificate) = tls.accept(stream).await.map(|(stream, theirs)| (stream, Some(theirs)))?;
+        let (encrypted, theirs) = tls.accept(stream).await.map_err(ConnectionError::Tls)?;
+        stream = encrypted;
+        certificate = Some(theirs);
     }
     let hello = Hello::decode(&receive(&mut stream, MAX_GREETING).await?);
-    let hello = hello.ok_or_else(|| "the caller is not a member: its hello is invalid".to_owned());
+    let hello = hello.ok_or(Refusal::InvalidHello);
     #[cfg(feature = "tls")]
-    let hello =
-        hello.and_then(|hello| certificate.map_or(Ok(()), |theirs| theirs.check(hello.from)).map(|()| hello));
+    let hello = hello.and_then(|hello| {
+        certificate.map_or(Ok(()), |theirs| theirs.check(hello.from)).map(|()| hello).map_err(Refusal::from)
+    });
     let Hello { from, purpose, run, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
         Ok(hello) => hello,
         Err(why) => {
-            send(&mut stream, &[&[1], why.as_bytes()].concat()).await.ok();
-            return Err(why);
+            send(&mut stream, &[&[1], why.to_string().as_bytes()].concat()).await.ok();
+            return Err(why.into());
         }
     };
     let ours =
@@ -227,29 +230,28 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, S
     };
     let admitted = admit(network, &ours, (from, run), &frame).await;
     let verdict = match &admitted {
-        Ok(Caller { unconfirmed_address: None, .. }) => &Verdict::Accepted,
-        Ok(_) => &Verdict::Provisional,
-        Err(verdict) => verdict,
+        Ok(Caller { unconfirmed_address: None, .. }) => Verdict::Accepted,
+        Ok(_) => Verdict::Provisional,
+        Err(why @ Refusal::UnverifiedDirectory { .. }) => Verdict::Unverified(why.to_string()),
+        Err(why) => Verdict::Refused(why.to_string()),
     };
     let sent = send(&mut stream, &verdict.encode()).await;
-    match admitted {
-        Ok(caller) => sent.map(|()| Incoming { stream, caller, purpose, first_frame: None }),
-        Err(Verdict::Refused(why) | Verdict::Unverified(why)) => Err(why),
-        Err(Verdict::Accepted | Verdict::Provisional) => Err(unknown(network, from)),
-    }
+    let caller = admitted?;
+    sent?;
+    Ok(Incoming { stream, caller, purpose, first_frame: None })
 }
 
-fn unknown(network: &Network, caller: u64) -> String {
-    format!("member {} has no address of member {caller}: give it one", network.context().id)
+fn unknown(network: &Network, peer: u64) -> Refusal {
+    Refusal::UnknownMember { own: network.context().id, peer }
 }
 
-fn check_hello(network: &Network, hello: Hello) -> Result<Hello, String> {
+fn check_hello(network: &Network, hello: Hello) -> Result<Hello, Refusal> {
     let (Hello { from, to, run, .. }, id) = (hello, network.context().id);
     if to != id {
-        return Err(format!("this is member {id}, not member {to}: check the addresses of member {from}"));
+        return Err(Refusal::WrongMember { own: id, wanted: to, peer: from });
     }
     if from == id || network.runs().is_superseded(from, run) {
-        return Err(format!("two processes are member {from}: give each an id of its own"));
+        return Err(Refusal::DuplicateMember { peer: from });
     }
     // An unknown caller may have been added while this host was down. It can prove its membership
     // only by sending frames with the cluster id of a group here.
@@ -264,14 +266,13 @@ async fn admit(
     ours: &Introduction,
     (from, run): (u64, u64),
     frame: &[u8],
-) -> Result<Caller, Verdict> {
+) -> Result<Caller, Refusal> {
     let context = network.context();
-    let invalid = || Verdict::Refused(format!("the introduction of member {from} is invalid"));
-    let theirs = Introduction::decode(frame).ok_or_else(invalid)?;
-    let versions = negotiate(network, ours, from, &theirs).map_err(Verdict::Refused)?;
+    let theirs = Introduction::decode(frame).ok_or(Refusal::InvalidIntroduction { peer: from })?;
+    let versions = negotiate(network, ours, from, &theirs)?;
     if ours.party(context.id).is_replaced_for(theirs.party(from)) {
         context.identity.mark_lost(&theirs.lost_groups);
-        context.sync_identity().await.map_err(Verdict::Refused)?;
+        context.sync_identity().await?;
     }
     let Some(peer) = network.peer(from) else {
         return Ok(Caller { id: from, versions, unconfirmed_address: Some(theirs.address) });
@@ -281,11 +282,7 @@ async fn admit(
     if !context.identity.record(from, &theirs.roster, false)
         && context.settings.enforces(Guard::ClusterIdentity)
     {
-        return Err(Verdict::Unverified(format!(
-            "member {} knows member {from} with another directory, and accepts the new one only by calling member \
-             {from} at its address. If this persists, two processes are member {from}: check ids and addresses",
-            context.id
-        )));
+        return Err(Refusal::UnverifiedDirectory { own: context.id, peer: from });
     }
     // Ignore a failed write of the identity file: a full disk must not disconnect this member. The
     // next handshake tries the write again.

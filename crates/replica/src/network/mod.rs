@@ -11,6 +11,7 @@
 //! that the peer notices a loss.
 
 mod cluster_id_check;
+mod error;
 mod handshake;
 mod heartbeat_channel;
 #[allow(clippy::module_inception)] // The file is named after its type.

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
+use super::error::{CallerError, Refusal};
 use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
 use super::snapshots;
@@ -49,7 +50,7 @@ async fn accept(network: Arc<Network>, connections: Arc<Semaphore>) {
         let (connection, address) = match network.transport().next().await {
             Ok(accepted) => accepted,
             Err(e) => {
-                context.troubles.record(&format!("cannot accept a connection: {e}"));
+                context.troubles.record(format!("cannot accept a connection: {e}"));
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
@@ -62,18 +63,22 @@ async fn accept(network: Arc<Network>, connections: Arc<Semaphore>) {
         let network = Arc::clone(&network);
         context.tasks.spawn(async move {
             if let Err(why) = serve(&network, connection, address.as_deref()).await {
-                network.context().troubles.record_from(address.as_deref(), &why);
+                network.context().troubles.record_from(address.as_deref(), why);
             }
             drop(permit);
         });
     }
 }
 
-async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&str>) -> Result<(), String> {
+async fn serve(
+    network: &Arc<Network>,
+    connection: Connection,
+    address: Option<&str>,
+) -> Result<(), CallerError> {
     let Incoming { stream, caller, purpose, first_frame } =
         handshake::accept(network, connection).await.map_err(|why| {
             network.context().metrics.refused_connections.increment(1);
-            format!("refused a connection: {why}")
+            CallerError::Handshake(why)
         })?;
     if purpose == Purpose::Snapshot {
         return snapshots::receive(network, caller, stream, first_frame).await;
@@ -85,7 +90,9 @@ async fn serve(network: &Arc<Network>, connection: Connection, address: Option<&
         ended = send_keepalives(to), if protocol.includes(Protocol::V2) => ended,
     };
     match ended {
-        Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(format!("member {id}: {e}")),
+        Err(source) if source.kind() == io::ErrorKind::InvalidData => {
+            Err(CallerError::InvalidFrame { peer: id, source })
+        }
         // A peer that has stopped or is unreachable is reported by this host's outgoing connection
         // to it, not here.
         _ => Ok(()),
@@ -119,7 +126,7 @@ async fn read(
                 frame => deliver(network, &mut caller, frame).await,
             };
             if let Err(why) = delivered {
-                network.context().troubles.record_from(address, &why);
+                network.context().troubles.record_from(address, why);
             }
         }
         read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
@@ -132,7 +139,7 @@ async fn deliver_heartbeats(
     caller: &mut Caller,
     (connection, number): (u64, u64),
     heartbeats: Vec<Heartbeat>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     // A caller that has not shown that it is a member says nothing about the host with its id.
     let peer = network.peer(caller.id).filter(|_| caller.unconfirmed_address.is_none());
     let epoch = peer.map(|peer| peer.heartbeats().receive(connection, number, &heartbeats));
@@ -148,7 +155,7 @@ async fn deliver_heartbeats(
 }
 
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
-async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), String> {
+async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
     let Some(route) = screen(network, caller, frame.group, frame.cluster_id)? else { return Ok(()) };
     let (from, weight, Frame { group, cluster_id, body }) = (caller.id, frame.weight(), frame);
     let kind = match body {

@@ -7,6 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
+use super::error::{ConnectionError, UnreachablePeer};
 use super::handshake::connect;
 use super::network::Network;
 use super::peer::{Lane, Peer, QueuedFrame};
@@ -59,7 +60,7 @@ impl Sender {
                 () = &mut address_changed => continue,
             };
             if is_control {
-                peer.set_error(Some(why));
+                peer.set_error(Some(why.to_string()));
             }
             let (lane, pause) = (self.lane, sleep(self.backoff));
             self.backoff = MAX_BACKOFF.min(2 * self.backoff);
@@ -84,7 +85,7 @@ impl Sender {
     }
 
     /// Returns why the connection failed.
-    async fn connect_and_send(&mut self) -> String {
+    async fn connect_and_send(&mut self) -> UnreachablePeer {
         let (connection, versions) = match connect(&self.network, &self.peer, Purpose::Messages).await {
             Ok(connected) => connected,
             Err(why) => return why,
@@ -99,11 +100,11 @@ impl Sender {
             why = self.write(to, versions.protocol) => why,
         };
         self.backoff = MIN_BACKOFF;
-        format!("{address}: {why}")
+        UnreachablePeer { address, source: why }
     }
 
     /// Writes frames until that fails, and returns why.
-    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: Protocol) -> String {
+    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: Protocol) -> ConnectionError {
         let stall = if protocol.includes(Protocol::V2) { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
         let (mut bytes, mut charges) = (Vec::new(), Vec::new());
         loop {
@@ -114,7 +115,7 @@ impl Sender {
                 if frame.protocol() > protocol {
                     self.network.report_unsent(self.peer.id(), frame);
                 } else if let Err(e) = frame.encode(protocol, &mut bytes) {
-                    return e.to_string();
+                    return e.into();
                 }
                 charges.push(charge);
             }
@@ -123,7 +124,7 @@ impl Sender {
                 bytes.extend([0; 4]);
             }
             if let Err(e) = write_bytes(&mut to, &bytes, stall).await {
-                return e.to_string();
+                return e.into();
             }
             charges.clear();
             bytes.clear();
@@ -133,15 +134,14 @@ impl Sender {
     }
 }
 
-/// Reads the connection's return direction until the peer is gone, and returns a description of the
-/// failure.
-async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: Protocol) -> String {
+/// Reads the connection's return direction until the peer is gone, and returns the failure.
+async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: Protocol) -> ConnectionError {
     loop {
         match timeout(CALLEE_DEAD_AFTER, from.read(&mut [0; 64])).await {
-            Ok(Ok(0)) => return "the peer closed the connection".to_owned(),
-            Ok(Err(e)) => return e.to_string(),
+            Ok(Ok(0)) => return ConnectionError::Closed,
+            Ok(Err(e)) => return e.into(),
             Err(_) if protocol.includes(Protocol::V2) => {
-                return format!("no sign of life for {} s", CALLEE_DEAD_AFTER.as_secs());
+                return ConnectionError::Silent(CALLEE_DEAD_AFTER);
             }
             Ok(Ok(_)) | Err(_) => {}
         }

@@ -1,6 +1,6 @@
 //! Streams snapshots in chunks. Each has its own connection, so no message waits behind it.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
+use super::error::{CallerError, TransferError};
 use super::handshake::{Caller, connect};
 use super::network::Network;
 use crate::mailbox::route::{EventKind, Route};
@@ -25,10 +26,6 @@ const STALL: Duration = Duration::from_secs(60);
 /// Raft retries as soon as a failure is reported, so the report is delayed by this much.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-fn text(e: io::Error) -> String {
-    e.to_string()
-}
-
 /// Sends a snapshot in the background, and reports the result to the group's driver.
 pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, snapshot: OutgoingSnapshot) {
     // The node counts a dropped snapshot as failed, and Raft asks for another one soon.
@@ -43,7 +40,7 @@ pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, sn
                 context.metrics.snapshots_failed.increment(1);
                 context
                     .troubles
-                    .record(&format!("cannot send a snapshot of group {group} to member {to}: {why}"));
+                    .record(format!("cannot send a snapshot of group {group} to member {to}: {why}"));
                 sleep(RETRY_AFTER).await;
             }
         }
@@ -54,13 +51,13 @@ pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, sn
 async fn read_chunk(
     network: &Network,
     mut snapshot: OutgoingSnapshot,
-) -> Result<(OutgoingSnapshot, Vec<u8>), String> {
+) -> Result<(OutgoingSnapshot, Vec<u8>), TransferError> {
     let reading = network.context().tasks.block(move || {
         let mut chunk = Vec::new();
         (&mut snapshot).take(CHUNK as u64).read_to_end(&mut chunk)?;
         Ok((snapshot, chunk))
     });
-    reading.await?.map_err(text)
+    reading.await?
 }
 
 async fn send(
@@ -68,26 +65,26 @@ async fn send(
     group: u64,
     cluster_id: Option<ClusterId>,
     snapshot: OutgoingSnapshot,
-) -> Result<(), String> {
-    let peer = network.peer(snapshot.to()).ok_or("its address is not known")?;
+) -> Result<(), TransferError> {
+    let peer = network.peer(snapshot.to()).ok_or(TransferError::NoAddress)?;
     let body = Body::Snapshot { length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
     let (mut connection, versions) = connect(network, &peer, Purpose::Snapshot).await?;
     let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
     // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
     check_snapshot(&chunk, versions.protocol, versions.application)?;
     let mut bytes = Vec::new();
-    Frame { group, cluster_id, body }.encode(versions.protocol, &mut bytes).map_err(text)?;
-    write_bytes(&mut connection, &bytes, STALL).await.map_err(text)?;
+    Frame { group, cluster_id, body }.encode(versions.protocol, &mut bytes)?;
+    write_bytes(&mut connection, &bytes, STALL).await?;
     while !chunk.is_empty() {
-        write_frame(&mut connection, &chunk, STALL).await.map_err(text)?;
+        write_frame(&mut connection, &chunk, STALL).await?;
         (snapshot, chunk) = read_chunk(network, snapshot).await?;
     }
-    read_frame(&mut connection, MAX_FRAME, &mut bytes, STALL).await.map_err(text)?;
+    read_frame(&mut connection, MAX_FRAME, &mut bytes, STALL).await?;
     match bytes.split_first() {
         Some((0, _)) => Ok(()),
         refusal => {
             let why = refusal.map(|(_, why)| String::from_utf8_lossy(why)).unwrap_or_default();
-            Err(format!("the member did not accept it. {why}"))
+            Err(TransferError::NotAccepted(why.into_owned()))
         }
     }
 }
@@ -98,11 +95,11 @@ pub(super) async fn receive(
     mut caller: Caller,
     mut stream: Connection,
     first_frame: Option<Vec<u8>>,
-) -> Result<(), String> {
+) -> Result<(), CallerError> {
     let stored = store(network, &mut caller, &mut stream, first_frame).await;
-    let answer = stored.as_ref().map_or_else(|why| [&[1], why.as_bytes()].concat(), |()| vec![0]);
-    let answered = write_frame(&mut stream, &answer, STALL).await.map_err(text);
-    stored.and(answered).map_err(|why| format!("cannot receive a snapshot from member {}: {why}", caller.id))
+    let answer = stored.as_ref().map_or_else(|why| [&[1], why.to_string().as_bytes()].concat(), |()| vec![0]);
+    let answered = write_frame(&mut stream, &answer, STALL).await.map_err(TransferError::from);
+    stored.and(answered).map_err(|source| CallerError::Snapshot { peer: caller.id, source })
 }
 
 async fn store(
@@ -110,32 +107,32 @@ async fn store(
     caller: &mut Caller,
     stream: &mut Connection,
     first_frame: Option<Vec<u8>>,
-) -> Result<(), String> {
+) -> Result<(), TransferError> {
     let context = network.context();
     let mut chunk = first_frame.unwrap_or_default();
     if chunk.is_empty() {
-        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
+        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     }
-    let frame = Frame::decode(caller.versions.protocol, &chunk).map_err(text)?;
+    let frame = Frame::decode(caller.versions.protocol, &chunk)?;
     let route = screen(network, caller, frame.group, frame.cluster_id)?
-        .ok_or_else(|| format!("group {} does not run here", frame.group))?;
+        .ok_or(TransferError::NotRunning(frame.group))?;
     let (mut remaining, message) = match frame.body {
         Body::Snapshot { length, message } if message.from == caller.id => (length, message),
-        _ => return Err("its first frame does not announce a snapshot of that member".to_owned()),
+        _ => return Err(TransferError::NotAnnounced),
     };
-    read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
+    read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     check_snapshot(&chunk, context.settings.max_protocol, context.settings.application_version)?;
     let (reply, receiving) = oneshot::channel();
     route.send(EventKind::ReceiveSnapshot { message, reply }).await;
-    let mut receiving = receiving.await.map_err(|_| "the replica has stopped")??;
+    let mut receiving = receiving.await.map_err(|_| TransferError::Stopped)??;
     loop {
         let fits = remaining.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());
-        remaining = fits.ok_or("its length is not the announced one")?;
+        remaining = fits.ok_or(TransferError::WrongLength)?;
         let writing = context.tasks.block(move || receiving.write_all(&chunk).map(|()| (receiving, chunk)));
-        (receiving, chunk) = writing.await?.map_err(text)?;
+        (receiving, chunk) = writing.await??;
         if remaining == 0 {
-            return context.tasks.block(move || receiving.finish()).await?.map_err(text);
+            return Ok(context.tasks.block(move || receiving.finish()).await??);
         }
-        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await.map_err(text)?;
+        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     }
 }

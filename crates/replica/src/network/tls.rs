@@ -1,6 +1,7 @@
 //! Mutual TLS between members, on top of any [`Transport`](crate::Transport).
 
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::{Resumption, verify_server_name};
@@ -37,15 +38,24 @@ impl fmt::Debug for Tls {
 #[derive(Clone)]
 pub(crate) struct Certificate(CertificateDer<'static>);
 
-fn name_of(member: u64) -> Result<ServerName<'static>, String> {
-    ServerName::try_from(format!("member-{member}")).map_err(|e| e.to_string())
+#[derive(Debug, thiserror::Error)]
+#[error("the certificate is not that of member {member}: {source}")]
+pub(crate) struct CertificateError {
+    member: u64,
+    source: io::Error,
+}
+
+fn name_of(member: u64) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(format!("member-{member}")).map_err(io::Error::other)
 }
 
 impl Certificate {
-    pub(crate) fn check(&self, member: u64) -> Result<(), String> {
-        let parsed = ParsedCertificate::try_from(&self.0).map_err(|e| e.to_string())?;
-        verify_server_name(&parsed, &name_of(member)?)
-            .map_err(|e| format!("the certificate is not that of member {member}: {e}"))
+    pub(crate) fn check(&self, member: u64) -> Result<(), CertificateError> {
+        let verify = || {
+            let parsed = ParsedCertificate::try_from(&self.0).map_err(io::Error::other)?;
+            verify_server_name(&parsed, &name_of(member)?).map_err(io::Error::other)
+        };
+        verify().map_err(|source| CertificateError { member, source })
     }
 }
 
@@ -105,16 +115,19 @@ impl Tls {
     }
 
     /// Performs the client's handshake, which fails unless the server is `member`.
-    pub(crate) async fn connect(&self, member: u64, stream: Connection) -> Result<Connection, String> {
+    pub(crate) async fn connect(&self, member: u64, stream: Connection) -> io::Result<Connection> {
         let connecting = self.connector.connect(name_of(member)?, stream);
-        Ok(Box::new(connecting.await.map_err(|e| format!("TLS handshake failed: {e}"))?))
+        Ok(Box::new(connecting.await?))
     }
 
     /// Performs the server's handshake. The caller checks the certificate against the member id
     /// that the peer claims.
-    pub(crate) async fn accept(&self, stream: Connection) -> Result<(Connection, Certificate), String> {
-        let stream = self.acceptor.accept(stream).await.map_err(|e| format!("TLS handshake failed: {e}"))?;
+    pub(crate) async fn accept(&self, stream: Connection) -> io::Result<(Connection, Certificate)> {
+        let stream = self.acceptor.accept(stream).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
-        Ok((Box::new(stream), Certificate(certificate.ok_or("the peer sent no TLS certificate")?)))
+        Ok((
+            Box::new(stream),
+            Certificate(certificate.ok_or_else(|| io::Error::other("the peer sent no certificate"))?),
+        ))
     }
 }

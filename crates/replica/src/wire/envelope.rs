@@ -7,6 +7,8 @@
 
 use std::io::{self, Read};
 
+use seawall::groups::Position;
+
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u32, put_u64};
 use crate::wire::dedup::{CommandHeader, Dedup};
@@ -174,7 +176,7 @@ impl SystemState {
 
     /// Encodes the position that a durable state machine stores with its data: the index and term
     /// of the last applied entry, and the library's own replicated state.
-    pub(crate) fn position(&self, (index, term): (u64, u64)) -> Vec<u8> {
+    pub(crate) fn position(&self, Position { index, term }: Position) -> Vec<u8> {
         let version = if self.metadata.is_empty() { 1 } else { 2 };
         let mut to = vec![version];
         put_u64(&mut to, index);
@@ -183,28 +185,38 @@ impl SystemState {
         to
     }
 
-    pub(crate) fn from_position(bytes: &[u8]) -> Result<((u64, u64), SystemState), EnvelopeError> {
+    pub(crate) fn from_position(bytes: &[u8]) -> Result<(Position, SystemState), EnvelopeError> {
         let (version, mut from) = open(bytes)?;
-        let mut decode = || Some(((from.u64()?, from.u64()?), SystemState::decode(version, &mut from)?));
+        let mut decode = || {
+            Some((
+                Position { index: from.u64()?, term: from.u64()? },
+                SystemState::decode(version, &mut from)?,
+            ))
+        };
         decode().ok_or(EnvelopeError::Malformed)
     }
 }
 
-/// Checks, from a snapshot's first bytes, that a member with these versions can load it.
-pub(crate) fn check_snapshot(
-    start: &[u8],
-    protocol: Protocol,
-    application_version: u32,
-) -> Result<(), String> {
-    let (version, mut from) = open(start).map_err(|e| format!("the snapshot {e}"))?;
-    if version > protocol.0 {
-        return Err(format!("the snapshot requires protocol {version}, and the member speaks {protocol}"));
+/// The reason why a member cannot load a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum UnloadableSnapshot {
+    #[error("the snapshot {0}")]
+    Envelope(#[from] EnvelopeError),
+    #[error("the snapshot requires protocol {required}, and the member speaks {spoken}")]
+    Protocol { required: Protocol, spoken: Protocol },
+    #[error("the snapshot requires application version {required}, and the member has {own}; upgrade it")]
+    Application { required: u32, own: u32 },
+}
+
+/// Checks, from a snapshot's first bytes, that a member with this protocol and application version
+/// can load it.
+pub(crate) fn check_snapshot(start: &[u8], spoken: Protocol, own: u32) -> Result<(), UnloadableSnapshot> {
+    let (version, mut from) = open(start)?;
+    if !spoken.includes(Protocol(version)) {
+        return Err(UnloadableSnapshot::Protocol { required: Protocol(version), spoken });
     }
     match from.u32().filter(|_| version >= 2) {
-        Some(required) if required > application_version => Err(format!(
-            "the snapshot requires application version {required}, and the member has \
-             {application_version}; upgrade it"
-        )),
+        Some(required) if required > own => Err(UnloadableSnapshot::Application { required, own }),
         _ => Ok(()),
     }
 }
@@ -215,6 +227,8 @@ mod tests {
     use crate::wire::golden;
 
     const HEADER: CommandHeader = CommandHeader { session: 1 << 100, opened: 2, number: 3, below: 1 };
+
+    const AT: Position = Position { index: 5, term: 2 };
 
     fn address() -> StoredAddress {
         StoredAddress { address: "10.0.0.4:7001".to_owned(), is_update: true }
@@ -262,8 +276,8 @@ mod tests {
             let header = golden::check(&format!("snapshot-{version}"), &state.snapshot_header(0));
             let (decoded, required) = SystemState::read_snapshot_header(&mut &header[..]).unwrap();
             assert_eq!((&decoded, required), (&state, state.metadata.required_version));
-            let position = golden::check(&format!("position-{version}"), &state.position((5, 2)));
-            assert_eq!(SystemState::from_position(&position), Ok(((5, 2), state)));
+            let position = golden::check(&format!("position-{version}"), &state.position(AT));
+            assert_eq!(SystemState::from_position(&position), Ok((AT, state)));
         }
     }
 
@@ -273,15 +287,20 @@ mod tests {
         assert_eq!(SystemState::from_position(&[3; 50]), Err(EnvelopeError::Newer(3)));
         let e = SystemState::read_snapshot_header(&mut &[3; 50][..]).unwrap_err();
         assert!(e.to_string().contains("newer"), "{e}");
-        assert!(check_snapshot(&[3; 50], Protocol::V2, 0).unwrap_err().contains("newer"));
+        assert!(check_snapshot(&[3; 50], Protocol::V2, 0).unwrap_err().to_string().contains("newer"));
     }
 
     #[test]
     fn a_snapshot_is_checked_against_both_versions_of_its_receiver() {
         assert_eq!(check_snapshot(&system_state(1).snapshot_header(0), Protocol::V1, 0), Ok(()));
         let header = system_state(1).snapshot_header(4);
-        assert!(check_snapshot(&header, Protocol::V1, 4).unwrap_err().contains("protocol 2"));
-        assert!(check_snapshot(&header, Protocol::V2, 3).unwrap_err().contains("application version 4"));
+        assert!(check_snapshot(&header, Protocol::V1, 4).unwrap_err().to_string().contains("protocol 2"));
+        assert!(
+            check_snapshot(&header, Protocol::V2, 3)
+                .unwrap_err()
+                .to_string()
+                .contains("application version 4")
+        );
         assert_eq!(check_snapshot(&header, Protocol::V2, 4), Ok(()));
     }
 }

@@ -1,0 +1,80 @@
+//! The failures of a state machine and of its snapshots.
+
+use std::io;
+
+use seawall::raft::{Error as StoreError, NodeError};
+use tokio::task::JoinError;
+
+use crate::wire::envelope::EnvelopeError;
+
+const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
+
+/// A call of the application's code has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplicationError {
+    #[error("{0}")]
+    Panic(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// The data that requires an application version.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Versioned {
+    #[error("the stored state")]
+    StoredState,
+    #[error("it")]
+    Snapshot,
+    #[error("the command at index {0}")]
+    Command(u64),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    #[error("the replica has ended")]
+    Ended,
+    #[error("the state machine failed earlier")]
+    FailedEarlier,
+    #[error("{what} requires application version {required}, and this member has {own}; upgrade it")]
+    OldApplication { what: Versioned, required: u32, own: u32 },
+    #[error("the state machine's position {0}")]
+    Position(EnvelopeError),
+    #[error("the entry at index {index} {source}")]
+    Entry { index: u64, source: EnvelopeError },
+    #[error("the command at index {index} cannot be decoded: {source}. {RUNBOOK}")]
+    Undecodable { index: u64, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error("decoding the command at index {index} panicked: {source}. {RUNBOOK}")]
+    DecoderPanic { index: u64, source: ApplicationError },
+    #[error("the state machine panicked at the command at index {index}: {source}. {RUNBOOK}")]
+    ApplyPanic { index: u64, source: ApplicationError },
+    #[error("`StateMachine::digest` panicked: {0}")]
+    DigestPanic(ApplicationError),
+    #[error("the state machine's transaction has failed to begin: {0}")]
+    Begin(ApplicationError),
+    #[error("the state machine's transaction has failed: {0}")]
+    CommitOfSnapshot(ApplicationError),
+    #[error(
+        "the state machine's transaction has failed at index {index}: {source}. If the command there is the cause: \
+         {RUNBOOK}"
+    )]
+    CommitOfCommand { index: u64, source: ApplicationError },
+    #[error(
+        "the state machine's transaction has failed at indexes {first} to {last}: {source}{}",
+        if *.is_recorded { ". The next start applies them one at a time, to find the command" } else { "" }
+    )]
+    CommitOfBatch { first: u64, last: u64, is_recorded: bool, source: ApplicationError },
+    #[error("the snapshot at index {index} cannot be loaded: {source}")]
+    Install { index: u64, source: Box<ApplyError> },
+    #[error("the snapshot is no longer needed: the replica has ended, or has a newer one")]
+    ObsoleteSnapshot,
+    #[error(transparent)]
+    Application(#[from] ApplicationError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}

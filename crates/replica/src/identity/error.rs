@@ -1,0 +1,28 @@
+//! The errors of the identity file.
+
+use std::io;
+
+use tokio::task::JoinError;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IdentityError {
+    #[error("cannot read {path}: {source}")]
+    Read { path: String, source: io::Error },
+    #[error("cannot write {path}: {source}")]
+    Write { path: String, source: io::Error },
+    #[error("the host is shut down")]
+    Closed,
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FormatError {
+    #[error(
+        "it is corrupt. Delete it; the other members then treat this one as having lost its data, and bring it \
+         up to date"
+    )]
+    Corrupt,
+    #[error("its version {0} is newer than this seawall-replica")]
+    Newer(u8),
+}
