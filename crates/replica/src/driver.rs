@@ -44,6 +44,13 @@ enum DriverCommand {
     Stop(oneshot::Sender<()>),
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct LogCondition {
+    /// The log is stalled, poisoned or closed.
+    is_unusable: bool,
+    corrupt_ranges: usize,
+}
+
 /// The host's handle on a driver.
 pub(crate) struct DriverHandle {
     wakeups: Arc<Wakeups>,
@@ -62,8 +69,8 @@ struct Driver {
     clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
-    /// As of the last tick: whether the log was stalled or unusable, and its corrupt ranges.
-    log_condition: (bool, usize),
+    /// As of the last tick.
+    log_condition: LogCondition,
     /// The slots of the members that hold commit notices.
     with_notices: BTreeSet<usize>,
     /// Whether the last turn had more than one group, or more than one entry in progress.
@@ -84,7 +91,7 @@ impl DriverHandle {
             slots: Vec::new(),
             clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
-            log_condition: (false, 0),
+            log_condition: LogCondition::default(),
             with_notices: BTreeSet::new(),
             has_concurrent_work: false,
             stoppers: Vec::new(),
@@ -180,12 +187,15 @@ impl Driver {
         }
     }
 
-    fn read_log_condition(&mut self) -> (bool, usize) {
-        let Some(member) = self.slots.iter_mut().flatten().next() else { return (false, 0) };
+    fn read_log_condition(&mut self) -> LogCondition {
+        let Some(member) = self.slots.iter_mut().flatten().next() else { return LogCondition::default() };
         let log = member.node_mut().storage().log();
         let health = log.wal().health();
         let is_stalled = matches!(health.condition(), Condition::Poisoned(_) | Condition::Busy(_));
-        (is_stalled || log.wal().is_closed(), health.unreadable.len())
+        LogCondition {
+            is_unusable: is_stalled || log.wal().is_closed(),
+            corrupt_ranges: health.unreadable.len(),
+        }
     }
 
     fn send_notices(&mut self) {

@@ -160,7 +160,8 @@ impl HostOptions {
     /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts no
     /// scrubber. A log that was opened with a scrubber keeps its own.
     pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
-        self.settings.scrub = (bytes_per_second, interval);
+        self.settings.scrub_rate = bytes_per_second;
+        self.settings.scrub_interval = interval;
         self
     }
 
@@ -212,8 +213,8 @@ impl HostOptions {
         let uuid = uuid.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
         let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
         let identity = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
-        if let (rate @ 1.., interval) = self.settings.scrub {
-            log.scrub_in_background(rate, interval).map_err(Error::invalid)?;
+        if let rate @ 1.. = self.settings.scrub_rate {
+            log.scrub_in_background(rate, self.settings.scrub_interval).map_err(Error::invalid)?;
         }
         let context = Context::new(id, self.settings, identity);
         // A host with a full disk must still start, so that it can compact. The status shows the

@@ -44,9 +44,9 @@ pub(crate) struct Settings {
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Duration,
     pub(crate) digest_interval: Duration,
-    /// The scrubber's rate in bytes per second (0 for no scrubber), and the interval between its
-    /// passes.
-    pub(crate) scrub: (u64, Duration),
+    /// In bytes per second; 0 for no scrubber.
+    pub(crate) scrub_rate: u64,
+    pub(crate) scrub_interval: Duration,
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,
     pub(crate) disabled_guard: Option<Guard>,
@@ -69,7 +69,8 @@ impl Default for Settings {
             max_pending_bytes: 128 << 20,
             max_backlog: Duration::from_secs(1),
             digest_interval: Duration::from_secs(60),
-            scrub: (8 << 20, Duration::from_secs(3600)),
+            scrub_rate: 8 << 20,
+            scrub_interval: Duration::from_secs(3600),
             skipped: BTreeSet::new(),
             disabled_guard: None,
         }

@@ -33,13 +33,23 @@ pub(crate) struct Controller {
     /// The value of `Network::generation`, which counts changes of addresses and versions, when the
     /// metadata was last found up to date.
     reviewed: Option<u64>,
-    /// The tick and index of the last digest comparison.
-    last_comparison: (u64, u64),
+    last_comparison: Comparison,
+}
+
+/// A comparison of digests that this leader has proposed.
+#[derive(Clone, Copy)]
+struct Comparison {
+    tick: u64,
+    index: u64,
 }
 
 impl Controller {
     pub(crate) fn new(last_index: u64, now: u64) -> Controller {
-        Controller { last_change: last_index, reviewed: None, last_comparison: (now, 0) }
+        Controller {
+            last_change: last_index,
+            reviewed: None,
+            last_comparison: Comparison { tick: now, index: 0 },
+        }
     }
 
     /// Whether the applied membership and metadata include every change in the log.
@@ -88,12 +98,15 @@ impl Controller {
 
     /// Starts a digest comparison if one is due and the log has grown since the last.
     pub(crate) fn compare_digests(&mut self, group: &mut LedGroup<'_>) {
-        let (settings, (tick, index)) = (&group.network.context().settings, self.last_comparison);
+        let settings = &group.network.context().settings;
+        let Comparison { tick, index } = self.last_comparison;
         let is_due = settings.ticks(group.now - tick) >= settings.digest_interval && group.applied > index;
         if is_due && group.metadata.all_speak(Protocol::V2) {
             let proposed = group.node.propose(Payload::Control(Control::CompareDigests).encode(), NO_TIMEOUT);
-            self.last_comparison =
-                proposed.map_or(self.last_comparison, |entry| (group.now, entry.position().0));
+            self.last_comparison = proposed.map_or(self.last_comparison, |entry| Comparison {
+                tick: group.now,
+                index: entry.position().0,
+            });
         }
     }
 }

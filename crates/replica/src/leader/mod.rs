@@ -18,14 +18,25 @@ use crate::wire::admin_request::{Request, Responder};
 /// proposers have abandoned, or old followers.
 const MAX_APPENDED_BYTES: u64 = 64 << 20;
 
-/// A command's session and number.
-type CommandId = (u128, u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct CommandId {
+    pub(crate) session: u128,
+    pub(crate) number: u64,
+}
+
+#[derive(Clone, Copy)]
+struct AppendedCommand {
+    index: u64,
+    bytes: u64,
+    /// Set if a follower has forwarded the command.
+    forwarded: Option<CommandId>,
+}
 
 pub(crate) struct Leader {
     controller: Controller,
     admin: AdminQueue,
-    /// The commands appended in this term and not yet applied: index, bytes, and id if forwarded.
-    unapplied: VecDeque<(u64, u64, Option<CommandId>)>,
+    /// The commands appended in this term and not yet applied.
+    unapplied: VecDeque<AppendedCommand>,
     unapplied_bytes: u64,
     forwarded: HashSet<CommandId>,
     /// One uncommitted entry whose commit latency is being measured.
@@ -72,7 +83,7 @@ impl Leader {
             Err(_) => return Err(Rejection::Busy),
         };
         self.forwarded.extend(forwarded);
-        self.unapplied.push_back((index, bytes, forwarded));
+        self.unapplied.push_back(AppendedCommand { index, bytes, forwarded });
         self.unapplied_bytes += bytes;
         self.sample.get_or_insert_with(|| (index, Instant::now()));
         Ok(())
@@ -85,8 +96,8 @@ impl Leader {
     }
 
     pub(crate) fn applied(&mut self, applied: u64) {
-        while let Some(&(_, bytes, forwarded)) =
-            self.unapplied.front().filter(|(index, ..)| *index <= applied)
+        while let Some(&AppendedCommand { bytes, forwarded, .. }) =
+            self.unapplied.front().filter(|command| command.index <= applied)
         {
             self.unapplied.pop_front();
             self.unapplied_bytes -= bytes;

@@ -1,26 +1,34 @@
 //! This host's member of one group, as its driver runs it: the Raft node and everything around it.
 
+mod apply_queue;
 mod digests;
 pub(crate) mod driver_clock;
+mod gauges;
+mod leadership;
 pub(crate) mod outbox;
+mod peers;
 pub(crate) mod quiescence;
+mod reported_loss;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::raft::eraftpb::{EntryType, Message, MessageType};
-use seawall::raft::{Apply, Forgotten, Node, NodeError, NodeResult, Output};
-use tokio::time::Instant;
+use seawall::raft::raft::eraftpb::{Message, MessageType};
+use seawall::raft::{Apply, Node, NodeError, NodeResult, Output};
 
+use self::apply_queue::ApplyQueue;
+use self::gauges::Gauges;
+use self::leadership::{LeaderChange, Leadership};
+use self::peers::Peers;
+use self::reported_loss::ReportedLoss;
 use crate::apply::applier::AnyApplier;
 use crate::context::Context;
-use crate::context::telemetry::{GroupMetrics, GroupSample, event};
+use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
 use crate::leader::controller::LedGroup;
-use crate::leader::{Leader, Rejection};
+use crate::leader::{CommandId, Leader, Rejection};
 use crate::mailbox::effects::Digest;
 use crate::mailbox::reads::Reads;
 use crate::mailbox::route::{EventKind, Report, Route};
@@ -30,7 +38,7 @@ use crate::member::digests::Digests;
 use crate::member::driver_clock::DriverClock;
 use crate::member::outbox::Outbox;
 use crate::member::quiescence::{IdleGroup, Quiescence};
-use crate::network::{Interest, Network, Source, send_snapshot};
+use crate::network::{Network, Source, send_snapshot};
 use crate::wire::admin_request::{Operation, Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
@@ -49,21 +57,6 @@ const DEFER_CAMPAIGN_TICKS: u64 = 50;
 /// silent.
 const HEARD_TICKS: u64 = 3;
 
-/// Ticks between updates of the gauges.
-const SAMPLE_TICKS: u64 = 10;
-
-/// If a batch of committed entries exceeds this many bytes, the Raft node may have held more of
-/// them back, so the driver is woken again once the batch is applied.
-const LARGE_BATCH: u64 = 64 << 10;
-
-/// The memory of an entry besides its data.
-const ENTRY_MEMORY: u64 = 128;
-
-/// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
-/// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
-/// entry for every append even beyond that limit.
-const MAX_QUEUED_BYTES: u64 = 32 << 20;
-
 /// Everything that a [`Member`] starts with besides its node.
 pub(crate) struct Parts {
     pub(crate) network: Arc<Network>,
@@ -78,97 +71,57 @@ pub(crate) struct Parts {
 pub(crate) struct Member {
     node: Node,
     network: Arc<Network>,
-    outbox: Outbox,
     mailbox: Arc<Mailbox>,
-    applier: Arc<dyn AnyApplier>,
     route: Route,
+    outbox: Outbox,
     metadata: Metadata,
     /// The driver's tick count when it last called this member.
     now: u64,
-    quiescence: Quiescence,
 
-    /// The last index reported to the node as applied.
-    applied: u64,
-    /// The batches that the applier has not finished: last index, bytes, and tick of arrival.
-    unapplied: VecDeque<(u64, u64, u64)>,
-    unapplied_bytes: u64,
-    /// The index of the last unapplied membership change or snapshot.
-    membership_change: Option<u64>,
-    reads: Reads,
-
-    /// The highest term seen in any message from a leader.
-    leader_term: u64,
-    /// The leader and `leader_term` when they were last checked.
-    leadership: (Option<u64>, u64),
-    leader_since: Instant,
-    leader: Option<Box<Leader>>,
-
-    /// The other members.
-    peers: Vec<u64>,
-    connections: Vec<Interest>,
+    leadership: Leadership,
+    peers: Peers,
     liveness: Liveness,
-    has_digest: bool,
-    digests: Digests,
-    /// The change counters of the identity file and of the peers' addresses and versions, as of the
-    /// last check.
-    identity_generation: Option<u64>,
-    network_generation: u64,
-    /// The identity file says that this replica has lost its data, and the Raft node has been told.
-    is_recovering: bool,
-    /// The loss that the status reports until the identity file durably records its end. Before
-    /// that, a restart would keep this member from voting again.
-    unrecorded_loss: Option<Forgotten>,
+    quiescence: Quiescence,
+    reads: Reads,
+    loss: ReportedLoss,
+    /// `None` if the state machine has no digest.
+    digests: Option<Digests>,
+    gauges: Gauges,
+
     /// The node started below the state machine's applied index. It rereads the entries in between,
     /// and applies their membership changes without reporting them in its output.
     is_rereading: bool,
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
-    metrics: GroupMetrics,
-    /// The tick at which the gauges are updated next.
-    sample_at: u64,
 
     _guard: FailOnDrop,
-    /// Dropped last, when the node has released the group's storage.
-    activity: Arc<Activity>,
+    /// Dropped last, with its [`Activity`], when the node has released the group's storage.
+    queue: ApplyQueue,
 }
 
 impl Member {
     pub(crate) fn new(node: Node, parts: Parts) -> Box<Member> {
         let Parts { network, mailbox, applier, route, applied, metadata, has_digest } = parts;
         let mut member = Box::new(Member {
-            metrics: network.context().metrics.group(node.group()),
+            gauges: Gauges::new(network.context().metrics.group(node.group())),
             is_rereading: node.status().applied < applied,
             outbox: Outbox::new(Arc::clone(&network), node.group()),
             _guard: FailOnDrop(Arc::clone(&mailbox)),
-            activity: Arc::new(Activity(Arc::clone(&mailbox))),
+            queue: ApplyQueue::new(applier, applied, Activity(Arc::clone(&mailbox))),
             node,
             network,
             mailbox,
-            applier,
             route,
             metadata: Metadata::default(),
             now: 0,
-            quiescence: Quiescence::default(),
-            applied,
-            unapplied: VecDeque::new(),
-            unapplied_bytes: 0,
-            membership_change: None,
-            reads: Reads::default(),
-            leader_term: 0,
-            leadership: (None, 0),
-            leader_since: Instant::now(),
-            leader: None,
-            peers: Vec::new(),
-            connections: Vec::new(),
+            leadership: Leadership::new(),
+            peers: Peers::default(),
             liveness: Liveness::default(),
-            has_digest,
-            digests: Digests::default(),
-            identity_generation: None,
-            network_generation: 0,
-            is_recovering: false,
-            unrecorded_loss: None,
+            quiescence: Quiescence::default(),
+            reads: Reads::default(),
+            loss: ReportedLoss::default(),
+            digests: has_digest.then(Digests::default),
             stop_at: None,
-            sample_at: 0,
         });
         member.set_metadata(metadata);
         member.update_membership();
@@ -185,7 +138,7 @@ impl Member {
     }
 
     pub(crate) fn unapplied_entries(&self) -> u64 {
-        self.node.last_index().saturating_sub(self.applied)
+        self.node.last_index().saturating_sub(self.queue.applied())
     }
 
     pub(crate) fn outbox(&mut self) -> &mut Outbox {
@@ -222,28 +175,21 @@ impl Member {
 
     /// Calls `work` if this member leads.
     fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut LedGroup<'_>)) {
-        let Member { node, network, mailbox, metadata, liveness, applied, now, .. } = self;
-        if let Some(leader) = &mut self.leader {
-            work(
-                leader,
-                &mut LedGroup { node, network, mailbox, metadata, liveness, applied: *applied, now: *now },
-            );
+        let Member { node, network, mailbox, metadata, liveness, queue, now, .. } = self;
+        if let Some(leader) = self.leadership.own_mut() {
+            let applied = queue.applied();
+            work(leader, &mut LedGroup { node, network, mailbox, metadata, liveness, applied, now: *now });
         }
     }
 
     fn check_leader(&mut self) {
-        let leadership @ (leader, _) = (self.node.leader(), self.leader_term);
-        if leadership == self.leadership {
-            return;
-        }
-        let (previous, _) = std::mem::replace(&mut self.leadership, leadership);
+        let Some(change) = self.leadership.update(&self.node, self.now) else { return };
+        let leader = self.node.leader();
         self.quiescence.reset(&self.outbox);
-        self.leader = self.node.is_leader().then(|| Box::new(Leader::new(self.node.last_index(), self.now)));
         if leader.is_some() {
             self.mailbox.leader_changed();
         }
-        if leader != previous {
-            self.leader_since = Instant::now();
+        if change == LeaderChange::Member {
             self.mailbox.view().send_modify(|view| view.leader = leader);
             self.context().metrics.leader_changes.increment(u64::from(leader.is_some()));
             event!(
@@ -256,39 +202,18 @@ impl Member {
         }
     }
 
-    /// Tells the Raft node if a peer has reported that this replica lost its data. Runs before
-    /// every message, because the peer accepts this member's votes as soon as the report is
-    /// recorded.
     fn check_data_loss(&mut self) {
-        let identity = &self.network.context().identity;
-        let generation = Some(identity.generation());
-        if std::mem::replace(&mut self.identity_generation, generation) == generation || self.is_recovering {
-            return;
-        }
-        if identity.is_lost(self.node.group()) {
-            self.is_recovering = true;
-            let declared = self.node.declare_data_loss();
-            self.check(declared);
-            self.unrecorded_loss = self.node.status().forgotten;
-            self.mailbox.troubles().record(
-                "this member's directory is not the one that its peers remember: it has lost its data, and does not \
-                 vote until it has caught up",
-            );
-        }
+        let declared = self.loss.check(&mut self.node, self.network.context(), self.mailbox.troubles());
+        self.check(declared);
     }
 
     fn update_membership(&mut self) {
-        let (conf, own) = (self.node.conf_state(), self.node.id());
+        let conf = self.node.conf_state();
         self.mailbox.view().send_modify(|view| view.set_members(&conf));
-        self.peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != own).collect();
-        self.liveness.set_peers(&self.peers);
+        let peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != self.node.id());
+        self.peers.set(peers.collect(), &self.network);
+        self.liveness.set_peers(self.peers.ids());
         self.quiescence.reset(&self.outbox);
-        self.connect_to_peers();
-    }
-
-    fn connect_to_peers(&mut self) {
-        self.network_generation = self.network.generation();
-        self.connections = self.peers.iter().filter_map(|id| self.network.keep_connected(*id)).collect();
     }
 
     fn set_metadata(&mut self, metadata: Metadata) {
@@ -337,7 +262,7 @@ impl Member {
         if self.is_idle() {
             self.quiescence.count_idle_tick();
         } else {
-            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+            self.quiescence.set_busy(self.leadership.is_own(), &self.outbox);
         }
         if !self.is_quiescent() {
             if let Some(heartbeat) = self.quiescence.promised_heartbeat(self.node.id(), hosts) {
@@ -348,83 +273,54 @@ impl Member {
         }
         self.reads.tick(&mut self.node, &self.mailbox, now);
         let settings = &self.network.context().settings;
-        let oldest = settings.ticks(self.unapplied.front().map_or(0, |(_, _, arrived)| now - arrived - 1));
+        let oldest = settings.ticks(self.queue.oldest_age(now));
         let load = self.mailbox.tick(now, oldest, self.liveness.loads(now));
         if load.lag > settings.max_backlog / 4 {
-            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
+            self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
         }
         // Admission control forgets a lag only at a tick, so the ticks must go on until it has.
         if !load.lag.is_zero() || self.liveness.loads(now).next().is_some() {
-            self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+            self.quiescence.set_busy(self.leadership.is_own(), &self.outbox);
         }
-        if self.connections.len() < self.peers.len() && self.network_generation != self.network.generation() {
-            self.connect_to_peers();
-        }
-        if self.has_digest {
-            self.compare_digests();
-        }
-        if self.is_recovering {
-            self.check_recovery();
-        } else if self.unrecorded_loss.is_some() && self.context().identity.is_synced() {
-            self.unrecorded_loss = None;
-        }
-        if self.is_rereading && self.node.status().applied >= self.applied {
+        self.peers.connect_to_missing(&self.network);
+        self.compare_digests();
+        self.check_recovery();
+        if self.is_rereading && self.node.status().applied >= self.queue.applied() {
             self.is_rereading = false;
             self.update_membership();
         }
-        self.metrics.leaderless.set(self.node.leader().is_none());
-        if now >= self.sample_at {
-            self.sample_at = now + SAMPLE_TICKS;
-            self.metrics.publish(|| self.sample());
-        }
+        self.gauges.tick(&self.node, load.lag, now);
         self.mailbox.wakeup().wake_driver();
     }
 
-    fn sample(&self) -> GroupSample {
-        let status = self.node.status();
-        GroupSample {
-            leader: status.leader.unwrap_or(0),
-            term: status.term,
-            unapplied: status.commit.saturating_sub(status.applied),
-            apply_lag_seconds: self.mailbox.lag().as_secs_f64(),
-            follower_lag: status
-                .peers
-                .iter()
-                .map(|peer| status.last.saturating_sub(peer.matched))
-                .max()
-                .unwrap_or(0),
+    fn compare_digests(&mut self) {
+        let Some(digests) = &mut self.digests else { return };
+        let before: Vec<_> = digests.diverged().map(|(member, _)| member).collect();
+        digests.evaluate(&[self.peers.ids(), &[self.node.id()]].concat(), self.now);
+        for (member, index) in digests.diverged().filter(|(member, _)| !before.contains(member)) {
+            event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
+            let problem =
+                format!("the state of member {member} has diverged: its digest at index {index} differs");
+            self.mailbox.troubles().record(problem);
         }
+        self.gauges.set_diverged(digests.diverged().next().is_some());
     }
 
-    fn compare_digests(&mut self) {
-        let before: Vec<_> = self.digests.diverged().map(|(member, _)| member).collect();
-        self.digests.evaluate(&[&self.peers[..], &[self.node.id()]].concat(), self.now);
-        for (member, index) in self.digests.diverged().filter(|(member, _)| !before.contains(member)) {
-            event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
-            self.mailbox.troubles().record(format!(
-                "the state of member {member} has diverged: its digest at index {index} differs"
-            ));
+    fn record_digest(&mut self, member: u64, Digest { index, value }: Digest) {
+        if let Some(digests) = &mut self.digests {
+            digests.record(member, index, value, self.now);
         }
-        self.metrics.diverged.set(self.digests.diverged().next().is_some());
     }
 
     fn check_recovery(&mut self) {
-        let (group, loss) = (self.node.group(), self.node.status().forgotten);
-        self.metrics.recovering.set(loss.is_some());
-        match (loss, self.node.leader()) {
-            (None, _) => {
-                self.is_recovering = false;
-                let context = Arc::clone(self.network.context());
-                context.identity.mark_recovered(group);
-                // If this write of the identity file is lost, the member still counts as having
-                // lost its data at the next start, and merely waits for the leader once more.
-                self.context().tasks.spawn(async move { drop(context.sync_identity().await) });
-            }
-            (Some(loss), Some(leader)) if !loss.is_final && self.now.is_multiple_of(ACTIVE_TICKS) => {
-                let request = Request::new(Operation::AppendEmpty, self.node.id());
-                drop(self.network.request(leader, group, self.metadata.cluster_id, request));
-            }
-            _ => {}
+        let loss = self.loss.tick(&self.node, self.network.context());
+        self.gauges.set_recovering(self.loss.is_recovering());
+        if let (Some(loss), Some(leader)) = (loss, self.node.leader())
+            && !loss.is_final
+            && self.now.is_multiple_of(ACTIVE_TICKS)
+        {
+            let request = Request::new(Operation::AppendEmpty, self.node.id());
+            drop(self.network.request(leader, self.node.group(), self.metadata.cluster_id, request));
         }
     }
 
@@ -444,15 +340,15 @@ impl Member {
             EventKind::Rejected { session, number, refusal: Some(why) } => {
                 self.mailbox.refuse(session, number, why)
             }
-            EventKind::Admin { responder, .. } if self.leader.is_none() => {
+            EventKind::Admin { responder, .. } if !self.leadership.is_own() => {
                 responder(Reply::Retry(format!("member {} does not lead", self.node.id())));
             }
             EventKind::Admin { request, responder } => {
                 self.as_leader(|leader, group| leader.request(group, request, responder))
             }
             EventKind::Load { from, load } => self.liveness.record_load(from, load, self.now),
-            EventKind::Digest { from, index, digest } if self.peers.contains(&from) => {
-                self.digests.record(from, index, digest, self.now)
+            EventKind::Digest { from, index, digest } if self.peers.contains(from) => {
+                self.record_digest(from, Digest { index, value: digest })
             }
             EventKind::Digest { .. } => {}
             EventKind::ReceiveSnapshot { message, reply } => {
@@ -476,7 +372,7 @@ impl Member {
 
     fn report(&self) -> Report {
         let mut node = self.node.status();
-        node.forgotten = node.forgotten.or(self.unrecorded_loss);
+        node.forgotten = node.forgotten.or(self.loss.unrecorded());
         for peer in node.peers.iter_mut().filter(|peer| peer.id != self.node.id()) {
             peer.recent_active = self.liveness.is_active(peer.id, self.now);
         }
@@ -486,9 +382,9 @@ impl Member {
         Report {
             node,
             is_quiescent: self.is_quiescent(),
-            since: self.leader_since,
+            since: self.leadership.since(),
             lags: peers.chain(own).collect(),
-            diverged: self.digests.diverged().collect(),
+            diverged: self.digests.iter().flat_map(Digests::diverged).collect(),
         }
     }
 
@@ -500,10 +396,10 @@ impl Member {
             self.liveness.record_message(message.from, self.now);
         }
         if kind == MessageType::MsgAppend && !message.entries.is_empty() {
-            if term >= self.leader_term {
+            if term >= self.leadership.term() {
                 self.mailbox.confirm(&message.entries);
             }
-            if self.unapplied_bytes > MAX_QUEUED_BYTES {
+            if self.queue.is_full() {
                 return;
             }
         }
@@ -511,7 +407,7 @@ impl Member {
         let is_from_leader =
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
         if stepped.is_ok() && is_from_leader {
-            self.leader_term = self.leader_term.max(term);
+            self.leadership.heard_leader(term);
         }
         self.check(stepped);
         self.check_leader();
@@ -520,8 +416,8 @@ impl Member {
     fn append_forwarded(&mut self, from: u64, entry: Vec<u8>) {
         // An entry that the appliers cannot decode must not get into the log.
         let Some(CommandHeader { session, number, .. }) = CommandHeader::of(&entry) else { return };
-        let appended = match &mut self.leader {
-            Some(leader) => leader.append(&mut self.node, entry, Some((session, number))),
+        let appended = match self.leadership.own_mut() {
+            Some(leader) => leader.append(&mut self.node, entry, Some(CommandId { session, number })),
             None => Err(Rejection::Busy),
         };
         let refusal = match appended {
@@ -546,8 +442,11 @@ impl Member {
         }
         self.report_applied(progress.applied);
         if let Some(Digest { index, value: digest }) = progress.digest {
-            self.digests.record(self.node.id(), index, digest, self.now);
-            self.peers.iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
+            self.record_digest(self.node.id(), Digest { index, value: digest });
+            self.peers
+                .ids()
+                .iter()
+                .for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
         }
         // A dropped reply tells the applier that no snapshot is needed now.
         if let Some((index, reply)) = progress.save
@@ -561,7 +460,7 @@ impl Member {
             self.check(compacted.map(drop));
         }
         self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
-        let has_digest = self.has_digest;
+        let has_digest = self.digests.is_some();
         self.as_leader(|leader, group| leader.maintain(group, has_digest));
         if let Some(leader) = self.node.leader() {
             self.send_commands(leader);
@@ -572,13 +471,13 @@ impl Member {
     /// or one is rejected.
     fn send_commands(&mut self, to: u64) {
         loop {
-            let (session, commands) = self.mailbox.take_commands(self.now, self.leader.is_some());
+            let (session, commands) = self.mailbox.take_commands(self.now, self.leadership.is_own());
             if commands.is_empty() {
                 return;
             }
-            let pause = if self.leader.is_some() { Pause::Local } else { Pause::Remote };
+            let pause = if self.leadership.is_own() { Pause::Local } else { Pause::Remote };
             for (number, entry) in commands {
-                let sent = match &mut self.leader {
+                let sent = match self.leadership.own_mut() {
                     Some(leader) => leader.append(&mut self.node, entry, None),
                     None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
                 };
@@ -592,49 +491,27 @@ impl Member {
     }
 
     fn report_applied(&mut self, index: u64) {
-        if index <= self.applied {
+        if index <= self.queue.applied() {
             return;
         }
-        self.applied = index;
         let reported = self.node.report_applied(index);
         self.check(reported);
-        while let Some(&(_, bytes, _)) = self.unapplied.front().filter(|(last, ..)| *last <= index) {
-            self.unapplied_bytes -= bytes;
-            self.unapplied.pop_front();
-        }
-        if let Some(leader) = &mut self.leader {
+        if let Some(leader) = self.leadership.own_mut() {
             leader.applied(index);
         }
-        if let Some(change) = self.membership_change {
-            self.membership_change = Some(change).filter(|change| *change > index);
-            let conf = self.node.conf_state();
-            if !self.mailbox.view().borrow().has_members(&conf) {
-                self.update_membership();
-            }
+        if self.queue.advance(index) && !self.mailbox.view().borrow().has_members(&self.node.conf_state()) {
+            self.update_membership();
         }
     }
 
     fn apply(&mut self, work: Apply) {
-        let (last, _) = work.last();
-        let (bytes, change) = match &work {
-            Apply::Entries(entries) => (
-                entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_MEMORY).sum(),
-                entries
-                    .iter()
-                    .rfind(|entry| entry.get_entry_type() != EntryType::EntryNormal)
-                    .map(|entry| entry.index),
-            ),
-            Apply::Snapshot(_) => (0, Some(last)),
-        };
-        self.membership_change = change.or(self.membership_change);
-        self.unapplied.push_back((last, bytes, self.now));
-        self.unapplied_bytes += bytes;
-        if let Some(leader) = &mut self.leader {
-            leader.committed(last, &self.network.context().metrics);
+        if let Some(leader) = self.leadership.own_mut() {
+            let (last_index, _) = work.last();
+            leader.committed(last_index, &self.network.context().metrics);
         }
-        if let Some(applied) = Arc::clone(&self.applier).apply(work, &self.activity) {
-            self.report_applied(applied);
-            if bytes > LARGE_BATCH || change.is_some() {
+        if let Some(applied) = self.queue.push(work, self.now) {
+            self.report_applied(applied.index);
+            if applied.needs_turn {
                 self.mailbox.wakeup().wake_driver();
             }
         }
@@ -644,7 +521,7 @@ impl Member {
     fn defers_campaign(&self) -> bool {
         let settings = &self.context().settings;
         self.mailbox.lag() > settings.max_backlog.max(Duration::from_secs(1))
-            && self.leader_since.elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
+            && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
     }
 
     pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {
@@ -666,8 +543,8 @@ impl Member {
         // Only the commit of a command can wait. Operators expect to see other changes everywhere.
         let may_delay = self.stop_at.is_none()
             && self
-                .leader
-                .as_ref()
+                .leadership
+                .own()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
         for message in messages {
             let (to, term) = (message.to, message.term);
@@ -688,12 +565,12 @@ impl Member {
         out.apply.into_iter().for_each(|work| self.apply(work));
         out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
         out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
-        if has_progress && self.leader.as_ref().is_some_and(|leader| leader.has_requests()) {
+        if has_progress && self.leadership.own().is_some_and(|leader| leader.has_requests()) {
             self.mailbox.wakeup().wake_driver();
         }
         if let Some(at_least) = out.wanted_snapshot {
             let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
-            Arc::clone(&self.applier).request_snapshot(at_least, is_corrupt, &self.activity);
+            self.queue.request_snapshot(at_least, is_corrupt);
         }
         if out.removed {
             self.mailbox.end(&Error::Removed { group: out.group });
@@ -710,10 +587,11 @@ impl Member {
     fn is_idle(&self) -> bool {
         // Protocol 1 has no host heartbeats.
         self.metadata.all_speak(Protocol::V2)
-            && self.unapplied.is_empty()
+            && self.queue.is_empty()
             && self.stop_at.is_none()
-            && !(self.is_recovering || self.unrecorded_loss.is_some() || self.is_rereading)
-            && !self.leader.as_ref().is_some_and(|leader| leader.has_requests())
+            && self.loss.is_over()
+            && !self.is_rereading
+            && !self.leadership.own().is_some_and(|leader| leader.has_requests())
             && self.reads.is_empty()
             && self.mailbox.is_idle()
             && self.node.is_idle()
@@ -723,26 +601,31 @@ impl Member {
         if let Some(message) = heartbeat.to_message(from, self.node.id()) {
             self.step(message);
         }
-        if self.leader.is_some() && self.peers.contains(&from) {
+        if self.leadership.is_own() && self.peers.contains(from) {
             self.quiescence.receive_from_follower(from, epoch, heartbeat);
         } else if self.node.leader() == Some(from) {
-            self.quiescence.receive_from_leader((from, self.leader_term), epoch, heartbeat);
+            self.quiescence.receive_from_leader((from, self.leadership.term()), epoch, heartbeat);
         }
     }
 
     /// Runs after every turn of this member, so that none stays quiescent without good reason.
     fn review_quiescence(&mut self, hosts: &FailureDetector) {
         if !(self.quiescence.has_been_idle() && self.is_idle()) {
-            return self.quiescence.set_busy(self.leader.is_some(), &self.outbox);
+            return self.quiescence.set_busy(self.leadership.is_own(), &self.outbox);
         }
-        if self.leader.is_some() {
+        if self.leadership.is_own() {
             let view = self.mailbox.view().borrow();
             let is_heard = &|peer| self.liveness.was_heard_since(peer, self.now.saturating_sub(HEARD_TICKS));
-            let group = IdleGroup { index: self.applied, peers: &self.peers, voters: &view.voters, is_heard };
+            let group = IdleGroup {
+                index: self.queue.applied(),
+                peers: self.peers.ids(),
+                voters: &view.voters,
+                is_heard,
+            };
             return self.quiescence.review_leader(self.node.id(), &group, hosts);
         }
         let was_quiescent = self.is_quiescent();
-        self.quiescence.review_follower(self.applied, hosts, &self.outbox);
+        self.quiescence.review_follower(self.queue.applied(), hosts, &self.outbox);
         if was_quiescent && self.node.leader().is_some_and(|leader| hosts.epoch(leader).is_none()) {
             // The election timer would have run during the silence, and failover must not take
             // longer than in an active group.

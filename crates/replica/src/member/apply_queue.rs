@@ -1,0 +1,110 @@
+//! The committed entries that a member has handed to its applier.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use seawall::raft::Apply;
+use seawall::raft::raft::eraftpb::EntryType;
+
+use crate::apply::applier::AnyApplier;
+use crate::mailbox::Activity;
+
+/// If a batch of committed entries exceeds this many bytes, the Raft node may have held more of
+/// them back, so the driver is woken again once the batch is applied.
+const LARGE_BATCH: u64 = 64 << 10;
+
+/// The memory of an entry besides its data.
+const ENTRY_MEMORY: u64 = 128;
+
+/// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
+/// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
+/// entry for every append even beyond that limit.
+const MAX_QUEUED_BYTES: u64 = 32 << 20;
+
+pub(super) struct ApplyQueue {
+    applier: Arc<dyn AnyApplier>,
+    /// The last index reported to the node as applied.
+    applied: u64,
+    /// The batches that the applier has not finished.
+    batches: VecDeque<QueuedBatch>,
+    bytes: u64,
+    /// The index of the last unapplied membership change or snapshot.
+    membership_change: Option<u64>,
+    activity: Arc<Activity>,
+}
+
+struct QueuedBatch {
+    last_index: u64,
+    bytes: u64,
+    /// A tick.
+    arrived: u64,
+}
+
+/// Entries that the applier has applied at once, on the driver's task.
+pub(super) struct AppliedInline {
+    pub(super) index: u64,
+    /// Whether the node may have more work after them.
+    pub(super) needs_turn: bool,
+}
+
+impl ApplyQueue {
+    pub(super) fn new(applier: Arc<dyn AnyApplier>, applied: u64, activity: Activity) -> ApplyQueue {
+        ApplyQueue {
+            applier,
+            applied,
+            batches: VecDeque::new(),
+            bytes: 0,
+            membership_change: None,
+            activity: Arc::new(activity),
+        }
+    }
+
+    pub(super) fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes > MAX_QUEUED_BYTES
+    }
+
+    /// The whole ticks for which the oldest batch has waited.
+    pub(super) fn oldest_age(&self, now: u64) -> u64 {
+        self.batches.front().map_or(0, |batch| now - batch.arrived - 1)
+    }
+
+    pub(super) fn push(&mut self, work: Apply, now: u64) -> Option<AppliedInline> {
+        let (last_index, _) = work.last();
+        let mut bytes = 0;
+        let mut change = Some(last_index);
+        if let Apply::Entries(entries) = &work {
+            bytes = entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_MEMORY).sum();
+            let last_change = entries.iter().rfind(|entry| entry.get_entry_type() != EntryType::EntryNormal);
+            change = last_change.map(|entry| entry.index);
+        }
+        self.membership_change = change.or(self.membership_change);
+        self.batches.push_back(QueuedBatch { last_index, bytes, arrived: now });
+        self.bytes += bytes;
+        let index = Arc::clone(&self.applier).apply(work, &self.activity)?;
+        Some(AppliedInline { index, needs_turn: bytes > LARGE_BATCH || change.is_some() })
+    }
+
+    /// Records the applier's progress. Returns whether the members may have changed.
+    pub(super) fn advance(&mut self, applied: u64) -> bool {
+        self.applied = applied;
+        while let Some(batch) = self.batches.front().filter(|batch| batch.last_index <= applied) {
+            self.bytes -= batch.bytes;
+            self.batches.pop_front();
+        }
+        let may_have_changed = self.membership_change.is_some();
+        self.membership_change.take_if(|change| *change <= applied);
+        may_have_changed
+    }
+
+    pub(super) fn request_snapshot(&self, at_least: u64, is_corrupt: bool) {
+        Arc::clone(&self.applier).request_snapshot(at_least, is_corrupt, &self.activity);
+    }
+}

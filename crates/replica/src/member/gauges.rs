@@ -1,0 +1,50 @@
+//! Keeps the gauges of one group up to date.
+
+use std::time::Duration;
+
+use seawall::raft::Node;
+
+use crate::context::telemetry::{GroupMetrics, GroupSample};
+
+/// Ticks between updates of the gauges that need the node's whole status.
+const SAMPLE_TICKS: u64 = 10;
+
+pub(super) struct Gauges {
+    metrics: GroupMetrics,
+    /// The tick at which they are updated next.
+    sample_at: u64,
+}
+
+impl Gauges {
+    pub(super) fn new(metrics: GroupMetrics) -> Gauges {
+        Gauges { metrics, sample_at: 0 }
+    }
+
+    pub(super) fn set_recovering(&mut self, is_recovering: bool) {
+        self.metrics.recovering.set(is_recovering);
+    }
+
+    pub(super) fn set_diverged(&mut self, is_diverged: bool) {
+        self.metrics.diverged.set(is_diverged);
+    }
+
+    pub(super) fn tick(&mut self, node: &Node, apply_lag: Duration, now: u64) {
+        self.metrics.leaderless.set(node.leader().is_none());
+        if now >= self.sample_at {
+            self.sample_at = now + SAMPLE_TICKS;
+            self.metrics.publish(|| sample(node, apply_lag));
+        }
+    }
+}
+
+fn sample(node: &Node, apply_lag: Duration) -> GroupSample {
+    let status = node.status();
+    let lags = status.peers.iter().map(|peer| status.last.saturating_sub(peer.matched));
+    GroupSample {
+        leader: status.leader.unwrap_or(0),
+        term: status.term,
+        unapplied: status.commit.saturating_sub(status.applied),
+        apply_lag_seconds: apply_lag.as_secs_f64(),
+        follower_lag: lags.max().unwrap_or(0),
+    }
+}

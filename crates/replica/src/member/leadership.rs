@@ -1,0 +1,68 @@
+//! Who leads a member's group, and the member's state while it does.
+
+use seawall::raft::Node;
+use tokio::time::Instant;
+
+use crate::leader::Leader;
+
+pub(super) struct Leadership {
+    /// The highest term seen in any message from a leader.
+    term: u64,
+    /// The leader and `term` when they were last checked.
+    checked: (Option<u64>, u64),
+    since: Instant,
+    own: Option<Box<Leader>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeaderChange {
+    /// The same member leads in a later term.
+    Term,
+    Member,
+}
+
+impl Leadership {
+    pub(super) fn new() -> Leadership {
+        Leadership { term: 0, checked: (None, 0), since: Instant::now(), own: None }
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.term
+    }
+
+    pub(super) fn heard_leader(&mut self, term: u64) {
+        self.term = self.term.max(term);
+    }
+
+    /// When another member, or none, began to lead.
+    pub(super) fn since(&self) -> Instant {
+        self.since
+    }
+
+    pub(super) fn is_own(&self) -> bool {
+        self.own.is_some()
+    }
+
+    pub(super) fn own(&self) -> Option<&Leader> {
+        self.own.as_deref()
+    }
+
+    pub(super) fn own_mut(&mut self) -> Option<&mut Leader> {
+        self.own.as_deref_mut()
+    }
+
+    /// Follows the node. After a change, a leader starts with a new state.
+    pub(super) fn update(&mut self, node: &Node, now: u64) -> Option<LeaderChange> {
+        let current = (node.leader(), self.term);
+        let (previous, _) = self.checked;
+        if std::mem::replace(&mut self.checked, current) == current {
+            return None;
+        }
+        self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), now)));
+        if node.leader() == previous {
+            return Some(LeaderChange::Term);
+        }
+        self.since = Instant::now();
+        Some(LeaderChange::Member)
+    }
+}

@@ -1,0 +1,75 @@
+//! A member's recovery after a peer has reported that its directory was replaced.
+
+use std::sync::Arc;
+
+use seawall::raft::{Forgotten, Node, NodeResult};
+
+use crate::context::Context;
+use crate::context::troubles::Troubles;
+
+#[derive(Default)]
+pub(super) struct ReportedLoss {
+    /// The change counter of the identity file, as of the last check.
+    identity_generation: Option<u64>,
+    /// The identity file says that this replica has lost its data, and the Raft node has been told.
+    is_recovering: bool,
+    /// The loss that the status reports until the identity file durably records its end. Before
+    /// that, a restart would keep this member from voting again.
+    unrecorded: Option<Forgotten>,
+}
+
+impl ReportedLoss {
+    pub(super) fn is_recovering(&self) -> bool {
+        self.is_recovering
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        !self.is_recovering && self.unrecorded.is_none()
+    }
+
+    pub(super) fn unrecorded(&self) -> Option<Forgotten> {
+        self.unrecorded
+    }
+
+    /// Tells the Raft node if a peer has reported that this replica lost its data. Must precede
+    /// every message, because the peer accepts this member's votes as soon as the report is
+    /// recorded.
+    pub(super) fn check(
+        &mut self,
+        node: &mut Node,
+        context: &Context,
+        troubles: &Troubles,
+    ) -> NodeResult<()> {
+        let generation = Some(context.identity.generation());
+        let is_unchanged = std::mem::replace(&mut self.identity_generation, generation) == generation;
+        if is_unchanged || self.is_recovering || !context.identity.is_lost(node.group()) {
+            return Ok(());
+        }
+        self.is_recovering = true;
+        let declared = node.declare_data_loss();
+        self.unrecorded = node.status().forgotten;
+        troubles.record(
+            "this member's directory is not the one that its peers remember: it has lost its data, and does not \
+             vote until it has caught up",
+        );
+        declared
+    }
+
+    /// Records the end of the recovery once the node has caught up. Returns the loss that remains.
+    pub(super) fn tick(&mut self, node: &Node, context: &Arc<Context>) -> Option<Forgotten> {
+        if !self.is_recovering {
+            self.unrecorded.take_if(|_| context.identity.is_synced());
+            return None;
+        }
+        let loss = node.status().forgotten;
+        if loss.is_none() {
+            self.is_recovering = false;
+            context.identity.mark_recovered(node.group());
+            // If this write of the identity file is lost, the member still counts as having lost
+            // its data at the next start, and merely waits for the leader once more.
+            let syncing = Arc::clone(context);
+            context.tasks.spawn(async move { drop(syncing.sync_identity().await) });
+        }
+        loss
+    }
+}
