@@ -81,8 +81,10 @@ struct Driver {
 
 impl DriverHandle {
     pub(crate) fn start(network: &Arc<Network>, number: usize) -> DriverHandle {
-        let (context, wakeups) = (network.context(), Arc::new(Wakeups::default()));
-        let ((events, inbox), (sender, control)) = (mpsc::channel(INBOX), mpsc::unbounded_channel());
+        let context = network.context();
+        let wakeups = Arc::new(Wakeups::default());
+        let (events, inbox) = mpsc::channel(INBOX);
+        let (sender, control) = mpsc::unbounded_channel();
         let driver = Driver {
             network: Arc::clone(network),
             wakeups: Arc::clone(&wakeups),
@@ -172,7 +174,8 @@ impl Driver {
     }
 
     fn tick(&mut self) {
-        let (has_peer_changed, condition) = (self.clock.tick(), self.read_log_condition());
+        let has_peer_changed = self.clock.tick();
+        let condition = self.read_log_condition();
         let checks_all =
             std::mem::replace(&mut self.log_condition, condition) != condition || has_peer_changed;
         let checked = self.next_check..self.next_check + CHECKS_PER_TICK;
@@ -251,7 +254,8 @@ impl Driver {
         self.has_concurrent_work =
             members.len() > 1 || members.iter().any(|member| member.unapplied_entries() > 1);
         let Driven { outputs, failed, .. } = drive_all(members.iter_mut().map(|member| member.node_mut()));
-        let (mut outputs, failed) = (outputs.into_iter().peekable(), BTreeMap::from_iter(failed));
+        let mut outputs = outputs.into_iter().peekable();
+        let failed = BTreeMap::from_iter(failed);
         for mut member in members {
             let group = member.mailbox().group();
             // The outputs are in the order in which the nodes were driven, which is that of this

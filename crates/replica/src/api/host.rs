@@ -209,7 +209,8 @@ impl HostOptions {
             #[cfg(feature = "tls")]
             tls: self.tls,
         };
-        let (disk, uuid) = (Arc::clone(log.wal().disk()), log.wal().uuid());
+        let disk = Arc::clone(log.wal().disk());
+        let uuid = log.wal().uuid();
         let uuid = uuid.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
         let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
         let identity = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
@@ -334,7 +335,8 @@ impl Host {
     /// identity file cannot be written, or [`Error::Storage`] if the log fails; the replica is then
     /// stopped, and the call can be repeated.
     pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
-        let (log, context) = (self.runtime.log(group)?, self.runtime.context());
+        let log = self.runtime.log(group)?;
+        let context = self.runtime.context();
         let not_started =
             || Error::invalid(format!("group {group} has not been started on this host; open it first"));
         let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?.cluster_id();
@@ -359,7 +361,8 @@ impl Host {
         if_missing: IfMissing,
         machine: M,
     ) -> Result<Replica<M>, Error> {
-        let (runtime, log) = (Arc::clone(&self.runtime), self.runtime.log(group)?);
+        let runtime = Arc::clone(&self.runtime);
+        let log = self.runtime.log(group)?;
         let starting = self.runtime.context().tasks.block(move || {
             let started = runtime.start_group(storage_of(&runtime, &log, group, if_missing)?, machine)?;
             Ok(Replica::new(runtime, started))
@@ -393,7 +396,8 @@ fn check_addresses(log: &RaftLog, addresses: &[(u64, String)]) -> Result<(u64, S
     let Some(own) = log.node_id() else {
         return Err(Error::invalid("the log belongs to no member: open it with `RaftOptions::node_id`"));
     };
-    let (mut ids, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for (id, address) in addresses {
         if *id == 0 {
             return Err(Error::invalid(format!("{address} is the address of member 0; ids begin at 1")));

@@ -95,7 +95,8 @@ impl<M: StateMachine> Replica<M> {
     /// overloaded; [`Error::Undecided`] if that is not known. Proposing it again after `Undecided`
     /// may apply it twice; [`Replica::submit`] avoids that.
     pub async fn propose(&self, command: M::Command) -> Result<M::Answer, Error> {
-        let (deadline, version) = (after(self.timeout), M::required_version(&command));
+        let deadline = after(self.timeout);
+        let version = M::required_version(&command);
         if self.check_version(version).is_err()
             && version <= self.shared.runtime.context().settings.application_version
         {
@@ -141,7 +142,8 @@ impl<M: StateMachine> Replica<M> {
     /// if the group is overloaded or a member lacks the [required
     /// version](StateMachine::required_version); or the reason why the replica has ended.
     pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
-        let (context, version) = (self.shared.runtime.context(), M::required_version(&command));
+        let context = self.shared.runtime.context();
+        let version = M::required_version(&command);
         let checked = self.check_version(version).and_then(|()| self.encode(&command));
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
@@ -159,7 +161,8 @@ impl<M: StateMachine> Replica<M> {
     fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
         let refused = |why| Error::Refused { group: self.shared.mailbox.group(), why };
         let bytes = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
-        let (length, largest) = (bytes.len() as u64, self.shared.runtime.context().settings.largest_command);
+        let length = bytes.len() as u64;
+        let largest = self.shared.runtime.context().settings.largest_command;
         if length > largest {
             return Err(refused(format!(
                 "the command has {length} bytes, and may have {largest}: see `HostOptions::largest_command`"
@@ -169,12 +172,13 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn check_version(&self, required: u32) -> Result<(), Error> {
-        let (group, settings) = (self.shared.mailbox.group(), &self.shared.runtime.context().settings);
+        let group = self.shared.mailbox.group();
+        let settings = &self.shared.runtime.context().settings;
         if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.shared.mailbox.has_ended() {
             return Ok(());
         }
-        let (own, lowest) =
-            (settings.application_version, self.shared.mailbox.view().borrow().lowest_version);
+        let own = settings.application_version;
+        let lowest = self.shared.mailbox.view().borrow().lowest_version;
         let why = |what: String| format!("the command requires application version {required}, and {what}");
         if required > own {
             Err(Error::Refused {
@@ -306,7 +310,8 @@ impl<M: StateMachine> Replica<M> {
         let (reply, report) = oneshot::channel();
         self.shared.route.send(EventKind::Report { reply }).await;
         let report = report.await.map_err(|_| self.shared.mailbox.end_reason())?;
-        let (network, received) = (self.shared.runtime.network(), self.shared.applier.snapshots_received());
+        let network = self.shared.runtime.network();
+        let received = self.shared.applier.snapshots_received();
         Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.cluster_id(), received))
     }
 
@@ -317,9 +322,11 @@ impl<M: StateMachine> Replica<M> {
     /// Repeats a request to the current leader until one confirms or refuses it.
     async fn administer(&self, request: Request) -> Result<(), Error> {
         let request = Request { is_forced: self.is_forced, ..request };
-        let (context, group, deadline) =
-            (self.shared.runtime.context(), self.shared.mailbox.group(), after(self.timeout));
-        let (mut why, mut view) = ("no leader is known".to_owned(), self.watch());
+        let context = self.shared.runtime.context();
+        let group = self.shared.mailbox.group();
+        let deadline = after(self.timeout);
+        let mut why = "no leader is known".to_owned();
+        let mut view = self.watch();
         loop {
             if self.shared.mailbox.has_ended() {
                 return match self.shared.mailbox.end_reason() {
@@ -376,7 +383,8 @@ impl<M: StateMachine> Replica<M> {
 
     /// The most likely reason for a timeout.
     fn diagnose(&self) -> String {
-        let (view, lag) = (self.shared.mailbox.view().borrow().clone(), self.shared.mailbox.lag());
+        let view = self.shared.mailbox.view().borrow().clone();
+        let lag = self.shared.mailbox.lag();
         let unreachable = |id: &u64| {
             self.shared
                 .runtime
@@ -460,7 +468,8 @@ impl<M: StateMachine> Proposal<M> {
 
     /// Stops retrying the command. Returns true if it certainly has no effect.
     fn withdraw(&mut self) -> bool {
-        let (group, why) = (self.replica.shared.mailbox.group(), String::new());
+        let group = self.replica.shared.mailbox.group();
+        let why = String::new();
         let has_no_effect = self.replica.shared.mailbox.withdraw(self.number);
         let withdrawn =
             if has_no_effect { Error::Unavailable { group, why } } else { Error::Undecided { group, why } };

@@ -98,7 +98,8 @@ impl RunningHost {
         storage: GroupStorage,
         machine: M,
     ) -> Result<Started<M>, Error> {
-        let (context, group) = (self.context(), storage.id());
+        let context = self.context();
+        let group = storage.id();
         let failed = |e: ApplyError| Error::failed(group, format_args!("its state cannot be loaded: {e}"));
         let repairs = context.settings.max_protocol.includes(Protocol::V2);
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
@@ -133,12 +134,13 @@ impl RunningHost {
             node.campaign().ok();
         }
 
-        let (number, count) = (self.started.fetch_add(1, Ordering::Relaxed), self.drivers.len().max(1));
+        let number = self.started.fetch_add(1, Ordering::Relaxed);
+        let count = self.drivers.len().max(1);
         let driver = self.drivers.get(number % count).ok_or(Error::Stopped { group })?;
         let (route, wakeup) = driver.address(number / count);
         node.set_waker(&wakeup.waker());
-        let (mailbox, metadata) =
-            (Mailbox::new(group, context, wakeup, applied), state.system().metadata.clone());
+        let mailbox = Mailbox::new(group, context, wakeup, applied);
+        let metadata = state.system().metadata.clone();
         let applier = Applier::new(&mailbox, state);
         let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
         let registration = Registration {
@@ -146,7 +148,8 @@ impl RunningHost {
             route: route.clone(),
             applier: Arc::downgrade(&erased),
         };
-        let (network, shared) = (Arc::clone(&self.network), Arc::clone(&mailbox));
+        let network = Arc::clone(&self.network);
+        let shared = Arc::clone(&mailbox);
         let parts = Parts {
             network,
             mailbox: shared,
@@ -193,7 +196,8 @@ impl RunningHost {
         let closing = Arc::clone(&self.closing).lock_owned().await;
         self.context().tasks.shutdown().await;
         self.end_replicas();
-        let (log, network) = (self.log.lock().take(), Arc::clone(&self.network));
+        let log = self.log.lock().take();
+        let network = Arc::clone(&self.network);
         // Closing the log blocks. It stays open while the application has a handle of its own.
         let close = move || {
             network.context().identity.close();
@@ -222,7 +226,8 @@ impl Drop for RunningHost {
 
 /// Frees the segments that no group needs, for as long as the host runs.
 async fn purge(log: RaftLog, context: Arc<Context>) {
-    let (mut clock, mut last) = (interval(PURGE_INTERVAL), log.wal().next_lsn());
+    let mut clock = interval(PURGE_INTERVAL);
+    let mut last = log.wal().next_lsn();
     loop {
         clock.tick().await;
         let next = log.wal().next_lsn();

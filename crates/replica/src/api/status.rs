@@ -90,10 +90,11 @@ impl Status {
         cluster_id: Option<ClusterId>,
         snapshots_received: u64,
     ) -> Status {
-        let (Report { node, is_quiescent, since, lags, diverged }, view) =
-            (report, mailbox.view().borrow().clone());
+        let Report { node, is_quiescent, since, lags, diverged } = report;
+        let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
-            let (peer, versions) = (node.peers.iter().find(|peer| peer.id == id), network.versions(id));
+            let peer = node.peers.iter().find(|peer| peer.id == id);
+            let versions = network.versions(id);
             MemberStatus {
                 id,
                 address: network.address(id),

@@ -80,10 +80,13 @@ mod tests {
                 text.len() as u64
             })
         };
-        let (mut one, mut other, mut snapshot) = (new(), new(), Vec::new());
+        let mut one = new();
+        let mut other = new();
+        let mut snapshot = Vec::new();
         assert_eq!(one.apply("bc".to_owned()), 3);
         one.save(&mut snapshot).unwrap();
-        let (view, mut viewed) = (one.snapshot_view().unwrap().unwrap(), Vec::new());
+        let view = one.snapshot_view().unwrap().unwrap();
+        let mut viewed = Vec::new();
         one.apply("d".to_owned());
         view.save(&mut viewed).unwrap();
         assert_eq!(viewed, snapshot);

@@ -168,7 +168,8 @@ impl<M: StateMachine> Applier<M> {
         change(&mut queue);
         if !std::mem::replace(&mut queue.has_task, true) {
             drop(queue);
-            let (context, activity) = (Arc::clone(self.mailbox.context()), Arc::clone(activity));
+            let context = Arc::clone(self.mailbox.context());
+            let activity = Arc::clone(activity);
             context.tasks.spawn(async move {
                 self.run(&activity).await;
             });
@@ -273,12 +274,14 @@ impl<M: StateMachine> Applier<M> {
         entries: &mut VecDeque<Entry>,
         time: Duration,
     ) -> Result<AppliedBatch, ApplyError> {
-        let (state, started) = (state.as_mut().ok_or(ApplyError::Ended)?, Instant::now());
+        let state = state.as_mut().ok_or(ApplyError::Ended)?;
+        let started = Instant::now();
         let applied = state.apply(entries, self.mailbox.session_id(), time);
         // Fail the replica while the lock on the state is held, so that the next reader learns the
         // reason.
         let effects = applied.inspect_err(|why| self.mailbox.fail(why))?;
-        let (elapsed, count) = (started.elapsed(), effects.entries);
+        let elapsed = started.elapsed();
+        let count = effects.entries;
         self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
         self.context().metrics.apply_seconds.record(elapsed);
         let mut queue = self.queue.lock();
@@ -297,7 +300,8 @@ impl<M: StateMachine> Applier<M> {
 
     /// Replaces the state with another member's snapshot.
     async fn install(self: &Arc<Self>, snapshot: IncomingSnapshot) -> Result<(), ApplyError> {
-        let (this, index) = (Arc::clone(self), snapshot.index());
+        let this = Arc::clone(self);
+        let index = snapshot.index();
         self.is_save_superseded.store(true, Ordering::Relaxed);
         let failed = move |source| ApplyError::Install { index, source: Box::new(source) };
         let installing = self.context().tasks.block(move || {
@@ -338,7 +342,8 @@ impl<M: StateMachine> Applier<M> {
             self.queue.lock().is_saving = false;
             return;
         };
-        let (this, context) = (Arc::clone(&self), Arc::clone(self.mailbox.context()));
+        let this = Arc::clone(&self);
+        let context = Arc::clone(self.mailbox.context());
         let captured = match context.tasks.block(move || this.capture(writer)).await {
             Ok(Ok(captured)) => captured,
             Ok(Err(e)) => return self.finish_saving(index, Err(e)),
@@ -346,7 +351,8 @@ impl<M: StateMachine> Applier<M> {
         };
         // The activity makes a stop of the group wait until the view, which may hold a transaction
         // of the application's database, is dropped.
-        let (this, activity) = (Arc::clone(&self), Arc::clone(activity));
+        let this = Arc::clone(&self);
+        let activity = Arc::clone(activity);
         context.tasks.spawn(async move {
             let stored = self.context().tasks.block(move || this.store(captured)).await;
             self.finish_saving(index, stored.unwrap_or_else(|e| Err(e.into())));
@@ -407,7 +413,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     fn finish_saving(&self, index: u64, length: Result<u64, ApplyError>) {
-        let (context, is_obsolete, mut queue) = (self.context(), self.is_save_obsolete(), self.queue.lock());
+        let context = self.context();
+        let is_obsolete = self.is_save_obsolete();
+        let mut queue = self.queue.lock();
         queue.is_saving = false;
         if let Ok(length) = length {
             (queue.last_saved, queue.last_snapshot_length) = (index, length);
@@ -527,8 +535,9 @@ mod tests {
             state.save(&mut bytes).map(|()| bytes).unwrap()
         };
         state.apply(&mut entry(1, 5), 0, Duration::MAX).unwrap();
-        let (view, expected, before) =
-            (state.view().unwrap().unwrap(), saved(&state), state.system().clone());
+        let view = state.view().unwrap().unwrap();
+        let expected = saved(&state);
+        let before = state.system().clone();
         let mut later: VecDeque<_> = [entry(2, 6), entry(3, 0)].into_iter().flatten().collect();
         later[1].data = Payload::Control(Control::SetClusterId(crate::wire::cluster_id::ClusterId::random()))
             .encode()

@@ -31,7 +31,8 @@ impl Context {
     pub(crate) fn new(id: u64, settings: Settings, identity: Identity) -> Arc<Context> {
         let metrics = Metrics::new(id);
         let pending_bytes = ByteBudget::new(metrics.pending_bytes.clone());
-        let (tasks, troubles) = (Tasks::new(), Troubles::default());
+        let tasks = Tasks::new();
+        let troubles = Troubles::default();
         Arc::new(Context { id, settings, tasks, identity, metrics, troubles, pending_bytes })
     }
 

@@ -32,7 +32,8 @@ impl FailureDetector {
     pub(crate) fn tick(&mut self, hosts: impl IntoIterator<Item = (u64, Received)>) -> bool {
         let mut has_changed = false;
         for (id, received) in hosts {
-            let (before, host) = (self.epoch(id), self.0.entry(id).or_default());
+            let before = self.epoch(id);
+            let host = self.0.entry(id).or_default();
             let is_heard = received.host_heartbeats != host.received.host_heartbeats;
             *host = WatchedHost { received, silence: if is_heard { 0 } else { host.silence + 1 } };
             has_changed |= host.epoch() != before;

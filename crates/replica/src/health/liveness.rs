@@ -64,7 +64,8 @@ impl Liveness {
     /// The best next leader among the voters heard since `tick`: the one with the least apply lag,
     /// because clients wait for the leader to apply their commands, and then with the longest log.
     pub(crate) fn successor(&self, node: &Node, tick: u64, now: u64) -> Option<u64> {
-        let (voters, peers) = (node.conf_state().voters, node.status().peers);
+        let voters = node.conf_state().voters;
+        let peers = node.status().peers;
         let lag =
             |id| self.loads(now).find(|(peer, _)| *peer == id).map_or(Duration::ZERO, |(_, load)| load.lag);
         let candidates =

@@ -89,7 +89,8 @@ impl Identity {
             return Ok(());
         }
         let disk = disk.as_deref().ok_or(IdentityError::Closed)?;
-        let (generation, bytes) = (self.generation(), self.contents.lock().encode());
+        let generation = self.generation();
+        let bytes = self.contents.lock().encode();
         file::write(disk, &bytes)
             .map_err(|source| IdentityError::Write { path: file::path(disk), source })?;
         self.synced_generation.store(generation, Ordering::Release);

@@ -130,11 +130,14 @@ impl QueuedRequest {
         if !controller.is_settled(group) {
             return UNCOMMITTED;
         }
-        let (conf, own, id) = (group.node.conf_state(), group.node.id(), self.request.member);
+        let conf = group.node.conf_state();
+        let own = group.node.id();
+        let id = self.request.member;
         if !conf.voters_outgoing.is_empty() {
             return retry("the group is in a joint configuration");
         }
-        let (is_voter, is_learner) = (conf.voters.contains(&id), conf.learners.contains(&id));
+        let is_voter = conf.voters.contains(&id);
+        let is_learner = conf.learners.contains(&id);
         let not_a_member = || refuse(format!("member {id} is not in the group: add it as a learner first"));
         match self.request.operation {
             Operation::AddLearner if is_voter || is_learner => DONE,
@@ -178,7 +181,8 @@ impl QueuedRequest {
     }
 
     fn add_learner(&self, group: &mut LedGroup<'_>, controller: &mut Controller) -> Step {
-        let (own, id) = (group.node.id(), self.request.member);
+        let own = group.node.id();
+        let id = self.request.member;
         if let Some(address) = self.request.address.clone() {
             group.network.set_address(id, address, Source::Fallback);
         }
@@ -204,7 +208,8 @@ impl QueuedRequest {
         controller: &mut Controller,
         mut voters: Vec<u64>,
     ) -> Step {
-        let (own, id) = (group.node.id(), self.request.member);
+        let own = group.node.id();
+        let id = self.request.member;
         voters.retain(|voter| *voter != id);
         if voters.is_empty() {
             return refuse(format!("member {own} leads, and nobody else could"));
@@ -243,7 +248,8 @@ impl QueuedRequest {
 
     fn set_address(&self, group: &mut LedGroup<'_>, controller: &mut Controller) -> Step {
         let Some(address) = self.request.address.clone() else { return refuse("the address is empty") };
-        let (id, address) = (self.request.member, StoredAddress { address, is_update: true });
+        let id = self.request.member;
+        let address = StoredAddress { address, is_update: true };
         // Use the new address at once, because the member that moved may be needed to commit the
         // entry that stores the address.
         group.network.set_address(id, address.address.clone(), Source::Replicated);

@@ -112,7 +112,9 @@ impl Controller {
 }
 
 fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
-    let (network, metadata, mut updates) = (group.network, group.metadata, Vec::new());
+    let network = group.network;
+    let metadata = group.metadata;
+    let mut updates = Vec::new();
     let conf = group.node.conf_state();
     let members = [conf.voters, conf.learners, conf.voters_outgoing].concat();
     let versions: Vec<_> = members.iter().filter_map(|id| network.versions(*id)).collect();

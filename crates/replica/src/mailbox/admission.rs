@@ -111,7 +111,8 @@ impl Admission {
     /// starve others.
     pub(crate) fn check(&self, backlog: Backlog, limit: Duration) -> Result<(), Overload> {
         let cost = self.cost.unwrap_or_default();
-        let (own, total) = (times(cost, backlog.own), times(cost, backlog.total.max(backlog.own)));
+        let own = times(cost, backlog.own);
+        let total = times(cost, backlog.total.max(backlog.own));
         if total > limit || (total > limit / 2 && times(own, backlog.members) > limit / 2) {
             return Err(Overload::Backlog(total));
         }

@@ -139,7 +139,9 @@ impl Mailbox {
             ended: None,
             is_finished: false,
         };
-        let (context, inner, view) = (Arc::clone(context), Mutex::new(inner), watch::Sender::default());
+        let context = Arc::clone(context);
+        let inner = Mutex::new(inner);
+        let view = watch::Sender::default();
         let has_ended = AtomicBool::new(false);
         Arc::new(Mailbox { group, context, wakeup, inner, has_ended, view, troubles: Troubles::default() })
     }
@@ -222,7 +224,8 @@ impl Mailbox {
         bytes: Vec<u8>,
         required_version: u32,
     ) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
-        let (settings, members) = (&self.context.settings, self.view.borrow().members().count() as u64);
+        let settings = &self.context.settings;
+        let members = self.view.borrow().members().count() as u64;
         let overloaded = |why: Overload| {
             self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
             Error::Unavailable { group: self.group, why: why.to_string() }

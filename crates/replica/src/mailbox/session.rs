@@ -158,7 +158,9 @@ impl Session {
 
     /// The numbers and entry data of the next commands to send.
     pub(crate) fn take_queued(&mut self, now: u64, is_leader: bool) -> Vec<(u64, Vec<u8>)> {
-        let (below, limit, mut entries) = (self.lowest_pending(), self.sent_bytes + BATCH_BYTES, Vec::new());
+        let below = self.lowest_pending();
+        let limit = self.sent_bytes + BATCH_BYTES;
+        let mut entries = Vec::new();
         while self.can_send()
             && self.sent_bytes < limit
             && let Some(number) = self.queued.pop_first()
@@ -354,7 +356,8 @@ mod tests {
 
     #[test]
     fn pending_commands_stay_within_the_deduplication_window() {
-        let (mut session, budget) = (Session::new(), Context::for_test().pending_bytes.clone());
+        let mut session = Session::new();
+        let budget = Context::for_test().pending_bytes.clone();
         let command = || AdmittedCommand {
             bytes: Vec::new(),
             required_version: 0,

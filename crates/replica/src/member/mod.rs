@@ -390,7 +390,8 @@ impl Member {
 
     fn step(&mut self, message: Message) {
         self.check_data_loss();
-        let (kind, term) = (message.get_msg_type(), message.term);
+        let kind = message.get_msg_type();
+        let term = message.term;
         // A read request keeps its original sender when it is forwarded.
         if kind != MessageType::MsgReadIndex {
             self.liveness.record_message(message.from, self.now);
@@ -547,7 +548,8 @@ impl Member {
                 .own()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
         for message in messages {
-            let (to, term) = (message.to, message.term);
+            let to = message.to;
+            let term = message.term;
             if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
                 self.report_unreachable(to);
             }

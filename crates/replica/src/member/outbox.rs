@@ -62,7 +62,9 @@ impl Outbox {
         may_delay: bool,
         kind_of_request: impl FnOnce() -> HeartbeatKind,
     ) -> bool {
-        let (to, term, commit) = (message.to, message.term, message.commit);
+        let to = message.to;
+        let term = message.term;
+        let commit = message.commit;
         match HeartbeatKind::of(&message).filter(|_| self.cluster_id.is_some()) {
             Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
             Some(kind) => self.send_heartbeat(to, kind, term, commit),
@@ -75,7 +77,8 @@ impl Outbox {
     }
 
     fn send_append(&mut self, append: Message, may_delay: bool) -> bool {
-        let (to, awaited) = (append.to, self.awaited.get(&append.to).copied());
+        let to = append.to;
+        let awaited = self.awaited.get(&append.to).copied();
         self.notices.retain(|notice| notice.to != to);
         if awaited.is_some_and(|index| index <= append.commit) {
             self.awaited.remove(&to);

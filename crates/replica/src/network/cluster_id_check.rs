@@ -23,7 +23,8 @@ pub(super) fn screen(
     group: u64,
     theirs: Option<ClusterId>,
 ) -> Result<Option<Route>, Refusal> {
-    let (context, from) = (network.context(), caller.id);
+    let context = network.context();
+    let from = caller.id;
     let Some(route) = network.route(group) else { return Ok(None) };
     let ours = route.cluster_id();
     if !context.settings.enforces(Guard::ClusterIdentity) {

@@ -69,12 +69,14 @@ fn negotiate(
     theirs: &Introduction,
 ) -> Result<Versions, Refusal> {
     let context = network.context();
-    let (id, protocol) = (context.id, ours.max_protocol.min(theirs.max_protocol));
+    let id = context.id;
+    let protocol = ours.max_protocol.min(theirs.max_protocol);
     if protocol < theirs.min_protocol.max(Protocol::V2) {
         let Introduction { min_protocol: min, max_protocol: max, .. } = *theirs;
         return Err(Refusal::NoCommonProtocol { own: id, own_max: ours.max_protocol, peer, min, max });
     }
-    let (our_name, their_name) = (&ours.cluster_name, &theirs.cluster_name);
+    let our_name = &ours.cluster_name;
+    let their_name = &theirs.cluster_name;
     if !our_name.is_empty() && !their_name.is_empty() && our_name != their_name {
         return Err(Refusal::OtherClusterName {
             own: id,
@@ -246,7 +248,8 @@ fn unknown(network: &Network, peer: u64) -> Refusal {
 }
 
 fn check_hello(network: &Network, hello: Hello) -> Result<Hello, Refusal> {
-    let (Hello { from, to, run, .. }, id) = (hello, network.context().id);
+    let Hello { from, to, run, .. } = hello;
+    let id = network.context().id;
     if to != id {
         return Err(Refusal::WrongMember { own: id, wanted: to, peer: from });
     }

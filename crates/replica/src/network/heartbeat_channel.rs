@@ -94,7 +94,10 @@ mod tests {
     #[test]
     fn every_irregularity_begins_an_epoch() {
         let channel = HeartbeatChannel::default();
-        let (lost, late, repeated, reconnected) = ((7, 4), (7, 3), (7, 3), (8, 5));
+        let lost = (7, 4);
+        let late = (7, 3);
+        let repeated = (7, 3);
+        let reconnected = (8, 5);
         let frames = [(7, 1), (7, 2), lost, late, repeated, (7, 4), reconnected, (8, 6)];
         let epochs = frames.map(|(connection, number)| channel.receive(connection, number, &[]));
         assert_eq!(epochs, [1, 1, 2, 3, 4, 4, 5, 5]);

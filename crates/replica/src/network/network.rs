@@ -244,7 +244,8 @@ impl Network {
         cluster_id: Option<ClusterId>,
         request: Request,
     ) -> oneshot::Receiver<Reply> {
-        let ((sender, receiver), number) = (oneshot::channel(), random_id());
+        let (sender, receiver) = oneshot::channel();
+        let number = random_id();
         let mut requests = self.requests.lock();
         requests.retain(|_, sender| !sender.is_closed());
         requests.insert(number, sender);

@@ -140,7 +140,8 @@ impl Peer {
         generation: Arc<AtomicU64>,
         unreachable: Gauge,
     ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<QueuedFrame>); 2]) {
-        let ((control, of_control), (bulk, of_bulk)) = (mpsc::channel(MAX_FRAMES), mpsc::channel(MAX_FRAMES));
+        let (control, of_control) = mpsc::channel(MAX_FRAMES);
+        let (bulk, of_bulk) = mpsc::channel(MAX_FRAMES);
         let queue = |frames| SendQueue { frames, usage: Arc::default(), retry: Notify::new() };
         let peer = Peer {
             id,
@@ -268,7 +269,8 @@ impl Peer {
 
     /// Queues a frame without waiting. Returns false if the queue is full.
     pub(super) fn send(&self, frame: Frame) -> bool {
-        let (group, bytes) = (frame.group, frame.weight());
+        let group = frame.group;
+        let bytes = frame.weight();
         let (lane, key) = match &frame.body {
             Body::Raft(m) if m.get_msg_type() == MessageType::MsgAppend => (
                 Lane::Bulk,
@@ -282,7 +284,8 @@ impl Peer {
             Body::Repair(message) if message.payload_bytes() > 0 => (Lane::Bulk, None),
             _ => (Lane::Control, None),
         };
-        let (queue, key) = (self.queue(lane), key.filter(|_| bytes >= LARGE));
+        let queue = self.queue(lane);
+        let key = key.filter(|_| bytes >= LARGE);
         // On a slow link, retransmissions would queue up behind the copy that is still being
         // written.
         if key.is_some_and(|key| !queue.usage.large.lock().insert(key)) {

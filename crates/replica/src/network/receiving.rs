@@ -83,7 +83,9 @@ async fn serve(
     if purpose == Purpose::Snapshot {
         return snapshots::receive(network, caller, stream, first_frame).await;
     }
-    let (id, protocol, (from, to)) = (caller.id, caller.versions.protocol, tokio::io::split(stream));
+    let id = caller.id;
+    let protocol = caller.versions.protocol;
+    let (from, to) = tokio::io::split(stream);
     let from = BufReader::with_capacity(1 << 16, from);
     let ended = tokio::select! {
         ended = read(network, caller, address, from, first_frame.unwrap_or_default()) => ended,
@@ -157,7 +159,9 @@ async fn deliver_heartbeats(
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
     let Some(route) = screen(network, caller, frame.group, frame.cluster_id)? else { return Ok(()) };
-    let (from, weight, Frame { group, cluster_id, body }) = (caller.id, frame.weight(), frame);
+    let from = caller.id;
+    let weight = frame.weight();
+    let Frame { group, cluster_id, body } = frame;
     let kind = match body {
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),

@@ -44,7 +44,8 @@ pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane, queue: 
 
 impl Sender {
     async fn run(mut self) {
-        let (peer, is_control) = (Arc::clone(&self.peer), self.lane == Lane::Control);
+        let peer = Arc::clone(&self.peer);
+        let is_control = self.lane == Lane::Control;
         let mut is_requested = false;
         loop {
             if self.next.is_none() && !(is_control && (is_requested || peer.has_interest())) {
@@ -62,7 +63,8 @@ impl Sender {
             if is_control {
                 peer.set_error(Some(why.to_string()));
             }
-            let (lane, pause) = (self.lane, sleep(self.backoff));
+            let lane = self.lane;
+            let pause = sleep(self.backoff);
             self.backoff = MAX_BACKOFF.min(2 * self.backoff);
             is_requested = tokio::select! {
                 biased;
@@ -93,7 +95,8 @@ impl Sender {
         if self.lane == Lane::Control {
             self.peer.set_error(None);
         }
-        let (address, (from, to)) = (self.peer.address(), tokio::io::split(connection));
+        let address = self.peer.address();
+        let (from, to) = tokio::io::split(connection);
         let why = tokio::select! {
             biased;
             why = watch_keepalives(from, versions.protocol) => why,
@@ -106,7 +109,8 @@ impl Sender {
     /// Writes frames until that fails, and returns why.
     async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: Protocol) -> ConnectionError {
         let stall = if protocol.includes(Protocol::V2) { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
-        let (mut bytes, mut charges) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut charges = Vec::new();
         loop {
             while bytes.len() < CHUNK
                 && let Some(QueuedFrame { frame, charge }) =

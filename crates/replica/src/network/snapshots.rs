@@ -30,9 +30,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, snapshot: OutgoingSnapshot) {
     // The node counts a dropped snapshot as failed, and Raft asks for another one soon.
     let Ok(permit) = network.snapshot_permits().try_acquire_owned() else { return };
-    let (this, to) = (Arc::clone(network), snapshot.to());
+    let this = Arc::clone(network);
+    let to = snapshot.to();
     network.context().tasks.spawn(async move {
-        let (context, sent) = (this.context(), send(&this, group, route.cluster_id(), snapshot).await);
+        let context = this.context();
+        let sent = send(&this, group, route.cluster_id(), snapshot).await;
         drop(permit);
         match &sent {
             Ok(()) => context.metrics.snapshots_sent.increment(1),

@@ -83,10 +83,11 @@ impl Tls {
         let own = chain.first().cloned().ok_or_else(|| invalid("certificate", "the PEM data has none"))?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|e| invalid("key", e))?;
 
+        let roots = Arc::new(roots);
         // The `ring` provider is deprecated for lacking post-quantum key exchange. The alternative,
         // aws-lc, takes minutes to build.
         #[allow(deprecated)]
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|e| invalid("authority", e))?;
         let versions = [&tokio_rustls::rustls::version::TLS13];

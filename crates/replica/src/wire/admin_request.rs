@@ -96,7 +96,8 @@ impl Reply {
     }
 
     pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Reply> {
-        let (kind, why) = (from.u8()?, String::from_utf8_lossy(from.rest()).into_owned());
+        let kind = from.u8()?;
+        let why = String::from_utf8_lossy(from.rest()).into_owned();
         match kind {
             0 => Some(Reply::Done),
             1 => Some(Reply::Retry(why)),

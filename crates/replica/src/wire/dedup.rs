@@ -177,7 +177,8 @@ impl Dedup {
             let mut session =
                 SessionRecord { used: from.u64()?, below: from.u64()?, ..SessionRecord::default() };
             for _ in 0..from.u64()? {
-                let (number, length) = (from.u64()?, from.u64()?);
+                let number = from.u64()?;
+                let length = from.u64()?;
                 let answer = if length == u64::MAX { None } else { Some(from.bytes(length)?.to_vec()) };
                 session.record(number, answer);
             }
@@ -304,8 +305,11 @@ mod tests {
             usize::try_from(random >> 33).unwrap() % n
         };
         let mut members = [Dedup::default(), Dedup::default(), Dedup::default()];
-        let (mut proposers, mut late, mut applied) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let (mut verdicts, mut sessions) = (BTreeSet::new(), 0);
+        let mut proposers = Vec::new();
+        let mut late = Vec::new();
+        let mut applied = BTreeSet::new();
+        let mut verdicts = BTreeSet::new();
+        let mut sessions = 0;
         for index in 1..30_000 {
             // There are more sessions than the table holds, and most are idle for a long time.
             if proposers.len() < 80 || below(50) == 0 {

@@ -84,7 +84,10 @@ impl<'a> Payload<'a> {
         Some(Payload::Control(match kind {
             0 => {
                 let required_version = if version == 1 { 0 } else { from.u32()? };
-                let (session, opened, number, below) = (from.u128()?, from.u64()?, from.u64()?, from.u64()?);
+                let session = from.u128()?;
+                let opened = from.u64()?;
+                let number = from.u64()?;
+                let below = from.u64()?;
                 let header = CommandHeader { session, opened, number, below };
                 return Some(Payload::Command { header, required_version, command: from.rest() });
             }
@@ -148,7 +151,8 @@ impl SystemState {
     pub(crate) fn snapshot_header(&self, required_version: u32) -> Vec<u8> {
         let required_version = required_version.max(self.metadata.required_version);
         let version = if self.metadata.is_empty() && required_version == 0 { 1 } else { 2 };
-        let (mut to, mut body) = (vec![version], Vec::new());
+        let mut to = vec![version];
+        let mut body = Vec::new();
         if version >= 2 {
             put_u32(&mut to, required_version);
         }
@@ -161,7 +165,9 @@ impl SystemState {
     /// Reads a snapshot's header. Also returns the application version that the snapshot requires.
     pub(crate) fn read_snapshot_header(from: &mut dyn Read) -> io::Result<(SystemState, u32)> {
         let invalid = |e: EnvelopeError| io::Error::new(io::ErrorKind::InvalidData, format!("it {e}"));
-        let (mut version, mut required_version, mut length) = ([0], [0; 4], [0; 8]);
+        let mut version = [0];
+        let mut required_version = [0; 4];
+        let mut length = [0; 8];
         from.read_exact(&mut version)?;
         let (version, _) = open(&version).map_err(invalid)?;
         if version >= 2 {

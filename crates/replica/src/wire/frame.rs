@@ -200,7 +200,8 @@ impl Frame {
     pub(crate) fn decode(protocol: Protocol, bytes: &[u8]) -> io::Result<Frame> {
         let from = &mut Cursor::new(bytes);
         let mut decode = || {
-            let (kind, group) = (from.u8()?, from.u64()?);
+            let kind = from.u8()?;
+            let group = from.u64()?;
             let cluster_id = if protocol.includes(Protocol::V2) { ClusterId::decode(from)? } else { None };
             Some(Frame { group, cluster_id, body: Body::decode(protocol, kind, from)? })
         };
@@ -251,7 +252,9 @@ impl Body {
             1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
             2 => Body::Command(from.rest().to_vec()),
             3 => {
-                let (session, number, is_final) = (from.u128()?, from.u64()?, from.bool()?);
+                let session = from.u128()?;
+                let number = from.u64()?;
+                let is_final = from.bool()?;
                 let refusal = is_final.then(|| String::from_utf8_lossy(from.rest()).into_owned());
                 Body::Rejected { session, number, refusal }
             }
@@ -265,8 +268,8 @@ impl Body {
             8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
             10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
             14 => {
-                let (number, count) =
-                    (from.u64()?, from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?);
+                let number = from.u64()?;
+                let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
                 let heartbeats = (0..count).map(|_| Heartbeat::decode(from)).collect::<Option<_>>()?;
                 Body::Heartbeats { number, heartbeats }
             }
@@ -312,7 +315,8 @@ mod tests {
             let mut bytes = Vec::new();
             frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
-            let (mut from, mut body) = (&bytes[..], Vec::new());
+            let mut from = &bytes[..];
+            let mut body = Vec::new();
             for frame in frames(protocol) {
                 read_frame(&mut from, MAX_FRAME, &mut body, PATIENCE).await.unwrap();
                 assert_eq!(Frame::decode(protocol, &body).unwrap(), frame);
@@ -333,8 +337,8 @@ mod tests {
             cluster_id: None,
             body: Body::Heartbeats { number: 3, heartbeats },
         };
-        let (merged, mut bytes) =
-            (frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec()), Vec::new());
+        let merged = frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec());
+        let mut bytes = Vec::new();
         merged.encode(Protocol::V2, &mut bytes).unwrap();
         let golden = golden::check("heartbeats-2", &bytes);
         assert_eq!(Frame::decode(Protocol::V2, &golden[4..]).unwrap(), merged);

@@ -100,7 +100,9 @@ pub(crate) fn encode(m: &Message, to: &mut Vec<u8>) {
 }
 
 fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
-    let (mut to, mut metadata, mut members) = (Vec::new(), Vec::new(), Vec::new());
+    let mut to = Vec::new();
+    let mut metadata = Vec::new();
+    let mut members = Vec::new();
     put_bytes(&mut to, 1, &snapshot.data);
     if !snapshot.has_metadata() {
         return to;
@@ -317,7 +319,8 @@ mod tests {
     #[test]
     fn the_encoding_is_that_of_the_generated_code() {
         for seed in 0..2000 {
-            let (message, mut ours) = (random_message(seed), Vec::new());
+            let message = random_message(seed);
+            let mut ours = Vec::new();
             encode(&message, &mut ours);
             assert_eq!(Message::parse_from_bytes(&ours).unwrap(), message, "seed {seed}");
             assert_eq!(decode(&ours).as_ref(), Some(&message), "seed {seed}");
@@ -332,7 +335,9 @@ mod tests {
         assert_eq!(decode(&[7 << 3 | 2, 0].repeat(MAX_ENTRIES + 1)), None);
         assert_eq!(decode(&[0xff; 20]), None);
         for data in [vec![0xa3, 0x01], vec![2 << 3 | 2, 2, 0xa3, 0x01]] {
-            let (mut change, mut message, mut bytes) = (Entry::default(), Message::default(), Vec::new());
+            let mut change = Entry::default();
+            let mut message = Message::default();
+            let mut bytes = Vec::new();
             change.set_entry_type(EntryType::EntryConfChangeV2);
             change.data = data.into();
             message.entries.push(change);

@@ -75,7 +75,8 @@ mod tests {
         let roster = |host: Introduced<'_>| -> Roster {
             host.2.iter().map(|&(id, log, nonce)| (id, DirectoryId { log, nonce })).collect()
         };
-        let (of_a, of_b) = (roster(a), roster(b));
+        let of_a = roster(a);
+        let of_b = roster(b);
         let a = Party { id: a.0, is_blank: a.1, roster: &of_a };
         let b = Party { id: b.0, is_blank: b.1, roster: &of_b };
         assert_eq!(a.is_same_cluster(b), b.is_same_cluster(a));
