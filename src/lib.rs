@@ -130,7 +130,8 @@ pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
 
 #[cfg(all(feature = "raft", not(any(feature = "raft-protobuf", feature = "raft-prost-only"))))]
 compile_error!(
-    "the feature `raft` needs a codec of the raft crate: enable `raft-protobuf` or `raft-prost`, exactly one of them"
+    "the feature `raft` needs a codec of the raft crate, and so does seawall-replica. Add \
+     `features = [\"raft-protobuf\"]` to your dependency on seawall, or `[\"raft-prost\"]` for prost"
 );
 #[cfg(all(feature = "raft-protobuf", feature = "raft-prost-only"))]
 compile_error!(

@@ -87,6 +87,15 @@ pub struct Forgotten {
     pub is_final: bool,
 }
 
+impl Forgotten {
+    /// A loss of unknown extent, on a replica that is at this index and term.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at_least(index: u64, term: u64) -> Forgotten {
+        Forgotten { index, term, is_final: false }
+    }
+}
+
 /// The fixed-size part of a group's state: everything except the ConfState.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fixed {

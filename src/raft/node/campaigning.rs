@@ -38,11 +38,23 @@ impl Node {
         self.with_raft(Raw::campaign)?.map_err(|e| self.raft_error(&e))
     }
 
+    /// Bars this node from leading, or lifts the bar. A barred node steps down and starts no
+    /// election, but still votes and follows.
+    ///
+    /// # Errors
+    /// [`NodeError::Failed`].
+    #[doc(hidden)]
+    pub fn bar_from_leading(&mut self, is_barred: bool) -> NodeResult<()> {
+        self.alive()?;
+        self.is_barred = is_barred;
+        if is_barred && self.raft.state != StateRole::Follower { self.step_down() } else { Ok(()) }
+    }
+
     /// Whether raft may start an election now without panicking. `Raft::hup` also reads the
     /// committed entries above `applied`, which are missing until an incoming snapshot is durable
     /// and known to raft.
     pub(super) fn may_campaign(&self) -> bool {
-        if !self.lost.may_vote() || self.is_stuck() || self.abstains() {
+        if !self.lost.may_vote() || self.is_stuck() || self.abstains() || self.is_barred {
             return false;
         }
         if self.persists.any_snapshot() || self.raft.raft_log.unstable_snapshot().is_some() {
@@ -76,6 +88,8 @@ impl Node {
     pub(super) fn not_now(&self) -> NodeError {
         let why = if self.is_stuck() {
             "the log is stuck: a write has been pending for an election timeout; retry when it completes, or at another member"
+        } else if self.is_barred {
+            "this node may not lead at present; campaign at another member"
         } else if self.abstains() {
             "this node has a corrupt entry that no peer has supplied yet; campaign at another member"
         } else {

@@ -148,6 +148,8 @@ pub struct Node {
     /// disk.
     lost: DataLoss,
     stuck: DiskStall,
+    /// The application has barred the node from leading.
+    is_barred: bool,
     /// Repairs of corrupt entries.
     healing: Healing,
 
@@ -159,7 +161,7 @@ pub struct Node {
     diverged: Option<u64>,
 
     /// The exclusive right to drive the group. Declared last so that it is released last.
-    _drive: Drive,
+    drive: Arc<Drive>,
 }
 
 impl std::fmt::Debug for Node {
@@ -185,6 +187,23 @@ impl Node {
             return Err(NodeError::WrongDirectory { group, configured: config.id, log: log.node_id() });
         }
         let drive = storage.shared().drive(group).ok_or(NodeError::AlreadyDriven { group })?;
+        Node::start(config, storage, Arc::new(drive))
+    }
+
+    /// Starts this node again from its storage, as dropping it and calling [`Node::new`] would. The
+    /// state machine is at this index and term, and has no work left. Set the waker again.
+    ///
+    /// # Errors
+    /// As [`Node::new`]; the node is then unchanged.
+    #[doc(hidden)]
+    pub fn restart(&mut self, applied: u64, term: u64) -> NodeResult<()> {
+        let config = self.config.clone().applied(applied, term);
+        *self = Node::start(config, self.storage.clone(), Arc::clone(&self.drive))?;
+        Ok(())
+    }
+
+    fn start(config: NodeConfig, storage: GroupStorage, drive: Arc<Drive>) -> NodeResult<Node> {
+        let group = storage.id();
         startup_checks::wait_until_durable(&storage)?;
         startup_checks::finish_snapshot(&config, &storage)?;
         let recovered = storage.recovered();
@@ -213,13 +232,14 @@ impl Node {
             outgoing: Outgoing::default(),
             lost: DataLoss::of(&storage),
             stuck: DiskStall::default(),
+            is_barred: false,
             healing: Healing::new(index),
             out: Output::of(group),
             failed: None,
             diverged: None,
             config,
             storage,
-            _drive: drive,
+            drive,
         };
         start.conf_changes.iter().try_for_each(|entry| node.change_configuration(entry))?;
         Ok(node)
@@ -281,7 +301,7 @@ impl Node {
         // the fsync.
         if self.raft.state == StateRole::Leader || self.may_campaign() {
             self.with_raft(Raw::tick)?;
-        } else if self.abstains() {
+        } else if self.abstains() || self.is_barred {
             self.with_raft(Raw::tick_without_campaign)?;
         }
         Ok(())
@@ -354,6 +374,17 @@ impl Node {
     pub fn report_unreachable(&mut self, peer: u64) -> NodeResult<()> {
         self.check_peer(peer)?;
         self.with_raft(|raft| raft.report_unreachable(peer))
+    }
+
+    /// Makes a leader forget what this peer has acknowledged, because another replica now has the
+    /// peer's id. The leader probes for the end of its log, as for a new member.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownPeer`], [`NodeError::Failed`].
+    #[doc(hidden)]
+    pub fn reset_peer(&mut self, peer: u64) -> NodeResult<()> {
+        self.check_peer(peer)?;
+        self.with_raft(|raft| raft.reset_progress(peer))
     }
 
     /// Reports whether a snapshot (a message of type `MsgSnapshot`) was delivered to this peer.

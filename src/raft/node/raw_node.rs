@@ -314,6 +314,20 @@ impl Raw {
         })
     }
 
+    /// Forgets which entries a peer has.
+    pub(super) fn reset_progress(&mut self, peer: u64) -> NodeResult<()> {
+        self.enter(|RawNode { raft, .. }| {
+            let last = raft.raft_log.last_index();
+            if let Some(progress) = raft.mut_prs().get_mut(peer) {
+                progress.become_probe();
+                progress.matched = 0;
+                progress.committed_index = 0;
+                progress.pending_request_snapshot = 0;
+                progress.next_idx = last.max(1);
+            }
+        })
+    }
+
     /// Answers a read with the commit index, for a leader that is the only voter.
     pub(super) fn answer_read(&mut self, request_ctx: Vec<u8>) -> NodeResult<()> {
         self.enter(|RawNode { raft, .. }| {
