@@ -1,0 +1,50 @@
+//! The messages by which a replica is registered, or learns that it never will be.
+
+use super::cursor::{Cursor, put_u64};
+use super::registry::Timeline;
+
+/// A replica's answer to a request that was meant for another replica of its member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Announcement {
+    /// `None` if the replica has no registry.
+    pub(crate) timeline: Option<Timeline>,
+    pub(crate) is_restored: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Registration {
+    Announce(Announcement),
+    /// The sender has heard no leader for a while, and may have been removed.
+    AskMembership,
+    /// The receiver's member was not in the group at some time after it asked.
+    NotAMember,
+    /// The announced replica is of a timeline that the group has left.
+    OtherTimeline,
+}
+
+impl Registration {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+        match self {
+            Registration::Announce(Announcement { timeline, is_restored }) => {
+                to.extend([1, u8::from(*is_restored)]);
+                put_u64(to, timeline.map_or(0, |timeline| timeline.0));
+            }
+            Registration::AskMembership => to.push(2),
+            Registration::NotAMember => to.push(3),
+            Registration::OtherTimeline => to.push(4),
+        }
+    }
+
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Registration> {
+        Some(match from.u8()? {
+            1 => Registration::Announce(Announcement {
+                is_restored: from.bool()?,
+                timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
+            }),
+            2 => Registration::AskMembership,
+            3 => Registration::NotAMember,
+            4 => Registration::OtherTimeline,
+            _ => return None,
+        })
+    }
+}
