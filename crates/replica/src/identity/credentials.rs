@@ -1,0 +1,119 @@
+//! The rules by which a replica addresses its frames and judges those of others. They use no I/O
+//! and no clock, so that the model checker runs them as they are.
+
+use super::incarnations_file::Origin;
+use crate::wire::registration::Announcement;
+use crate::wire::registry::Registry;
+use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
+
+/// The replicas whose votes count for this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Electorate {
+    /// Any, because the group has no registry yet.
+    Founders,
+    /// Those that were restored from backups, as this one was.
+    Restored,
+    /// Those in the registry, which names this replica too.
+    Registered,
+    /// This replica is not registered, as far as it knows, and must not lead.
+    None,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MessageClass {
+    /// Asks the receiver for a promise, or relies on its earlier ones.
+    Request,
+    /// Counts towards a quorum.
+    Response,
+    /// Needs only to come from the same timeline.
+    Other,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Judgement {
+    Accept,
+    Ignore,
+    /// A request for another replica of this member.
+    Misaddressed,
+}
+
+/// A replica's knowledge of who it is.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Credentials {
+    pub(crate) member: u64,
+    pub(crate) id: ReplicaId,
+    pub(crate) origin: Origin,
+    /// As of the last applied entry.
+    pub(crate) registry: Option<Registry>,
+    pub(crate) is_only_voter: bool,
+    /// An operator has forced the present members on this replica.
+    pub(crate) is_forced: bool,
+}
+
+impl Credentials {
+    pub(crate) fn electorate(&self) -> Electorate {
+        let Some(registry) = &self.registry else {
+            let is_waiting = matches!(self.origin, Origin::Joining | Origin::Rejoining) && !self.is_forced;
+            return if is_waiting { Electorate::None } else { Electorate::Founders };
+        };
+        match self.origin {
+            _ if registry.replica_of(self.member) == Some(self.id) => Electorate::Registered,
+            _ if self.is_forced => Electorate::Restored,
+            Origin::Restored => Electorate::Restored,
+            Origin::RolledBack if self.is_only_voter => Electorate::Restored,
+            _ => Electorate::None,
+        }
+    }
+
+    pub(crate) fn addressee(&self, member: u64) -> Addressee {
+        match self.electorate() {
+            Electorate::Founders => Addressee::Founder,
+            Electorate::Restored => Addressee::Restored,
+            Electorate::Registered | Electorate::None => {
+                self.registered(member).map_or(Addressee::Nobody, Addressee::Replica)
+            }
+        }
+    }
+
+    pub(crate) fn registered(&self, member: u64) -> Option<ReplicaId> {
+        self.registry.as_ref()?.replica_of(member)
+    }
+
+    pub(crate) fn judge(&self, from: u64, stamp: Stamp, class: MessageClass) -> Judgement {
+        let electorate = self.electorate();
+        let is_addressed = stamp.to == Addressee::Replica(self.id);
+        let counts = match electorate {
+            Electorate::Founders => is_addressed || stamp.to == Addressee::Founder,
+            Electorate::Restored => is_addressed || stamp.to == Addressee::Restored,
+            Electorate::Registered | Electorate::None => {
+                stamp.sender.is_some() && stamp.sender == self.registered(from)
+            }
+        };
+        let is_accepted = match (class, stamp.to) {
+            (MessageClass::Request, _) if is_addressed => true,
+            (MessageClass::Request, Addressee::Replica(_) | Addressee::Nobody) => {
+                return Judgement::Misaddressed;
+            }
+            // The sender may not have applied the entry that began the registry yet.
+            (MessageClass::Request, Addressee::Founder | Addressee::Restored) => {
+                counts && electorate != Electorate::None
+            }
+            (MessageClass::Response, _) => counts,
+            (MessageClass::Other, _) => counts || is_addressed,
+        };
+        if is_accepted { Judgement::Accept } else { Judgement::Ignore }
+    }
+
+    pub(crate) fn announcement(&self) -> Announcement {
+        Announcement {
+            timeline: self.registry.as_ref().map(Registry::timeline),
+            is_restored: matches!(self.origin, Origin::Restored | Origin::Rejoining),
+        }
+    }
+
+    /// Whether an announced replica's committed entries are a prefix of this one's log.
+    pub(crate) fn shares_timeline(&self, announcement: Announcement) -> bool {
+        let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.timeline) else { return true };
+        theirs == ours.timeline() || (announcement.is_restored && theirs == ours.parent())
+    }
+}

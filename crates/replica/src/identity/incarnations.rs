@@ -1,0 +1,162 @@
+//! The ids of a directory's replicas, and the starts of this host and its peers.
+//!
+//! A replica id is a hash of the directory's incarnation, the group's id, and the nonce in the
+//! replica's record. So it changes with the directory, with a rollback that a peer has noticed, and
+//! whenever a replica starts without entries after another has existed here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use seawall::io::Disk;
+
+use super::error::{FormatError, IdentityError};
+use super::incarnations_file::{IncarnationsFile, Origin, ReplicaRecord};
+use super::stored_file::{self, StoredFile};
+use crate::util::random::random_id;
+use crate::wire::roster::DirectoryId;
+use crate::wire::stamp::ReplicaId;
+use crate::wire::starts::{Start, Starts};
+
+pub(crate) struct Incarnations {
+    file: StoredFile<IncarnationsFile>,
+    /// A copy from the file, because every frame needs it.
+    incarnation: AtomicU64,
+    /// The starts before the present one, until that is durable. A peer must not remember a start
+    /// that a power failure can take back.
+    earlier_starts: Mutex<Option<Starts>>,
+}
+
+/// The finalizer of `SplitMix64`. Replica ids are stored, so this function must never change.
+fn mix(number: u64) -> u64 {
+    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    number ^ (number >> 31)
+}
+
+impl Incarnations {
+    /// Reads the file, and counts a start. If the file is missing, corrupt or of another directory,
+    /// the `existing` groups get new replica ids, and count as restored.
+    pub(crate) fn load(
+        disk: Arc<dyn Disk>,
+        directory: DirectoryId,
+        existing: impl Iterator<Item = u64>,
+    ) -> Result<Incarnations, IdentityError> {
+        let stored = match stored_file::read::<IncarnationsFile>(&*disk) {
+            Err(IdentityError::Format { source: FormatError::Corrupt, .. }) => None,
+            stored => stored?.filter(|stored| stored.directory == directory.nonce),
+        };
+        let earlier_starts = Mutex::new(stored.as_ref().map(|stored| stored.starts.clone()));
+        let restored = ReplicaRecord { origin: Origin::Restored, ..ReplicaRecord::default() };
+        let contents = stored.unwrap_or_else(|| IncarnationsFile {
+            directory: directory.nonce,
+            starts: Starts::first(random_id(), random_id()),
+            peers: BTreeMap::new(),
+            replicas: existing.map(|group| (group, restored)).collect(),
+        });
+        let incarnation = AtomicU64::new(contents.starts.latest().incarnation);
+        let file = StoredFile::new(disk, contents);
+        file.update(|contents| {
+            contents.starts.add(random_id());
+            true
+        });
+        Ok(Incarnations { file, incarnation, earlier_starts })
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.incarnation.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.has_synced(self.file.generation())
+    }
+
+    pub(crate) fn has_synced(&self, generation: u64) -> bool {
+        self.file.has_synced(generation)
+    }
+
+    /// Writes the file if its contents have changed. Blocks.
+    pub(crate) fn sync(&self) -> Result<(), IdentityError> {
+        self.file.sync()?;
+        self.earlier_starts.lock().take();
+        Ok(())
+    }
+
+    pub(crate) fn close(&self) {
+        self.file.close();
+    }
+
+    /// The starts that this host shows to its peers.
+    pub(crate) fn starts(&self) -> Starts {
+        let earlier = self.earlier_starts.lock().clone();
+        earlier.unwrap_or_else(|| self.file.get(|contents| contents.starts.clone()))
+    }
+
+    pub(crate) fn remembered(&self, peer: u64) -> Option<Start> {
+        self.file.get(|contents| contents.peers.get(&peer).copied())
+    }
+
+    pub(crate) fn remember(&self, peer: u64, start: Start) {
+        self.file.update(|contents| contents.peers.insert(peer, start) != Some(start));
+    }
+
+    /// Takes a start of this directory that a peer remembers. If the directory has forgotten it,
+    /// begins a new incarnation, and returns true.
+    pub(crate) fn check_rollback(&self, remembered: Start) -> bool {
+        let mut is_rolled_back = false;
+        self.file.update(|contents| {
+            is_rolled_back = contents.starts.has_forgotten(remembered);
+            if is_rolled_back {
+                contents.starts = Starts::first(random_id(), random_id());
+                let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
+                with_data.for_each(|record| record.origin = Origin::RolledBack);
+                self.incarnation.store(contents.starts.latest().incarnation, Ordering::Release);
+                self.earlier_starts.lock().take();
+            }
+            is_rolled_back
+        });
+        is_rolled_back
+    }
+
+    pub(crate) fn record(&self, group: u64) -> Option<ReplicaRecord> {
+        self.file.get(|contents| contents.replicas.get(&group).copied())
+    }
+
+    /// Returns the generation of the file that has the record.
+    pub(crate) fn set_record(&self, group: u64, record: ReplicaRecord) -> u64 {
+        self.file.update(|contents| contents.replicas.insert(group, record) != Some(record))
+    }
+
+    /// Whether the replica of a group has met a registry, which then protects it.
+    pub(crate) fn has_met_registry(&self, group: u64) -> bool {
+        self.record(group).is_some_and(|record| record.origin != Origin::New && record.cluster_id.is_some())
+    }
+
+    /// Gives a replica that starts without entries another id than its predecessor had. Returns
+    /// whether there was one; the file must then be synced before the replica starts.
+    pub(crate) fn start_empty(&self, group: u64) -> bool {
+        let Some(predecessor) = self.record(group) else { return false };
+        let record = ReplicaRecord {
+            nonce: random_id(),
+            cluster_id: predecessor.cluster_id,
+            ..ReplicaRecord::default()
+        };
+        self.set_record(group, record);
+        true
+    }
+
+    pub(crate) fn replica_id(incarnation: u64, group: u64, nonce: u64) -> ReplicaId {
+        ReplicaId::from_hash(mix(mix(mix(incarnation) ^ group) ^ nonce))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_ids_never_change() {
+        assert_eq!(Incarnations::replica_id(1, 2, 3).number(), 0xa55b_df37_c087_24b5);
+    }
+}

@@ -1,0 +1,146 @@
+//! A small file beside the log, which changes in memory and is then replaced atomically.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use seawall::io::{Access, Disk, read_exact_at, write_all_at};
+
+use super::error::{FormatError, IdentityError};
+use crate::wire::cursor::{Cursor, put_u32};
+
+const DIRECTORY: &str = "replica";
+const FILE_VERSION: u8 = 1;
+const MAX_FILE_LENGTH: u64 = 256 << 20;
+
+/// The contents of such a file, between its magic number and version, and its checksum.
+pub(crate) trait FileFormat: Sized {
+    const NAME: &str;
+    const MAGIC: [u8; 8];
+
+    fn encode_body(&self, to: &mut Vec<u8>);
+
+    fn decode_body(from: &mut Cursor<'_>) -> Option<Self>;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut to = [&Self::MAGIC[..], &[FILE_VERSION]].concat();
+        self.encode_body(&mut to);
+        let checksum = crc32fast::hash(&to);
+        put_u32(&mut to, checksum);
+        to
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (body, checksum) = bytes.split_last_chunk().ok_or(FormatError::Corrupt)?;
+        let mut from = Cursor::new(body);
+        if crc32fast::hash(body) != u32::from_le_bytes(*checksum) || from.array() != Some(Self::MAGIC) {
+            return Err(FormatError::Corrupt);
+        }
+        match from.u8() {
+            Some(FILE_VERSION) => Self::decode_body(&mut from).ok_or(FormatError::Corrupt),
+            Some(newer @ 2..) => Err(FormatError::Newer(newer)),
+            _ => Err(FormatError::Corrupt),
+        }
+    }
+}
+
+pub(super) struct StoredFile<T> {
+    contents: Mutex<T>,
+    /// Held while the file is written. `None` after the host has shut down.
+    disk: Mutex<Option<Arc<dyn Disk>>>,
+    /// Counts changes of `contents`.
+    generation: AtomicU64,
+    synced_generation: AtomicU64,
+}
+
+fn path<T: FileFormat>(disk: &dyn Disk) -> String {
+    disk.path().join(DIRECTORY).join(T::NAME).display().to_string()
+}
+
+/// Returns `None` if there is no file.
+pub(super) fn read<T: FileFormat>(disk: &dyn Disk) -> Result<Option<T>, IdentityError> {
+    let read_bytes = || {
+        let file = disk.open_dir(DIRECTORY)?.open(T::NAME, Access::Read)?;
+        let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_FILE_LENGTH)).map_err(io::Error::other)?];
+        read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
+    };
+    match read_bytes() {
+        Ok(bytes) => T::decode(&bytes)
+            .map(Some)
+            .map_err(|source| IdentityError::Format { path: path::<T>(disk), source }),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(IdentityError::Read { path: path::<T>(disk), source }),
+    }
+}
+
+fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let dir = disk.subdir(DIRECTORY)?;
+    let temporary = format!("{name}.tmp");
+    match dir.remove(&temporary) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+        _ => {}
+    }
+    let file = dir.create(&temporary)?;
+    write_all_at(&*file, bytes, 0)?;
+    file.sync_all()?;
+    drop(file);
+    dir.rename(&temporary, name)?;
+    dir.sync()
+}
+
+impl<T: FileFormat> StoredFile<T> {
+    /// Takes the contents that are on the disk.
+    pub(super) fn new(disk: Arc<dyn Disk>, contents: T) -> StoredFile<T> {
+        StoredFile {
+            contents: Mutex::new(contents),
+            disk: Mutex::new(Some(disk)),
+            generation: AtomicU64::new(0),
+            synced_generation: AtomicU64::new(0),
+        }
+    }
+
+    /// A counter that changes whenever the contents change in memory.
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Whether the changes up to this generation are durable.
+    pub(super) fn has_synced(&self, generation: u64) -> bool {
+        self.synced_generation.load(Ordering::Acquire) >= generation
+    }
+
+    pub(super) fn get<R>(&self, look: impl FnOnce(&T) -> R) -> R {
+        look(&self.contents.lock())
+    }
+
+    /// Runs `change`, which returns whether it has modified the contents. Returns their generation.
+    pub(super) fn update(&self, change: impl FnOnce(&mut T) -> bool) -> u64 {
+        let mut contents = self.contents.lock();
+        let changes = u64::from(change(&mut contents));
+        self.generation.fetch_add(changes, Ordering::AcqRel) + changes
+    }
+
+    /// Writes the file if its contents have changed. Blocks.
+    pub(super) fn sync(&self) -> Result<(), IdentityError> {
+        let wanted = self.generation();
+        let disk = self.disk.lock();
+        // Concurrent callers share a write.
+        if self.has_synced(wanted) {
+            return Ok(());
+        }
+        let disk = disk.as_deref().ok_or(IdentityError::Closed)?;
+        let generation = self.generation();
+        let bytes = self.contents.lock().encode();
+        write(disk, T::NAME, &bytes)
+            .map_err(|source| IdentityError::Write { path: path::<T>(disk), source })?;
+        self.synced_generation.store(generation, Ordering::Release);
+        Ok(())
+    }
+
+    /// Waits for a write that is in progress and prevents further ones, because the directory may
+    /// be opened again as soon as the log is closed.
+    pub(super) fn close(&self) {
+        self.disk.lock().take();
+    }
+}
