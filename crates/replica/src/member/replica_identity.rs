@@ -1,0 +1,205 @@
+//! A member's [`Credentials`], and the record that keeps them across restarts.
+
+use std::sync::Arc;
+
+use seawall::raft::Node;
+use seawall::raft::lost_quorum::ForcedConf;
+
+use crate::context::Context;
+use crate::context::settings::Guard;
+use crate::identity::{
+    Credentials, Electorate, Incarnations, Judgement, MessageClass, Origin, ReplicaRecord,
+};
+use crate::mailbox::route::FrameSender;
+use crate::util::random::random_id;
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::metadata::Metadata;
+use crate::wire::registration::Announcement;
+use crate::wire::stamp::{Addressee, Stamp};
+
+/// Frames of a deleted group may still be in flight when it is created again. The new replica
+/// believes that the old group lives on only after hearing from it in this many ticks.
+const PROOF_OF_LIFE_TICKS: u64 = 10;
+
+pub(super) struct ReplicaIdentity {
+    context: Arc<Context>,
+    group: u64,
+    credentials: Credentials,
+    /// The directory's incarnation from which the replica's id was derived.
+    incarnation: u64,
+    record: ReplicaRecord,
+    /// The generation of the file that has the record.
+    record_generation: u64,
+    /// The cluster id in the applied metadata.
+    cluster_id: Option<ClusterId>,
+    forced: Option<ForcedConf>,
+    /// The number of ticks in which a request for another replica has arrived, and the last one.
+    misaddressed_ticks: u64,
+    misaddressed_at: Option<u64>,
+    /// Another replica was found registered for this member, and this one has not replaced it yet.
+    is_displaced: bool,
+}
+
+impl ReplicaIdentity {
+    pub(super) fn new(context: Arc<Context>, node: &Node) -> ReplicaIdentity {
+        let group = node.group();
+        let incarnation = context.incarnations.incarnation();
+        let record = context.incarnations.record(group).unwrap_or_default();
+        let credentials = Credentials {
+            member: node.id(),
+            id: Incarnations::replica_id(incarnation, group, record.nonce),
+            origin: record.origin,
+            registry: None,
+            is_only_voter: false,
+            is_forced: false,
+        };
+        ReplicaIdentity {
+            context,
+            group,
+            credentials,
+            incarnation,
+            record,
+            record_generation: 0,
+            cluster_id: None,
+            forced: node.storage().recovered().forced_conf,
+            misaddressed_ticks: 0,
+            misaddressed_at: None,
+            is_displaced: record.origin == Origin::Rejoining,
+        }
+    }
+
+    pub(super) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    /// The stamp of a frame to no replica in particular.
+    pub(super) fn stamp(&self) -> Stamp {
+        let met = self.record.cluster_id.filter(|_| self.record.origin != Origin::New);
+        // No member has the id 0.
+        Stamp {
+            cluster_id: self.cluster_id.or(met),
+            sender: Some(self.credentials.id),
+            to: self.credentials.addressee(0),
+        }
+    }
+
+    pub(super) fn may_lead(&self) -> bool {
+        let is_checked = self.context.settings.enforces(Guard::DataLoss);
+        !(is_checked && self.credentials.electorate() == Electorate::None) && !self.record.is_removed
+    }
+
+    pub(super) fn is_displaced(&self) -> bool {
+        self.is_displaced
+    }
+
+    /// Whether the replica waits to be registered.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_displaced || self.credentials.electorate() == Electorate::None
+    }
+
+    /// Whether the replica has met a registry, which then decides whether it counts.
+    pub(super) fn has_met_registry(&self) -> bool {
+        self.credentials.registry.is_some()
+            || self.stamp().cluster_id.is_some_and(|id| Some(id) == self.record.cluster_id)
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.record.is_removed
+    }
+
+    pub(super) fn set_removed(&mut self, is_removed: bool) {
+        self.store(ReplicaRecord { is_removed, ..self.record });
+    }
+
+    fn store(&mut self, record: ReplicaRecord) {
+        if std::mem::replace(&mut self.record, record) != record {
+            self.record_generation = self.context.incarnations.set_record(self.group, record);
+            self.context.sync_identity_soon();
+        }
+        self.credentials.origin = record.origin;
+        self.credentials.id = Incarnations::replica_id(self.incarnation, self.group, record.nonce);
+    }
+
+    /// Follows the applied metadata and voters.
+    pub(super) fn update(&mut self, metadata: &Metadata, voters: &[u64]) {
+        self.cluster_id = metadata.cluster_id;
+        self.credentials.registry.clone_from(&metadata.registry);
+        self.credentials.is_only_voter = voters == [self.credentials.member];
+        let registry_index = metadata.registry.as_ref().map_or(0, |registry| registry.index());
+        let is_current =
+            |forced: &ForcedConf| forced.index > registry_index && forced.after.voters.len() == voters.len();
+        self.credentials.is_forced = self.forced.as_ref().is_some_and(is_current);
+        if self.credentials.electorate() == Electorate::Registered {
+            self.is_displaced = false;
+            self.store(ReplicaRecord {
+                origin: Origin::Registered,
+                cluster_id: self.cluster_id,
+                ..self.record
+            });
+        }
+    }
+
+    /// Takes a new id if the directory has found itself rolled back. Returns whether it has.
+    pub(super) fn check_rollback(&mut self) -> bool {
+        let incarnation = self.context.incarnations.incarnation();
+        if std::mem::replace(&mut self.incarnation, incarnation) == incarnation {
+            return false;
+        }
+        let origin = if self.has_met_registry() { Origin::RolledBack } else { self.record.origin };
+        self.store(ReplicaRecord { origin, ..self.record });
+        true
+    }
+
+    pub(super) fn judge(&self, sender: FrameSender, class: MessageClass, node: &Node) -> Judgement {
+        let judgement = self.credentials.judge(sender.member, sender.stamp, class);
+        let is_addressed =
+            class == MessageClass::Request && sender.stamp.to == Addressee::Replica(self.credentials.id);
+        match judgement {
+            _ if !self.context.settings.enforces(Guard::DataLoss) && class != MessageClass::Other => {
+                Judgement::Accept
+            }
+            // Its predecessor had the same id if it was deleted before its record was durable.
+            _ if is_addressed && self.record.origin == Origin::New && node.last_index() == 0 => {
+                Judgement::Misaddressed
+            }
+            judgement => judgement,
+        }
+    }
+
+    /// Takes a request for another replica of this member. Returns the announcement to answer with,
+    /// at most once in a tick.
+    pub(super) fn misaddressed(&mut self, stamp: Stamp, node: &Node, now: u64) -> Option<Announcement> {
+        if self.misaddressed_at.replace(now) == Some(now) {
+            return None;
+        }
+        self.misaddressed_ticks += 1;
+        let is_empty = node.last_index() == 0;
+        let is_same_group = is_empty || self.stamp().cluster_id == stamp.cluster_id;
+        let is_deleted_group =
+            self.record.origin == Origin::New && self.record.cluster_id == stamp.cluster_id;
+        if !is_same_group || (is_deleted_group && self.misaddressed_ticks < PROOF_OF_LIFE_TICKS) {
+            return None;
+        }
+        let cluster_id = stamp.cluster_id;
+        match self.record.origin {
+            Origin::New if is_empty => {
+                self.store(ReplicaRecord {
+                    nonce: random_id(),
+                    origin: Origin::Joining,
+                    cluster_id,
+                    ..self.record
+                });
+            }
+            Origin::New => self.store(ReplicaRecord { origin: Origin::Joining, cluster_id, ..self.record }),
+            Origin::Restored if !self.credentials.is_only_voter => {
+                self.store(ReplicaRecord { origin: Origin::Rejoining, cluster_id, ..self.record });
+            }
+            _ => {}
+        }
+        let is_registered = self.credentials.electorate() == Electorate::Registered;
+        self.is_displaced |= matches!(stamp.to, Addressee::Replica(_)) && !is_registered;
+        // The id must survive a restart before the replica stores entries under it.
+        let is_durable = self.context.incarnations.has_synced(self.record_generation);
+        is_durable.then(|| self.credentials.announcement())
+    }
+}
