@@ -11,7 +11,6 @@ mod over_tcp;
 mod overload;
 mod quiescence;
 mod settings;
-mod simulation;
 mod snapshots;
 mod telemetry;
 mod tls;
