@@ -154,7 +154,7 @@ impl Driver {
             for event in events.drain(..) {
                 if let Some(Some(member)) = self.slots.get_mut(event.slot) {
                     member.set_clock(&self.clock);
-                    member.handle(event.kind);
+                    member.handle(event.kind, event.sender);
                 }
             }
             let had_notices = !self.with_notices.is_empty();
@@ -265,7 +265,7 @@ impl Driver {
                 self.with_notices.insert(member.mailbox().wakeup().slot());
             }
             if let Some(e) = failed.get(&group) {
-                member.mailbox().fail(e);
+                member.node_failed(e);
             }
             // When the whole host stops, every member keeps voting until all can stop.
             if self.stoppers.is_empty() && member.can_stop() {

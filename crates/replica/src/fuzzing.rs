@@ -1,11 +1,13 @@
 //! The bodies of the fuzz targets, which the unit tests also run on mutations of the golden files.
 //! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
 
-use crate::identity::IdentityFile;
+use crate::identity::{FileFormat as _, IdentityFile, IncarnationsFile};
 use crate::wire::envelope::{Payload, SystemState, check_snapshot};
 use crate::wire::frame::Frame;
 use crate::wire::introduction::{Hello, Introduction, Verdict};
+use crate::wire::protobuf::decode_conf_change;
 use crate::wire::protocol::Protocol;
+use crate::wire::registry::RegistryChange;
 
 /// Fuzzes the decoders of the handshake's messages.
 pub fn handshake(input: &[u8]) {
@@ -31,7 +33,7 @@ pub fn frame(mut input: &[u8]) {
 }
 
 fn frame_body(input: &[u8]) {
-    for protocol in [Protocol::V1, Protocol::V2] {
+    for protocol in [Protocol::V1, Protocol::V2, Protocol::V3] {
         let mut bytes = Vec::new();
         if let Ok(frame) = Frame::decode(protocol, input)
             && frame.encode(protocol, &mut bytes).is_ok()
@@ -41,8 +43,8 @@ fn frame_body(input: &[u8]) {
     }
 }
 
-/// Fuzzes the decoders for the envelopes of entries, snapshots and positions, and the identity
-/// file.
+/// Fuzzes the decoders for the envelopes of entries, snapshots and positions, and the files
+/// beside the log.
 pub fn envelope(input: &[u8]) {
     if let Ok(payload) = Payload::decode(input) {
         assert_eq!(Payload::decode(&payload.encode()), Ok(payload));
@@ -51,13 +53,21 @@ pub fn envelope(input: &[u8]) {
         assert_eq!(SystemState::from_position(&state.position(at)), Ok((at, state)));
     }
     if let Ok((state, version)) = SystemState::read_snapshot_header(&mut &*input) {
-        assert_eq!(check_snapshot(input, Protocol::V2, version), Ok(()));
+        assert_eq!(check_snapshot(input, Protocol::NEWEST, version), Ok(()));
         let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
         assert_eq!(again.ok().map(|(state, _)| state), Some(state));
     }
+    if let Some(change) = decode_conf_change(input).and_then(|change| RegistryChange::decode(change.context))
+    {
+        assert_eq!(RegistryChange::decode(&change.encode()), Some(change));
+    }
     // Append a valid checksum, so that the input passes that check and reaches the parser.
-    if let Ok(file) = IdentityFile::decode(&[input, &crc32fast::hash(input).to_le_bytes()].concat()) {
+    let checksummed = [input, &crc32fast::hash(input).to_le_bytes()].concat();
+    if let Ok(file) = IdentityFile::decode(&checksummed) {
         assert_eq!(IdentityFile::decode(&file.encode()), Ok(file));
+    }
+    if let Ok(file) = IncarnationsFile::decode(&checksummed) {
+        assert_eq!(IncarnationsFile::decode(&file.encode()), Ok(file));
     }
 }
 

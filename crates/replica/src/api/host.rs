@@ -14,7 +14,7 @@ use crate::application::state_machine::StateMachine;
 use crate::context::Context;
 use crate::context::settings::Settings;
 use crate::error::Error;
-use crate::identity::Identity;
+use crate::identity::{Directories, IdentityError, Incarnations};
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link, Source};
 use crate::wire::introduction::MAX_TEXT;
@@ -116,10 +116,10 @@ impl HostOptions {
         self
     }
 
-    /// The highest protocol version to speak; by default the newest, which is 2. A group switches
-    /// to protocol 2 for good as soon as all its members speak it. Set 1 during an upgrade to keep
-    /// a rollback possible. The identity checks, stored addresses, application versions, digests
-    /// and the repair of corruption need protocol 2.
+    /// The highest protocol version to speak; by default the newest, which is 3. A group switches
+    /// to a protocol for good as soon as all its members are up and speak it. Set the old one during
+    /// an upgrade to keep a rollback possible. Stored addresses, application versions, digests and
+    /// the repair of corruption need protocol 2, and replica ids protocol 3.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.settings.max_protocol = Protocol(version);
         self
@@ -209,15 +209,13 @@ impl HostOptions {
             #[cfg(feature = "tls")]
             tls: self.tls,
         };
-        let disk = Arc::clone(log.wal().disk());
-        let uuid = log.wal().uuid();
-        let uuid = uuid.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
-        let identity = tokio::task::spawn_blocking(move || Identity::load(disk, id, uuid)).await;
-        let identity = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
-        if let rate @ 1.. = self.settings.scrub_rate {
-            log.scrub_in_background(rate, self.settings.scrub_interval).map_err(Error::invalid)?;
+        let loading = log.clone();
+        let settings = self.settings;
+        let context = tokio::task::spawn_blocking(move || load_context(&loading, id, settings)).await;
+        let context = context.map_err(Error::invalid)?.map_err(Error::invalid)?;
+        if let rate @ 1.. = context.settings.scrub_rate {
+            log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
         }
-        let context = Context::new(id, self.settings, identity);
         // A host with a full disk must still start, so that it can compact. The status shows the
         // error.
         context.sync_identity().await.ok();
@@ -331,17 +329,18 @@ impl Host {
     /// hosts. The application deletes the data of a [durable](crate::Durable) state machine itself.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the group has not been started on this host. [`Error::Failed`] if the
-    /// identity file cannot be written, or [`Error::Storage`] if the log fails; the replica is then
-    /// stopped, and the call can be repeated.
+    /// [`Error::Invalid`] if the group has not been started on this host. [`Error::Storage`] if the
+    /// log fails; the replica is then stopped, and the call can be repeated.
     pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
         let log = self.runtime.log(group)?;
         let context = self.runtime.context();
         let not_started =
             || Error::invalid(format!("group {group} has not been started on this host; open it first"));
-        let cluster_id = self.runtime.stop_group(group).await.ok_or_else(not_started)?.cluster_id();
-        context.identity.mark_deleted(group, cluster_id);
-        context.sync_identity().await.map_err(|e| Error::failed(group, e))?;
+        let stamp = self.runtime.stop_group(group).await.ok_or_else(not_started)?.stamp();
+        let has_registry = context.incarnations.has_met_registry(group);
+        context.directories.mark_deleted(group, stamp.cluster_id.filter(|_| !has_registry));
+        // A full disk must not prevent the deletion that frees it. The write is repeated later.
+        context.sync_identity().await.ok();
         let removed = context.tasks.block(move || log.remove_group(group)).await;
         removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
@@ -369,6 +368,15 @@ impl Host {
         });
         starting.await.map_err(|e| Error::failed(group, e))?
     }
+}
+
+/// Reads the identity files. Blocks.
+fn load_context(log: &RaftLog, id: u64, settings: Settings) -> Result<Arc<Context>, IdentityError> {
+    let disk = log.wal().disk();
+    let uuid = log.wal().uuid().as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
+    let directories = Directories::load(Arc::clone(disk), id, uuid)?;
+    let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), log.groups().into_iter())?;
+    Ok(Context::new(id, settings, directories, incarnations))
 }
 
 fn check_settings(settings: &Settings) -> Result<(), Error> {

@@ -312,7 +312,7 @@ impl<M: StateMachine> Replica<M> {
         let report = report.await.map_err(|_| self.shared.mailbox.end_reason())?;
         let network = self.shared.runtime.network();
         let received = self.shared.applier.snapshots_received();
-        Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.cluster_id(), received))
+        Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.stamp().cluster_id, received))
     }
 
     async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
@@ -371,7 +371,7 @@ impl<M: StateMachine> Replica<M> {
                 .shared
                 .runtime
                 .network()
-                .request(leader, self.shared.mailbox.group(), self.shared.route.cluster_id(), request)
+                .request(leader, self.shared.mailbox.group(), self.shared.route.stamp(), request)
                 .await
                 .ok();
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::groups::Position;
-use seawall::raft::raft::Storage as _;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
@@ -46,12 +45,12 @@ pub(crate) struct RunningHost {
     drivers: Vec<DriverHandle>,
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
-    groups: Mutex<HashMap<u64, Registration>>,
+    groups: Mutex<HashMap<u64, HostedGroup>>,
 }
 
 /// The latest replica of a group on this host, which may have ended.
 #[derive(Clone)]
-struct Registration {
+struct HostedGroup {
     mailbox: Arc<Mailbox>,
     route: Route,
     applier: Weak<dyn AnyApplier>,
@@ -69,6 +68,7 @@ impl RunningHost {
         let context = network.context();
         let drivers =
             (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
+        context.tasks.spawn(Arc::clone(context).keep_identity_synced());
         context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
         RunningHost {
             network,
@@ -121,17 +121,10 @@ impl RunningHost {
             .max_unapplied_size(MAX_UNAPPLIED_BYTES)
             .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
             .applied(applied, term);
-        let is_new = storage.last_index().map_err(Error::invalid)? == 0;
+        let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
-
-        // One voter of a new group campaigns at once, to save an election timeout. Which one
-        // depends on the group, to spread the leaders.
-        let mut voters = node.conf_state().voters;
-        voters.sort_unstable();
-        let first = voters.iter().min_by_key(|id| id.wrapping_add(group) % voters.len() as u64);
-        if first == Some(&context.id) && (is_new || voters.len() == 1) {
-            // If the node cannot campaign now, it waits for its election timeout like the others.
-            node.campaign().ok();
+        if is_empty && context.incarnations.start_empty(group) {
+            context.sync_identity_blocking().map_err(|e| Error::failed(group, e))?;
         }
 
         let number = self.started.fetch_add(1, Ordering::Relaxed);
@@ -143,7 +136,7 @@ impl RunningHost {
         let metadata = state.system().metadata.clone();
         let applier = Applier::new(&mailbox, state);
         let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
-        let registration = Registration {
+        let hosted = HostedGroup {
             mailbox: Arc::clone(&mailbox),
             route: route.clone(),
             applier: Arc::downgrade(&erased),
@@ -155,7 +148,7 @@ impl RunningHost {
             mailbox: shared,
             applier: erased,
             route: route.clone(),
-            applied,
+            applied: Position { index: applied, term },
             metadata,
             has_digest,
         };
@@ -163,14 +156,14 @@ impl RunningHost {
             return Err(Error::Stopped { group });
         }
         self.network.set_route(group, route.clone());
-        self.groups.lock().insert(group, registration);
+        self.groups.lock().insert(group, hosted);
         Ok(Started { mailbox, applier, route })
     }
 
     /// Stops a group's replica and drops its state machine. Returns the group's route, or
     /// `None` if the group has not been started on this host.
     pub(crate) async fn stop_group(&self, group: u64) -> Option<Route> {
-        let Registration { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
+        let HostedGroup { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
         route.send(EventKind::Stop).await;
         mailbox.finished().await;
         if let Some(applier) = applier.upgrade() {
@@ -200,7 +193,7 @@ impl RunningHost {
         let network = Arc::clone(&self.network);
         // Closing the log blocks. It stays open while the application has a handle of its own.
         let close = move || {
-            network.context().identity.close();
+            network.context().close_identity();
             network.release_log();
             drop(log);
             drop(closing);
@@ -209,8 +202,8 @@ impl RunningHost {
     }
 
     fn end_replicas(&self) {
-        for (group, registration) in self.groups.lock().drain() {
-            registration.mailbox.end(&Error::Stopped { group });
+        for (group, hosted) in self.groups.lock().drain() {
+            hosted.mailbox.end(&Error::Stopped { group });
         }
     }
 }
@@ -219,7 +212,7 @@ impl Drop for RunningHost {
     fn drop(&mut self) {
         self.end_replicas();
         self.context().tasks.abort();
-        self.context().identity.close();
+        self.context().close_identity();
         self.network.release_log();
     }
 }

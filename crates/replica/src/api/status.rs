@@ -90,7 +90,7 @@ impl Status {
         cluster_id: Option<ClusterId>,
         snapshots_received: u64,
     ) -> Status {
-        let Report { node, is_quiescent, since, lags, diverged } = report;
+        let Report { node, is_quiescent, unregistered, since, lags, diverged } = report;
         let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
             let peer = node.peers.iter().find(|peer| peer.id == id);
@@ -115,7 +115,7 @@ impl Status {
             id: node.id,
             leader: node.leader,
             since: since.elapsed(),
-            why_no_leader: node.leader.is_none().then(|| why_no_leader(&node, &members)),
+            why_no_leader: node.leader.is_none().then(|| why_no_leader(&node, &members, &unregistered)),
             uncommitted: node.last.saturating_sub(node.commit),
             unapplied: node.commit.saturating_sub(node.applied),
             snapshots_received,
@@ -129,10 +129,12 @@ impl Status {
     }
 }
 
-fn why_no_leader(node: &NodeStatus, members: &[MemberStatus]) -> String {
+fn why_no_leader(node: &NodeStatus, members: &[MemberStatus], unregistered: &[u64]) -> String {
+    let is_lost = |member: &&MemberStatus| member.votes && unregistered.contains(&member.id);
+    let lost: Vec<_> = members.iter().filter(is_lost).map(|member| member.id).collect();
     let voters = members.iter().filter(|member| member.votes).count();
     let unreachable = members.iter().filter(|member| member.votes && member.trouble.is_some()).count();
-    if node.membership == Membership::None {
+    if node.membership == Membership::None && node.forgotten.is_none() {
         "this member is not in the group: it waits to be added".to_owned()
     } else if node.stuck {
         "this member's log is stuck: a write has not completed".to_owned()
@@ -140,6 +142,15 @@ fn why_no_leader(node: &NodeStatus, members: &[MemberStatus]) -> String {
         "this member has lost acknowledged data, and does not vote until it has caught up".to_owned()
     } else if node.corrupt.iter().any(|entry| entry.is_lost) {
         "no member has an intact copy of an entry that may be committed".to_owned()
+    } else if 2 * (voters - lost.len()) <= voters {
+        format!(
+            "the voters {lost:?} have lost their data, and the others are no majority. Start them on their own \
+             directories, or else use `seawall recover`"
+        )
+    } else if !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters {
+        format!(
+            "the voters {lost:?} have lost their data, and {unreachable} more cannot be reached from here"
+        )
     } else if 2 * (voters - unreachable) <= voters {
         format!("{unreachable} of {voters} voters cannot be reached from here")
     } else {

@@ -25,6 +25,7 @@ use crate::mailbox::session::{Outcome, cached_outcome};
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
 use crate::wire::metadata::Control;
+use crate::wire::protobuf::decode_conf_change;
 
 pub(crate) struct ReplicatedState<M> {
     group: u64,
@@ -73,7 +74,7 @@ impl<M: StateMachine> ReplicatedState<M> {
             applied,
             is_durable: stored.is_some(),
             is_consistent: true,
-            failed_batch: context.identity.failed_batch(group),
+            failed_batch: context.directories.failed_batch(group),
         })
     }
 
@@ -183,6 +184,11 @@ impl<M: StateMachine> ReplicatedState<M> {
             effects.bytes += entry.data.len() as u64;
             if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
                 self.apply_entry(&entry, session, &mut effects)?;
+            } else if entry.get_entry_type() == EntryType::EntryConfChangeV2
+                && let Some(change) = decode_conf_change(&entry.data)
+            {
+                self.system.metadata.apply_conf_change(entry.index, &change);
+                effects.metadata = Some(self.system.metadata.clone());
             }
             if is_suspect(entry.index) || is_suspect(entry.index + 1) || started.elapsed() >= time {
                 break;
@@ -197,7 +203,7 @@ impl<M: StateMachine> ReplicatedState<M> {
         if first == last {
             return ApplyError::CommitOfCommand { index: last, source };
         }
-        self.context.identity.set_failed_batch(self.group, first..=last);
+        self.context.directories.set_failed_batch(self.group, first..=last);
         let is_recorded = self.context.sync_identity_blocking().is_ok();
         ApplyError::CommitOfBatch { first, last, is_recorded, source }
     }

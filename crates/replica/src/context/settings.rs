@@ -16,7 +16,7 @@ const RETAINED_ENTRIES: u64 = 1000;
 pub enum Guard {
     /// Connections and frames from another cluster are refused.
     ClusterIdentity,
-    /// A member whose directory was replaced does not vote.
+    /// Only the replica that made a member's promises votes for it.
     DataLoss,
     /// A membership change must leave a live majority.
     LiveMajority,

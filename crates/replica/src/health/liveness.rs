@@ -16,6 +16,9 @@ pub(crate) const ACTIVE_TICKS: u64 = 10;
 /// counts as caught up.
 const LOAD_TICKS: u64 = 3;
 
+/// A state machine that has applied nothing for this long, although it has work, counts as hanging.
+pub(crate) const HANGING_AFTER: Duration = Duration::from_secs(3);
+
 #[derive(Default)]
 pub(crate) struct Liveness(Vec<PeerActivity>);
 
@@ -59,6 +62,11 @@ impl Liveness {
             peer.load.filter(|(at, _)| at + LOAD_TICKS >= now).map(|(_, load)| (peer.id, load))
         };
         self.0.iter().filter_map(current)
+    }
+
+    /// Whether a peer's oldest unapplied entry has waited so long that its state machine may hang.
+    pub(crate) fn is_hanging(&self, id: u64, now: u64) -> bool {
+        self.loads(now).any(|(peer, load)| peer == id && load.lag > HANGING_AFTER)
     }
 
     /// The best next leader among the voters heard since `tick`: the one with the least apply lag,

@@ -1,35 +1,25 @@
-//! A host's record of its own directory and those of the other members (guarantees W16 and W22 in
-//! `docs/guide/durability.md`).
+//! A host's record of its own directory and those of the other members.
 //!
-//! Raft assumes that a member id always refers to the same durable state. Operators break this by
-//! wiping or restoring a directory, or by giving a member an address in another cluster. So every
-//! directory has a random id, and hosts exchange the ids that they know (their roster) in every
-//! handshake.
+//! Every directory has a random id, and hosts exchange the ids that they know (their roster) in
+//! every handshake. That keeps hosts of different clusters from connecting, and protects the groups
+//! that have no registry.
 //!
 //! Invariants:
 //!
 //! 1. A host accepts frames from a member only from the directory that it has recorded for it.
 //! 2. It records a different directory only on a connection that it dialed itself, so a stranger
 //!    that calls in cannot take over a member id.
-//! 3. It does so only after the new directory has durably noted which groups it has lost. The
-//!    member then neither votes nor campaigns in those groups until it has caught up.
-//!
-//! This state is local and not in the Raft log, because it must take effect before any election.
-
-mod error;
-mod file;
+//! 3. It does so only after the new directory has durably noted which groups without a registry it
+//!    has lost. The member then neither votes nor campaigns in those until it has caught up.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use seawall::io::Disk;
 
-pub(crate) use self::error::IdentityError;
-#[cfg(feature = "test-hooks")]
-pub(crate) use self::file::Contents as IdentityFile;
-use self::file::{Contents, Loss};
+use super::error::IdentityError;
+use super::identity_file::{IdentityFile, Loss};
+use super::stored_file::{self, StoredFile};
 use crate::util::random::random_id;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::roster::{DirectoryId, Roster};
@@ -41,83 +31,54 @@ const MAX_SHARED: usize = 128;
 /// The roster size beyond which a peer's entries about other members are ignored.
 const MAX_ROSTER: usize = 4096;
 
-pub(crate) struct Identity {
+pub(crate) struct Directories {
     id: u64,
-    contents: Mutex<Contents>,
-    /// Held while the identity file is written. `None` after the host has shut down.
-    disk: Mutex<Option<Arc<dyn Disk>>>,
-    /// Counts changes of `contents`.
-    generation: AtomicU64,
-    synced_generation: AtomicU64,
+    own: DirectoryId,
+    file: StoredFile<IdentityFile>,
 }
 
-impl Identity {
+impl Directories {
     /// Reads the identity file of member `id`. If it is missing or belongs to another log, the
     /// directory gets a new id.
-    pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Identity, IdentityError> {
-        let stored =
-            file::read(&*disk).map_err(|source| IdentityError::Read { path: file::path(&*disk), source })?;
+    pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Directories, IdentityError> {
+        let stored = stored_file::read::<IdentityFile>(&*disk)?;
         let stored = stored.filter(|stored| stored.roster.get(&id).is_some_and(|own| own.log == log));
-        let generation = AtomicU64::new(u64::from(stored.is_none()));
-        let new = || Contents {
-            roster: [(id, DirectoryId { log, nonce: random_id() })].into(),
-            ..Contents::default()
-        };
-        let contents = Mutex::new(stored.unwrap_or_else(new));
-        Ok(Identity {
-            id,
-            contents,
-            disk: Mutex::new(Some(disk)),
-            generation,
-            synced_generation: AtomicU64::new(0),
-        })
+        let own = stored.as_ref().and_then(|stored| stored.roster.get(&id).copied());
+        let own = own.unwrap_or_else(|| DirectoryId { log, nonce: random_id() });
+        let file = StoredFile::new(disk, stored.unwrap_or_default());
+        file.update(|contents| contents.roster.insert(id, own).is_none());
+        Ok(Directories { id, own, file })
+    }
+
+    pub(crate) fn own(&self) -> DirectoryId {
+        self.own
     }
 
     /// A counter that changes whenever the contents of the identity file change in memory.
     pub(crate) fn generation(&self) -> u64 {
-        self.generation.load(Ordering::Acquire)
+        self.file.generation()
     }
 
     pub(crate) fn is_synced(&self) -> bool {
-        self.synced_generation.load(Ordering::Acquire) == self.generation()
+        self.file.has_synced(self.generation())
     }
 
     /// Writes the identity file if its contents have changed. Blocks.
     pub(crate) fn sync(&self) -> Result<(), IdentityError> {
-        let disk = self.disk.lock();
-        if self.is_synced() {
-            return Ok(());
-        }
-        let disk = disk.as_deref().ok_or(IdentityError::Closed)?;
-        let generation = self.generation();
-        let bytes = self.contents.lock().encode();
-        file::write(disk, &bytes)
-            .map_err(|source| IdentityError::Write { path: file::path(disk), source })?;
-        self.synced_generation.store(generation, Ordering::Release);
-        Ok(())
+        self.file.sync()
     }
 
-    /// Waits for a write of the identity file that is in progress and prevents further ones,
-    /// because the directory may be opened again as soon as the log is closed.
     pub(crate) fn close(&self) {
-        self.disk.lock().take();
-    }
-
-    /// Runs `change` on the identity file's contents in memory. `change` returns whether it
-    /// modified them.
-    fn update(&self, change: impl FnOnce(&mut Contents) -> bool) {
-        let mut contents = self.contents.lock();
-        if change(&mut contents) {
-            self.generation.fetch_add(1, Ordering::AcqRel);
-        }
+        self.file.close();
     }
 
     /// The part of the roster (the directory id known for each member) that is sent to `peer`. It
     /// always covers both ends of the connection.
     pub(crate) fn roster_for(&self, peer: u64) -> Roster {
-        let roster = &self.contents.lock().roster;
-        let ends = [self.id, peer].into_iter().filter_map(|id| roster.get_key_value(&id));
-        ends.chain(roster).take(MAX_SHARED).map(|(id, directory)| (*id, *directory)).collect()
+        self.file.get(|IdentityFile { roster, .. }| {
+            let ends = [self.id, peer].into_iter().filter_map(|id| roster.get_key_value(&id));
+            ends.chain(roster).take(MAX_SHARED).map(|(id, directory)| (*id, *directory)).collect()
+        })
     }
 
     /// Records directory ids from `theirs`, the roster that `peer` sent: the peer's own, and those
@@ -125,7 +86,7 @@ impl Identity {
     /// directory without `may_replace`.
     pub(crate) fn record(&self, peer: u64, theirs: &Roster, may_replace: bool) -> bool {
         let mut is_recorded = false;
-        self.update(|Contents { roster, .. }| {
+        self.file.update(|IdentityFile { roster, .. }| {
             let Some(directory) = theirs.get(&peer) else { return false };
             is_recorded = may_replace || roster.get(&peer).is_none_or(|known| known == directory);
             if !is_recorded {
@@ -144,7 +105,7 @@ impl Identity {
     /// Records that this member has lost its data for these groups, which its earlier directory
     /// had.
     pub(crate) fn mark_lost(&self, groups: &[u64]) {
-        self.update(|Contents { losses, .. }| {
+        self.file.update(|IdentityFile { losses, .. }| {
             let before = losses.len();
             for group in groups {
                 losses.entry(*group).or_insert(Loss::Pending);
@@ -154,21 +115,23 @@ impl Identity {
     }
 
     pub(crate) fn is_lost(&self, group: u64) -> bool {
-        self.contents.lock().losses.get(&group) == Some(&Loss::Pending)
+        self.file.get(|contents| contents.losses.get(&group) == Some(&Loss::Pending))
     }
 
     pub(crate) fn mark_recovered(&self, group: u64) {
-        self.update(|contents| contents.losses.insert(group, Loss::Recovered) != Some(Loss::Recovered));
+        self.file.update(|contents| contents.losses.insert(group, Loss::Recovered) != Some(Loss::Recovered));
     }
 
     /// Notes that the group is about to be deleted. The cluster id is kept, because only it
-    /// distinguishes the deleted group from a new one with the same group id.
+    /// distinguishes the deleted group from a new one with the same group id. A group with a
+    /// registry needs none.
     pub(crate) fn mark_deleted(&self, group: u64, cluster_id: Option<ClusterId>) {
-        self.update(|contents| {
+        self.file.update(|contents| {
             contents.failed_batches.remove(&group);
-            if let Some(cluster_id) = cluster_id {
-                contents.losses.insert(group, Loss::Deleted(cluster_id));
-            }
+            match cluster_id {
+                Some(cluster_id) => contents.losses.insert(group, Loss::Deleted(cluster_id)),
+                None => contents.losses.remove(&group),
+            };
             true
         });
     }
@@ -177,17 +140,17 @@ impl Identity {
     /// that cluster id, the group still exists on other hosts, so the replica that was created here
     /// since is marked as having lost its data.
     pub(crate) fn check_deleted(&self, group: u64, cluster_id: ClusterId) {
-        self.update(|Contents { losses, .. }| {
+        self.file.update(|IdentityFile { losses, .. }| {
             losses.get(&group) == Some(&Loss::Deleted(cluster_id))
                 && losses.insert(group, Loss::Pending).is_some()
         });
     }
 
     pub(crate) fn failed_batch(&self, group: u64) -> Option<RangeInclusive<u64>> {
-        self.contents.lock().failed_batches.get(&group).cloned()
+        self.file.get(|contents| contents.failed_batches.get(&group).cloned())
     }
 
     pub(crate) fn set_failed_batch(&self, group: u64, batch: RangeInclusive<u64>) {
-        self.update(|contents| contents.failed_batches.insert(group, batch.clone()) != Some(batch));
+        self.file.update(|contents| contents.failed_batches.insert(group, batch.clone()) != Some(batch));
     }
 }

@@ -1,4 +1,4 @@
-//! The errors of the identity file.
+//! The errors of the files beside the log.
 
 use std::io;
 
@@ -8,6 +8,8 @@ use tokio::task::JoinError;
 pub(crate) enum IdentityError {
     #[error("cannot read {path}: {source}")]
     Read { path: String, source: io::Error },
+    #[error("cannot read {path}: {source}")]
+    Format { path: String, source: FormatError },
     #[error("cannot write {path}: {source}")]
     Write { path: String, source: io::Error },
     #[error("the host is shut down")]

@@ -7,12 +7,12 @@
 //!   applied.
 //! * **No change costs the group its quorum.** Unless it is forced, a change of the voters is
 //!   proposed only after a majority of the resulting voters has been heard from since the request
-//!   arrived.
+//!   arrived, and has caught up.
 
 use std::collections::VecDeque;
 
 use seawall::raft::raft::eraftpb::ConfChangeType;
-use seawall::raft::{Node, NodeResult};
+use seawall::raft::{Node, NodeResult, PeerState, PeerStatus};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -20,7 +20,8 @@ use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::health::liveness::ACTIVE_TICKS;
-use crate::leader::controller::{Controller, LedGroup};
+use crate::leader::controller::Controller;
+use crate::leader::led_group::LedGroup;
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
@@ -234,8 +235,16 @@ impl QueuedRequest {
         let silent: Vec<_> = voters.iter().copied().filter(|id| !is_live(*id)).collect();
         let is_checked =
             !self.request.is_forced && group.network.context().settings.enforces(Guard::LiveMajority);
-        if 2 * silent.len() < voters.len() || !is_checked {
+        if !is_checked {
             return None;
+        }
+        if 2 * silent.len() < voters.len() {
+            let is_unable = |id: &&u64| silent.contains(id) || !can_commit(group, **id);
+            let unable: Vec<_> = voters.iter().filter(is_unable).collect();
+            let why = || {
+                format!("of the resulting voters {voters:?}, {unable:?} have not caught up, and are needed")
+            };
+            return (2 * unable.len() >= voters.len()).then(|| retry(why()));
         }
         if group.now <= self.arrived + ACTIVE_TICKS {
             return Some(Step::Wait("the leader is checking which members are up"));
@@ -261,6 +270,15 @@ impl QueuedRequest {
             _ => proposed(controller.propose(group.node, Control::SetAddress(id, address))),
         }
     }
+}
+
+/// Whether a voter that responds is also near the end of the log, and applies it.
+fn can_commit(group: &LedGroup<'_>, id: u64) -> bool {
+    let status = group.node.status();
+    let is_near = |peer: &PeerStatus| peer.state != PeerState::Snapshot && peer.matched + 1 >= status.first;
+    let is_current = status.peers.iter().any(|peer| peer.id == id && is_near(peer))
+        && lag(group.node, id).is_some_and(|entries| entries <= MAX_PROMOTION_LAG);
+    id == group.node.id() || (is_current && !group.liveness.is_hanging(id, group.now))
 }
 
 fn hand_over(node: &mut Node, to: u64) -> Step {

@@ -1,30 +1,20 @@
 //! The leader's changes to a group's membership and metadata. One is in flight at a time, so each
 //! is decided on the current state.
 
-use std::sync::Arc;
-
 use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use seawall::raft::{Node, NodeResult};
 
-use crate::health::liveness::Liveness;
-use crate::mailbox::Mailbox;
+use super::led_group::LedGroup;
+use super::registrar::Registrar;
+use crate::context::telemetry::event;
+use crate::identity::Electorate;
 use crate::mailbox::reads::NO_TIMEOUT;
-use crate::network::{Network, Source};
+use crate::network::Source;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
-use crate::wire::metadata::{Control, Metadata, StoredAddress};
+use crate::wire::metadata::{Control, StoredAddress};
 use crate::wire::protocol::Protocol;
-
-/// A group as its leader sees it during one turn of the driver.
-pub(crate) struct LedGroup<'a> {
-    pub(crate) node: &'a mut Node,
-    pub(crate) network: &'a Arc<Network>,
-    pub(crate) mailbox: &'a Mailbox,
-    pub(crate) metadata: &'a Metadata,
-    pub(crate) liveness: &'a Liveness,
-    pub(crate) applied: u64,
-    pub(crate) now: u64,
-}
+use crate::wire::registry::RegistryChange;
 
 pub(crate) struct Controller {
     /// The last index that may hold a membership or metadata change: that of the last change
@@ -33,6 +23,8 @@ pub(crate) struct Controller {
     /// The value of `Network::generation`, which counts changes of addresses and versions, when the
     /// metadata was last found up to date.
     reviewed: Option<u64>,
+    /// The newest protocol that all members speak, if the group does not require it yet.
+    upgrade: Option<Protocol>,
     last_comparison: Comparison,
 }
 
@@ -48,6 +40,7 @@ impl Controller {
         Controller {
             last_change: last_index,
             reviewed: None,
+            upgrade: None,
             last_comparison: Comparison { tick: now, index: 0 },
         }
     }
@@ -69,11 +62,29 @@ impl Controller {
         member: u64,
         kind: ConfChangeType,
     ) -> NodeResult<()> {
+        self.propose_conf_change(node, member, kind, Vec::new())
+    }
+
+    /// The change is a configuration change that adds the leader, which is a voter already. Raft
+    /// then allows one such change at a time, and no campaign before a committed one is applied.
+    fn change_registry(&mut self, node: &mut Node, change: &RegistryChange) -> NodeResult<()> {
+        event!(debug, "proposing a registry change", group = node.group(), change = format!("{change:?}"));
+        self.propose_conf_change(node, node.id(), ConfChangeType::AddNode, change.encode())
+    }
+
+    #[allow(clippy::useless_conversion)] // The field types differ between raft's codecs.
+    fn propose_conf_change(
+        &mut self,
+        node: &mut Node,
+        member: u64,
+        kind: ConfChangeType,
+        context: Vec<u8>,
+    ) -> NodeResult<()> {
         let mut single = ConfChangeSingle::default();
         single.node_id = member;
         single.set_change_type(kind);
         let mut change = ConfChangeV2::default();
-        #[allow(clippy::useless_conversion)] // `RepeatedField` under one codec, `Vec` under the other
+        change.set_context(context.into());
         change.set_changes(vec![single].into());
         self.last_change = node.propose_conf_change(change, NO_TIMEOUT)?.position().0;
         self.reviewed = None;
@@ -81,19 +92,42 @@ impl Controller {
     }
 
     /// Proposes the entries that bring the group's replicated metadata up to date: the cluster id,
-    /// the lowest application version, and the members' addresses.
-    pub(crate) fn update_metadata(&mut self, group: &mut LedGroup<'_>) {
-        let generation = group.network.generation();
-        if self.reviewed == Some(generation) || !self.is_settled(group) {
-            return;
+    /// the lowest application version, the members' addresses, and the registry.
+    pub(super) fn update_metadata(&mut self, group: &mut LedGroup<'_>, registrar: &mut Registrar) {
+        if self.is_settled(group) && self.propose_updates(group, registrar).is_err() {
+            self.reviewed = None;
         }
-        self.reviewed = Some(generation);
-        for control in missing_updates(group) {
-            if self.propose(group.node, control).is_err() {
-                self.reviewed = None;
-                return;
+    }
+
+    fn propose_updates(&mut self, group: &mut LedGroup<'_>, registrar: &mut Registrar) -> NodeResult<()> {
+        let generation = group.network.generation();
+        let mut is_stale = self.reviewed.replace(generation) != Some(generation);
+        if is_stale {
+            let upgrade = common_protocol(group).filter(|protocol| !group.metadata.all_speak(*protocol));
+            if std::mem::replace(&mut self.upgrade, upgrade) != upgrade {
+                registrar.forget_responses();
             }
         }
+        // An older release cannot read the new entries. A member that has not responded since all
+        // were upgraded may be down for a rollback.
+        let upgrade = self.upgrade.filter(|_| registrar.have_all_responded(group));
+        if !group.metadata.all_speak(Protocol::V2) {
+            if upgrade.is_none() {
+                return Ok(());
+            }
+            self.propose(group.node, Control::SetClusterId(ClusterId::random()))?;
+            is_stale = true;
+        }
+        if is_stale {
+            missing_updates(group).into_iter().try_for_each(|control| self.propose(group.node, control))?;
+        }
+        let change = match group.credentials.electorate() {
+            Electorate::Founders if upgrade == Some(Protocol::V3) => registrar.begin(group),
+            Electorate::Restored => registrar.begin(group),
+            Electorate::Registered if registrar.has_announcements() => registrar.next_change(group),
+            _ => None,
+        };
+        change.map_or(Ok(()), |change| self.change_registry(group.node, &change))
     }
 
     /// Starts a digest comparison if one is due and the log has grown since the last.
@@ -111,22 +145,31 @@ impl Controller {
     }
 }
 
+/// The newest protocol that all members speak; `None` if one has not been met. Reports a member
+/// that is too old for the group.
+fn common_protocol(group: &LedGroup<'_>) -> Option<Protocol> {
+    let required = group.metadata.protocol();
+    let mut common = Some(group.network.context().settings.max_protocol);
+    for &peer in group.peers {
+        let spoken = group.network.versions(peer).map(|versions| versions.protocol);
+        if let Some(spoken) = spoken.filter(|spoken| !spoken.includes(required)) {
+            let problem = format!(
+                "the group requires protocol {required}, and member {peer} speaks protocol {spoken}: upgrade it"
+            );
+            group.mailbox.troubles().record(problem);
+        }
+        common = common.min(spoken);
+    }
+    common
+}
+
 fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
-    let network = group.network;
-    let metadata = group.metadata;
+    let LedGroup { network, metadata, .. } = group;
     let mut updates = Vec::new();
     let conf = group.node.conf_state();
     let members = [conf.voters, conf.learners, conf.voters_outgoing].concat();
     let versions: Vec<_> = members.iter().filter_map(|id| network.versions(*id)).collect();
     let are_all_known = versions.len() == members.len();
-    if !metadata.all_speak(Protocol::V2) {
-        // A member that speaks only protocol 1 would fail on any metadata entry, so propose none
-        // until all members are known to speak protocol 2.
-        if !are_all_known || versions.iter().any(|versions| !versions.protocol.includes(Protocol::V2)) {
-            return updates;
-        }
-        updates.push(Control::SetClusterId(ClusterId::random()));
-    }
     let lowest = versions.iter().map(|versions| versions.application).min().unwrap_or(0);
     if lowest < metadata.lowest_version || (lowest > metadata.lowest_version && are_all_known) {
         updates.push(Control::SetLowestVersion(lowest));
@@ -135,7 +178,14 @@ fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
         let Some((address, source)) = network.sourced_address(member) else { continue };
         let is_update = match metadata.addresses.get(&member) {
             None => false,
-            Some(stored) if source == Source::Set && stored.address != address => true,
+            Some(stored) if stored.address == address => continue,
+            Some(_) if source == Source::Set => true,
+            // The member has moved since the address was stored.
+            Some(stored)
+                if stored.is_update && network.confirmed_address(member).as_ref() == Some(&address) =>
+            {
+                true
+            }
             Some(_) => continue,
         };
         updates.push(Control::SetAddress(member, StoredAddress { address, is_update }));

@@ -1,7 +1,9 @@
 //! The state that a member has only while it leads. It is dropped at every leader change.
 
 pub(crate) mod admin_queue;
-pub(crate) mod controller;
+mod controller;
+pub(crate) mod led_group;
+mod registrar;
 
 use std::collections::{HashSet, VecDeque};
 
@@ -10,8 +12,11 @@ use tokio::time::Instant;
 
 use crate::context::telemetry::Metrics;
 use crate::leader::admin_queue::AdminQueue;
-use crate::leader::controller::{Controller, LedGroup};
+use crate::leader::controller::Controller;
+use crate::leader::led_group::LedGroup;
+use crate::leader::registrar::Registrar;
 use crate::wire::admin_request::{Request, Responder};
+use crate::wire::stamp::ReplicaId;
 
 /// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
 /// its own commands to less, so this limit is reached only with many members, commands that their
@@ -34,6 +39,7 @@ struct AppendedCommand {
 
 pub(crate) struct Leader {
     controller: Controller,
+    registrar: Registrar,
     admin: AdminQueue,
     /// The commands appended in this term and not yet applied.
     unapplied: VecDeque<AppendedCommand>,
@@ -55,6 +61,7 @@ impl Leader {
     pub(crate) fn new(last_index: u64, now: u64) -> Leader {
         Leader {
             controller: Controller::new(last_index, now),
+            registrar: Registrar::default(),
             admin: AdminQueue::default(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
@@ -112,7 +119,17 @@ impl Leader {
     }
 
     pub(crate) fn has_requests(&self) -> bool {
-        !self.admin.is_empty()
+        !self.admin.is_empty() || self.registrar.has_announcements()
+    }
+
+    /// Records a response that counts towards a quorum.
+    pub(crate) fn record_response(&mut self, member: u64, replica: Option<ReplicaId>) {
+        self.registrar.record_response(member, replica);
+    }
+
+    /// Records that an unregistered replica answers for this member.
+    pub(crate) fn record_announcement(&mut self, member: u64, replica: ReplicaId, now: u64) {
+        self.registrar.record_announcement(member, replica, now);
     }
 
     pub(crate) fn request(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
@@ -121,7 +138,7 @@ impl Leader {
 
     /// Serves admin requests, and proposes the library's own entries.
     pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
-        self.controller.update_metadata(group);
+        self.controller.update_metadata(group, &mut self.registrar);
         self.admin.serve(group, &mut self.controller);
         if has_digest {
             self.controller.compare_digests(group);

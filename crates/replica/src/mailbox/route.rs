@@ -1,18 +1,20 @@
 //! The events that connections and handles send to the driver of a group.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use seawall::raft::raft::eraftpb::Message;
+use parking_lot::Mutex;
+use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{NodeResult, NodeStatus, RepairMessage, SnapshotReceiving};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::identity::MessageClass;
 use crate::wire::admin_request::{Request, Responder};
-use crate::wire::cluster_id::ClusterId;
-use crate::wire::heartbeat::Heartbeat;
+use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::load::Load;
+use crate::wire::registration::Registration;
+use crate::wire::stamp::Stamp;
 
 /// The destination of a running group's events: its driver's inbox, and the group's index (`slot`)
 /// in that driver's table of groups.
@@ -20,20 +22,29 @@ use crate::wire::load::Load;
 pub(crate) struct Route {
     driver: mpsc::Sender<Event>,
     slot: usize,
-    /// The group's cluster id, for connections and handles; 0 if it has none yet.
-    cluster_id: Arc<AtomicU64>,
+    /// The stamp of a frame to no replica in particular, for connections and handles.
+    stamp: Arc<Mutex<Stamp>>,
 }
 
 pub(crate) struct Event {
     pub(crate) slot: usize,
     pub(crate) kind: EventKind,
+    /// `None` for an event of this host.
+    pub(crate) sender: Option<FrameSender>,
     /// The event's share of the host's limit on received bytes that wait for the drivers.
     _permit: Option<OwnedSemaphorePermit>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FrameSender {
+    pub(crate) member: u64,
+    pub(crate) stamp: Stamp,
 }
 
 pub(crate) enum EventKind {
     Raft(Box<Message>),
     Repair(RepairMessage),
+    Registration(Registration),
     /// `epoch` is that of the frame which carried the heartbeat, if the caller is a known member.
     Heartbeat {
         from: u64,
@@ -88,6 +99,8 @@ pub(crate) enum EventKind {
 pub(crate) struct Report {
     pub(crate) node: NodeStatus,
     pub(crate) is_quiescent: bool,
+    /// The members that have lately answered with a replica that is not registered.
+    pub(crate) unregistered: Vec<u64>,
     /// When the leader last changed.
     pub(crate) since: Instant,
     /// The apply lag of the members that have one, this member included.
@@ -98,28 +111,67 @@ pub(crate) struct Report {
 
 impl Route {
     pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
-        Route { driver, slot, cluster_id: Arc::default() }
+        Route { driver, slot, stamp: Arc::default() }
     }
 
-    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
-        ClusterId::new(self.cluster_id.load(Ordering::Acquire))
+    pub(crate) fn stamp(&self) -> Stamp {
+        *self.stamp.lock()
     }
 
-    pub(crate) fn set_cluster_id(&self, id: Option<ClusterId>) {
-        self.cluster_id.store(ClusterId::number(id), Ordering::Release);
+    pub(crate) fn set_stamp(&self, stamp: Stamp) {
+        *self.stamp.lock() = stamp;
     }
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.
     pub(crate) async fn send(&self, kind: EventKind) {
-        self.send_charged(kind, None).await;
+        drop(self.driver.send(Event { slot: self.slot, kind, sender: None, _permit: None }).await);
     }
 
-    pub(crate) async fn send_charged(&self, kind: EventKind, permit: Option<OwnedSemaphorePermit>) {
-        drop(self.driver.send(Event { slot: self.slot, kind, _permit: permit }).await);
+    /// Like [`Route::send`], for the content of a peer's frame.
+    pub(crate) async fn deliver(
+        &self,
+        sender: FrameSender,
+        kind: EventKind,
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
+        drop(self.driver.send(Event { slot: self.slot, kind, sender: Some(sender), _permit: permit }).await);
     }
 
     /// Drops the event if the driver's inbox is full.
     pub(crate) fn try_send(&self, kind: EventKind) {
-        drop(self.driver.try_send(Event { slot: self.slot, kind, _permit: None }));
+        drop(self.driver.try_send(Event { slot: self.slot, kind, sender: None, _permit: None }));
+    }
+}
+
+impl EventKind {
+    /// The part that the event plays in Raft, if a peer has sent it.
+    pub(crate) fn class(&self) -> MessageClass {
+        match self {
+            EventKind::Raft(message) => match message.get_msg_type() {
+                MessageType::MsgAppend
+                | MessageType::MsgHeartbeat
+                | MessageType::MsgSnapshot
+                | MessageType::MsgTimeoutNow
+                | MessageType::MsgRequestVote
+                | MessageType::MsgRequestPreVote => MessageClass::Request,
+                MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => MessageClass::Other,
+                _ => MessageClass::Response,
+            },
+            EventKind::Heartbeat { heartbeat, .. } => match heartbeat.kind {
+                HeartbeatKind::Request | HeartbeatKind::Quiesce => MessageClass::Request,
+                HeartbeatKind::Response | HeartbeatKind::Quiesced => MessageClass::Response,
+                HeartbeatKind::Wake => MessageClass::Other,
+            },
+            EventKind::ReceiveSnapshot { .. } => MessageClass::Request,
+            EventKind::Repair(_) | EventKind::Digest { .. } | EventKind::Load { .. } => {
+                MessageClass::Response
+            }
+            _ => MessageClass::Other,
+        }
+    }
+
+    pub(crate) fn is_vote_request(&self) -> bool {
+        let is_one = |kind| matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+        matches!(self, EventKind::Raft(message) if is_one(message.get_msg_type()))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use seawall::groups::Position;
 use seawall::raft::Apply;
 use seawall::raft::raft::eraftpb::EntryType;
 
@@ -25,6 +26,12 @@ pub(super) struct ApplyQueue {
     applier: Arc<dyn AnyApplier>,
     /// The last index reported to the node as applied.
     applied: u64,
+    /// The end of the last batch.
+    handed_out: Position,
+    /// The tick at which `applied` last rose.
+    progressed_at: u64,
+    /// The index of the last unapplied snapshot.
+    snapshot: Option<u64>,
     /// The batches that the applier has not finished.
     batches: VecDeque<QueuedBatch>,
     bytes: u64,
@@ -48,10 +55,13 @@ pub(super) struct AppliedInline {
 }
 
 impl ApplyQueue {
-    pub(super) fn new(applier: Arc<dyn AnyApplier>, applied: u64, activity: Activity) -> ApplyQueue {
+    pub(super) fn new(applier: Arc<dyn AnyApplier>, applied: Position, activity: Activity) -> ApplyQueue {
         ApplyQueue {
             applier,
-            applied,
+            applied: applied.index,
+            handed_out: applied,
+            progressed_at: 0,
+            snapshot: None,
             batches: VecDeque::new(),
             bytes: 0,
             membership_change: None,
@@ -76,14 +86,31 @@ impl ApplyQueue {
         self.batches.front().map_or(0, |batch| now - batch.arrived - 1)
     }
 
+    /// The ticks for which the applier has had work, and has finished none of it.
+    pub(super) fn stalled_ticks(&self, now: u64) -> u64 {
+        self.batches.front().map_or(0, |batch| now - batch.arrived.max(self.progressed_at))
+    }
+
+    pub(super) fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
+    /// The state machine's position, if it has no work left.
+    pub(super) fn resting_position(&self) -> Option<Position> {
+        self.is_empty().then_some(self.handed_out)
+    }
+
     pub(super) fn push(&mut self, work: Apply, now: u64) -> Option<AppliedInline> {
-        let (last_index, _) = work.last();
+        let (last_index, term) = work.last();
+        self.handed_out = Position { index: last_index, term };
         let mut bytes = 0;
         let mut change = Some(last_index);
         if let Apply::Entries(entries) = &work {
             bytes = entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_MEMORY).sum();
             let last_change = entries.iter().rfind(|entry| entry.get_entry_type() != EntryType::EntryNormal);
             change = last_change.map(|entry| entry.index);
+        } else {
+            self.snapshot = Some(last_index);
         }
         self.membership_change = change.or(self.membership_change);
         self.batches.push_back(QueuedBatch { last_index, bytes, arrived: now });
@@ -93,8 +120,10 @@ impl ApplyQueue {
     }
 
     /// Records the applier's progress. Returns whether the members may have changed.
-    pub(super) fn advance(&mut self, applied: u64) -> bool {
+    pub(super) fn advance(&mut self, applied: u64, now: u64) -> bool {
         self.applied = applied;
+        self.progressed_at = now;
+        self.snapshot.take_if(|snapshot| *snapshot <= applied);
         while let Some(batch) = self.batches.front().filter(|batch| batch.last_index <= applied) {
             self.bytes -= batch.bytes;
             self.batches.pop_front();

@@ -13,8 +13,15 @@ const TIE_TICKS: u64 = 50;
 pub(crate) struct Digests {
     /// By log index.
     rounds: BTreeMap<u64, Round>,
-    /// By member, the index of its latest comparison and whether it differed there.
-    results: BTreeMap<u64, (u64, bool)>,
+    /// By member, its latest comparison.
+    results: BTreeMap<u64, Compared>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Compared {
+    index: u64,
+    differs: bool,
+    has_majority: bool,
 }
 
 #[derive(Debug)]
@@ -49,8 +56,12 @@ impl Digests {
             }
             for (member, digest) in reported() {
                 let result = self.results.entry(*member).or_default();
-                if result.0 <= *index {
-                    *result = (*index, Some(*digest) != majority);
+                if result.index <= *index {
+                    *result = Compared {
+                        index: *index,
+                        differs: Some(*digest) != majority,
+                        has_majority: majority.is_some(),
+                    };
                 }
             }
         }
@@ -58,7 +69,15 @@ impl Digests {
 
     /// The members that differed in their latest comparison, with its index.
     pub(crate) fn diverged(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.results.iter().filter(|(_, result)| result.1).map(|(member, result)| (*member, result.0))
+        self.results
+            .iter()
+            .filter(|(_, result)| result.differs)
+            .map(|(member, result)| (*member, result.index))
+    }
+
+    /// Whether a member's latest digest differs from that of a majority.
+    pub(crate) fn is_outvoted(&self, member: u64) -> bool {
+        self.results.get(&member).is_some_and(|result| result.differs && result.has_majority)
     }
 }
 

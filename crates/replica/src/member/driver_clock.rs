@@ -17,8 +17,9 @@ pub(crate) struct DriverClock {
     driver: usize,
     now: u64,
     hosts: FailureDetector,
-    /// The change counters of the peers' addresses and versions, and of the identity file.
-    generations: (u64, u64),
+    /// The change counters of the peers' addresses and versions and of the identity file, and the
+    /// directory's incarnation.
+    generations: [u64; 3],
     elections: u32,
 }
 
@@ -29,16 +30,19 @@ impl DriverClock {
             driver,
             now: 0,
             hosts: FailureDetector::default(),
-            generations: (0, 0),
+            generations: [0; 3],
             elections: 0,
         }
     }
 
     /// Returns whether something has changed that concerns quiescent members.
     pub(crate) fn tick(&mut self) -> bool {
-        (self.now, self.elections) = (self.now + 1, 0);
+        self.now += 1;
+        self.elections = 0;
         self.network.driver_ticked(self.driver);
-        let generations = (self.network.generation(), self.network.context().identity.generation());
+        let context = self.network.context();
+        let generations =
+            [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
         let mut received = self.network.received_heartbeats();
         if !self.network.context().settings.enforces(Guard::FailureDetection) {
             received.iter_mut().for_each(|(_, received)| received.host_heartbeats = self.now);

@@ -51,15 +51,15 @@ impl Leadership {
         self.own.as_deref_mut()
     }
 
-    /// Follows the node. After a change, a leader starts with a new state.
-    pub(super) fn update(&mut self, node: &Node, now: u64) -> Option<LeaderChange> {
-        let current = (node.leader(), self.term);
+    /// Follows the node, whose leader is `leader`. After a change, a leader starts with a new state.
+    pub(super) fn update(&mut self, node: &Node, leader: Option<u64>, now: u64) -> Option<LeaderChange> {
+        let current = (leader, self.term);
         let (previous, _) = self.checked;
         if std::mem::replace(&mut self.checked, current) == current {
             return None;
         }
         self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), now)));
-        if node.leader() == previous {
+        if leader == previous {
             return Some(LeaderChange::Term);
         }
         self.since = Instant::now();

@@ -11,15 +11,20 @@ use std::sync::Arc;
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
+use crate::identity::Credentials;
+use crate::mailbox::route::FrameSender;
 use crate::network::Network;
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
+use crate::wire::registration::Registration;
+use crate::wire::stamp::{Addressee, Stamp};
 
 pub(crate) struct Outbox {
     network: Arc<Network>,
     group: u64,
-    cluster_id: Option<ClusterId>,
+    /// The stamp of a frame to no replica in particular.
+    stamp: Stamp,
+    credentials: Credentials,
     /// At most one for each follower.
     notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is
@@ -28,24 +33,48 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new(network: Arc<Network>, group: u64) -> Outbox {
-        Outbox { network, group, cluster_id: None, notices: Vec::new(), awaited: BTreeMap::new() }
+    pub(crate) fn new(network: Arc<Network>, group: u64, credentials: Credentials) -> Outbox {
+        Outbox {
+            network,
+            group,
+            stamp: Stamp::default(),
+            credentials,
+            notices: Vec::new(),
+            awaited: BTreeMap::new(),
+        }
     }
 
-    pub(crate) fn set_cluster_id(&mut self, id: Option<ClusterId>) {
-        self.cluster_id = id;
+    pub(crate) fn set_identity(&mut self, stamp: Stamp, credentials: &Credentials) {
+        // A held notice was made for the replica that was registered then.
+        self.send_notices();
+        self.stamp = stamp;
+        self.credentials.clone_from(credentials);
+    }
+
+    pub(crate) fn stamp_for(&self, member: u64) -> Stamp {
+        Stamp { to: self.credentials.addressee(member), ..self.stamp }
+    }
+
+    /// Answers the replica that has sent a frame, even if it is not registered.
+    pub(crate) fn answer(&self, asker: FrameSender, message: Registration) {
+        let stamp =
+            Stamp { to: asker.stamp.sender.map_or(Addressee::Nobody, Addressee::Replica), ..self.stamp };
+        self.network
+            .send(asker.member, Frame { group: self.group, stamp, body: Body::Registration(message) });
     }
 
     /// Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: u64, body: Body) -> bool {
-        self.network.send(to, Frame { group: self.group, cluster_id: self.cluster_id, body })
+        self.network.send(to, Frame { group: self.group, stamp: self.stamp_for(to), body })
     }
 
     /// Adds a heartbeat to the frame that the driver sends at the end of its turn. Only for a group
     /// with a cluster id, because all its members understand such frames.
     pub(crate) fn send_heartbeat(&self, to: u64, kind: HeartbeatKind, term: u64, commit: u64) {
-        let Outbox { group, cluster_id, .. } = *self;
-        self.network.queue_heartbeat(to, Heartbeat { group, cluster_id, kind, term, commit });
+        self.network.queue_heartbeat(
+            to,
+            Heartbeat { group: self.group, stamp: self.stamp_for(to), kind, term, commit },
+        );
     }
 
     /// Records that a follower has forwarded the command at `index`, or an earlier one.
@@ -65,7 +94,7 @@ impl Outbox {
         let to = message.to;
         let term = message.term;
         let commit = message.commit;
-        match HeartbeatKind::of(&message).filter(|_| self.cluster_id.is_some()) {
+        match HeartbeatKind::of(&message).filter(|_| self.stamp.cluster_id.is_some()) {
             Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
             Some(kind) => self.send_heartbeat(to, kind, term, commit),
             None if message.get_msg_type() == MessageType::MsgAppend => {

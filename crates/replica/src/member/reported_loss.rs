@@ -1,6 +1,5 @@
-//! A member's recovery after a peer has reported that its directory was replaced.
-
-use std::sync::Arc;
+//! A member's recovery after a peer has reported that its directory was replaced, in a group
+//! without a registry.
 
 use seawall::raft::{Forgotten, Node, NodeResult};
 
@@ -40,9 +39,13 @@ impl ReportedLoss {
         context: &Context,
         troubles: &Troubles,
     ) -> NodeResult<()> {
-        let generation = Some(context.identity.generation());
+        let generation = Some(context.directories.generation());
         let is_unchanged = std::mem::replace(&mut self.identity_generation, generation) == generation;
-        if is_unchanged || self.is_recovering || !context.identity.is_lost(node.group()) {
+        if is_unchanged
+            || self.is_recovering
+            || !context.directories.is_lost(node.group())
+            || context.incarnations.has_met_registry(node.group())
+        {
             return Ok(());
         }
         self.is_recovering = true;
@@ -56,19 +59,18 @@ impl ReportedLoss {
     }
 
     /// Records the end of the recovery once the node has caught up. Returns the loss that remains.
-    pub(super) fn tick(&mut self, node: &Node, context: &Arc<Context>) -> Option<Forgotten> {
+    pub(super) fn tick(&mut self, node: &Node, context: &Context) -> Option<Forgotten> {
         if !self.is_recovering {
-            self.unrecorded.take_if(|_| context.identity.is_synced());
+            self.unrecorded.take_if(|_| context.directories.is_synced());
             return None;
         }
         let loss = node.status().forgotten;
         if loss.is_none() {
             self.is_recovering = false;
-            context.identity.mark_recovered(node.group());
+            context.directories.mark_recovered(node.group());
             // If this write of the identity file is lost, the member still counts as having lost
             // its data at the next start, and merely waits for the leader once more.
-            let syncing = Arc::clone(context);
-            context.tasks.spawn(async move { drop(syncing.sync_identity().await) });
+            context.sync_identity_soon();
         }
         loss
     }

@@ -12,35 +12,36 @@ use super::network::Network;
 use super::peer::Source;
 use crate::context::settings::Guard;
 use crate::mailbox::route::Route;
-use crate::wire::cluster_id::ClusterId;
-use crate::wire::protocol::Protocol;
+use crate::wire::stamp::{Addressee, Stamp};
 
 /// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
-/// must be dropped. `theirs` is the frame's cluster id.
+/// must be dropped.
 pub(super) fn screen(
     network: &Arc<Network>,
     caller: &mut Caller,
     group: u64,
-    theirs: Option<ClusterId>,
+    stamp: Stamp,
 ) -> Result<Option<Route>, Refusal> {
     let context = network.context();
     let from = caller.id;
     let Some(route) = network.route(group) else { return Ok(None) };
-    let ours = route.cluster_id();
+    let ours = route.stamp().cluster_id;
+    let theirs = stamp.cluster_id;
+    let required = route.stamp().protocol();
     if !context.settings.enforces(Guard::ClusterIdentity) {
         return Ok(Some(route));
     }
-    if ours.is_some() && !caller.versions.protocol.includes(Protocol::V2) {
+    if !caller.versions.protocol.includes(required) {
         let spoken = caller.versions.protocol;
-        return Err(Refusal::OldProtocol { group, required: Protocol::V2, peer: from, spoken });
+        return Err(Refusal::OldProtocol { group, required, peer: from, spoken });
     }
     if let (Some(ours), Some(theirs)) = (ours, theirs)
         && ours != theirs
     {
         return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
     }
-    if let (None, Some(theirs)) = (ours, theirs) {
-        context.identity.check_deleted(group, theirs);
+    if let (None, Some(theirs), Addressee::Founder) = (ours, theirs, stamp.to) {
+        context.directories.check_deleted(group, theirs);
     }
     if let Some(address) = caller.unconfirmed_address.take() {
         if ours.is_none() || theirs.is_none() || address.is_empty() {

@@ -43,6 +43,10 @@ pub(crate) enum Refusal {
          {peer} at its address. If this persists, two processes are member {peer}: check ids and addresses"
     )]
     UnverifiedDirectory { own: u64, peer: u64 },
+    #[error(
+        "the directory of member {peer} lacks a start that member {own} has seen: it was rolled back or cloned"
+    )]
+    RolledBack { own: u64, peer: u64 },
     #[error("the directory of member {peer} changed during the handshake")]
     DirectoryChanged { peer: u64 },
     #[error(
@@ -101,7 +105,7 @@ pub(crate) enum TransferError {
     NotAccepted(String),
     #[error("group {0} does not run here")]
     NotRunning(u64),
-    #[error("the replica has stopped")]
+    #[error("the replica has stopped, or is not the one that the snapshot is meant for")]
     Stopped,
     #[error("its first frame does not announce a snapshot of that member")]
     NotAnnounced,

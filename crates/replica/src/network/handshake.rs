@@ -15,23 +15,28 @@
 //! directory, must therefore not change how this host treats the real member with that id.
 
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::error::{ConnectionError, Refusal, UnreachablePeer};
 use super::network::Network;
-use super::peer::{Peer, Versions};
+use super::peer::{Dialed, Peer, Versions};
 use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
 use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
 use crate::wire::protocol::Protocol;
+use crate::wire::starts::{Start, Starts};
 
 /// The timeout for connecting and the handshake together. It exceeds the five seconds that a DNS
 /// resolver usually takes to fail over to its next server.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time for which only the preferred one of a peer's two addresses is tried.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// The maximum length in bytes of all handshake messages but the caller's introduction.
 const MAX_GREETING: u32 = 4096;
@@ -48,6 +53,7 @@ async fn receive(stream: &mut Connection, max_length: u32) -> io::Result<Vec<u8>
 
 fn introduce(network: &Network, peer: u64) -> Introduction {
     let context = network.context();
+    let has_starts = context.settings.max_protocol.includes(Protocol::V3);
     Introduction {
         min_protocol: Protocol::V1,
         max_protocol: context.settings.max_protocol,
@@ -55,8 +61,10 @@ fn introduce(network: &Network, peer: u64) -> Introduction {
         is_blank: network.is_blank(),
         cluster_name: context.settings.cluster_name.clone(),
         address: network.address(context.id).filter(|own| own.len() <= MAX_TEXT).unwrap_or_default(),
-        roster: context.identity.roster_for(peer),
+        roster: context.directories.roster_for(peer),
         lost_groups: Vec::new(),
+        starts: has_starts.then(|| context.incarnations.starts()),
+        remembered: context.incarnations.remembered(peer).filter(|_| has_starts),
     }
 }
 
@@ -93,42 +101,93 @@ fn negotiate(
     Ok(Versions { protocol, application: theirs.application_version })
 }
 
-/// Connects to a peer. After a failure, the next attempt uses its other address if it has two.
+/// A connection that this host has opened.
+pub(super) struct Outgoing {
+    pub(super) stream: Connection,
+    pub(super) versions: Versions,
+    pub(super) dialed: Dialed,
+}
+
+/// Connects to a peer. If it has two addresses, the second is tried too unless the first answers
+/// soon, because an outdated address may stay silent.
 pub(super) async fn connect(
     network: &Network,
     peer: &Peer,
     purpose: Purpose,
-) -> Result<(Connection, Versions), UnreachablePeer> {
-    let address = peer.address();
+) -> Result<Outgoing, UnreachablePeer> {
+    let (preferred, alternative) = peer.addresses();
+    let mut first = pin!(connect_at(network, peer, purpose, preferred));
+    let Some(alternative) = alternative else { return first.await };
+    let mut second = pin!(async {
+        sleep(HEAD_START).await;
+        connect_at(network, peer, purpose, alternative).await
+    });
+    tokio::select! {
+        biased;
+        result = &mut first => match result {
+            Ok(outgoing) => Ok(outgoing),
+            Err(e) => second.await.map_err(|_| e),
+        },
+        Ok(outgoing) = &mut second => Ok(outgoing),
+    }
+}
+
+async fn connect_at(
+    network: &Network,
+    peer: &Peer,
+    purpose: Purpose,
+    address: String,
+) -> Result<Outgoing, UnreachablePeer> {
     let connecting = async {
         let mut stream = network.transport().open(&address).await?;
         #[cfg(feature = "tls")]
         if let Some(tls) = network.tls() {
             stream = tls.connect(peer.id(), stream).await.map_err(ConnectionError::Tls)?;
         }
-        let versions = call(network, peer.id(), purpose, &mut stream).await?;
+        let (versions, theirs) = call(network, peer.id(), purpose, &mut stream).await?;
         peer.set_versions(versions);
-        Ok((stream, versions))
+        peer.address_answered(&address);
+        let dialed = Dialed {
+            address: address.clone(),
+            is_advertised: theirs.as_ref().is_some_and(|theirs| theirs.address == address),
+            start: theirs.and_then(|theirs| theirs.starts).map(|starts| starts.latest()),
+        };
+        Ok(Outgoing { stream, versions, dialed })
     };
-    let timed_out = |_| Err(ConnectionError::ConnectTimeout(TIMEOUT));
-    timeout(TIMEOUT, connecting).await.unwrap_or_else(timed_out).map_err(|source| {
-        peer.address_failed(&address);
-        UnreachablePeer { address, source }
-    })
+    let connected =
+        timeout(TIMEOUT, connecting).await.unwrap_or(Err(ConnectionError::ConnectTimeout(TIMEOUT)));
+    connected.map_err(|source| UnreachablePeer { address, source })
 }
 
+/// Tells each end's directory whether it was rolled back. Fails if the peer's was, because its
+/// replicas have their old ids until it has read this host's introduction.
+fn check_starts(network: &Network, peer: u64, theirs: &Introduction) -> Result<(), Refusal> {
+    let context = network.context();
+    if let Some(remembered) = theirs.remembered {
+        network.check_rollback(peer, remembered);
+    }
+    let both = theirs.starts.as_ref().zip(context.incarnations.remembered(peer));
+    if both.is_some_and(|(starts, start)| starts.has_forgotten(start))
+        && context.settings.enforces(Guard::DataLoss)
+    {
+        return Err(Refusal::RolledBack { own: context.id, peer });
+    }
+    Ok(())
+}
+
+/// Returns the versions of the connection, and the callee's introduction if it has sent one.
 async fn call(
     network: &Network,
     peer: u64,
     purpose: Purpose,
     stream: &mut Connection,
-) -> Result<Versions, ConnectionError> {
+) -> Result<(Versions, Option<Introduction>), ConnectionError> {
     let context = network.context();
     let invalid = || ConnectionError::NotAMember;
     send(stream, &Hello { purpose, from: context.id, to: peer, run: network.run() }.encode()).await?;
     let theirs = match receive(stream, MAX_GREETING).await?.split_first() {
         Some((0, rest)) if rest.is_empty() || !context.settings.max_protocol.includes(Protocol::V2) => {
-            return Ok(Versions::LEGACY);
+            return Ok((Versions::LEGACY, None));
         }
         Some((0, rest)) => Introduction::decode(rest).ok_or_else(invalid)?,
         Some((_, why)) => {
@@ -143,22 +202,25 @@ async fn call(
         && context.settings.enforces(Guard::DataLoss)
         && context.settings.enforces(Guard::ClusterIdentity)
     {
-        ours.lost_groups = network.groups_with(peer);
+        ours.lost_groups = network.unprotected_groups_with(peer);
     }
     // The introduction is sent even to a host that is refused, so that the refused host's status
     // shows the problem too.
     send(stream, &ours.encode()).await?;
     let versions = negotiated?;
+    let starts_checked = check_starts(network, peer, &theirs);
     let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
     let outcome = match verdict {
         Verdict::Refused(why) => return Err(ConnectionError::RefusedByPeer(why)),
-        Verdict::Unverified(why) if !is_replaced => return Err(ConnectionError::RefusedByPeer(why)),
-        Verdict::Provisional if !is_replaced => return Ok(versions),
         Verdict::Unverified(why) => Err(ConnectionError::RefusedByPeer(why)),
-        Verdict::Accepted | Verdict::Provisional => Ok(versions),
+        Verdict::Accepted | Verdict::Provisional => Ok(()),
     };
-    if !context.identity.record(peer, &theirs.roster, is_replaced) {
+    starts_checked?;
+    if !context.directories.record(peer, &theirs.roster, is_replaced) {
         return Err(Refusal::DirectoryChanged { peer }.into());
+    }
+    if let Some(starts) = &theirs.starts {
+        context.incarnations.remember(peer, starts.latest());
     }
     if is_replaced {
         event!(warn, "a member has a new directory", member = context.id, peer = peer);
@@ -166,10 +228,9 @@ async fn call(
             "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
         ));
     }
-    // Ignore a failed write of the identity file: a full disk must not disconnect this member. The
-    // next handshake tries the write again.
+    // A full disk must not disconnect this member. The write is repeated later.
     context.sync_identity().await.ok();
-    outcome
+    outcome.map(|()| (versions, Some(theirs)))
 }
 
 /// A connection whose handshake has succeeded.
@@ -234,7 +295,9 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, C
     let verdict = match &admitted {
         Ok(Caller { unconfirmed_address: None, .. }) => Verdict::Accepted,
         Ok(_) => Verdict::Provisional,
-        Err(why @ Refusal::UnverifiedDirectory { .. }) => Verdict::Unverified(why.to_string()),
+        Err(why @ (Refusal::UnverifiedDirectory { .. } | Refusal::DuplicateMember { .. })) => {
+            Verdict::Unverified(why.to_string())
+        }
         Err(why) => Verdict::Refused(why.to_string()),
     };
     let sent = send(&mut stream, &verdict.encode()).await;
@@ -273,8 +336,9 @@ async fn admit(
     let context = network.context();
     let theirs = Introduction::decode(frame).ok_or(Refusal::InvalidIntroduction { peer: from })?;
     let versions = negotiate(network, ours, from, &theirs)?;
-    if ours.party(context.id).is_replaced_for(theirs.party(from)) {
-        context.identity.mark_lost(&theirs.lost_groups);
+    check_starts(network, from, &theirs)?;
+    if ours.party(context.id).is_replaced_for(theirs.party(from)) && !theirs.lost_groups.is_empty() {
+        context.directories.mark_lost(&theirs.lost_groups);
         context.sync_identity().await?;
     }
     let Some(peer) = network.peer(from) else {
@@ -282,15 +346,33 @@ async fn admit(
     };
     // The peer is up, so there is no reason to wait for a backoff before calling it.
     peer.retry_now();
-    if !context.identity.record(from, &theirs.roster, false)
+    if !context.directories.record(from, &theirs.roster, false)
         && context.settings.enforces(Guard::ClusterIdentity)
     {
         return Err(Refusal::UnverifiedDirectory { own: context.id, peer: from });
     }
-    // Ignore a failed write of the identity file: a full disk must not disconnect this member. The
-    // next handshake tries the write again.
+    match theirs.starts.as_ref().map(Starts::latest) {
+        Some(start) => check_process(network, &peer, start)?,
+        None => network.runs().record(from, run, theirs.roster.get(&from).copied()),
+    }
+    // A full disk must not disconnect this member. The write is repeated later.
     context.sync_identity().await.ok();
     peer.set_versions(versions);
-    network.runs().record(from, run, theirs.roster.get(&from).copied());
     Ok(Caller { id: from, versions, unconfirmed_address: None })
+}
+
+/// Checks that a caller is the process at its member's address, as far as this host knows. A clone
+/// elsewhere is then refused for as long as the real member answers, and leaves no trace.
+fn check_process(network: &Network, peer: &Peer, start: Start) -> Result<(), Refusal> {
+    let context = network.context();
+    let is_other_incarnation = |known: Start| known.incarnation != start.incarnation;
+    if !context.settings.enforces(Guard::ClusterIdentity) {
+        Ok(())
+    } else if context.incarnations.remembered(peer.id()).is_some_and(is_other_incarnation) {
+        Err(Refusal::UnverifiedDirectory { own: context.id, peer: peer.id() })
+    } else if peer.connected_start().is_some_and(|connected| connected != start) {
+        Err(Refusal::DuplicateMember { peer: peer.id() })
+    } else {
+        Ok(())
+    }
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::wire::frame::{Body, Frame, MAX_HEARTBEATS};
 use crate::wire::heartbeat::Heartbeat;
+use crate::wire::stamp::Stamp;
 
 #[derive(Default)]
 pub(super) struct HeartbeatChannel {
@@ -43,7 +44,7 @@ impl OutgoingHeartbeats {
     fn take_frame(&mut self) -> Frame {
         self.frames += 1;
         let body = Body::Heartbeats { number: self.frames, heartbeats: std::mem::take(&mut self.heartbeats) };
-        Frame { group: 0, cluster_id: None, body }
+        Frame { group: 0, stamp: Stamp::default(), body }
     }
 }
 

@@ -13,16 +13,19 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
 use crate::context::Context;
+use crate::context::settings::Guard;
+use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::protocol::Protocol;
+use crate::wire::stamp::Stamp;
+use crate::wire::starts::Start;
 
 /// The maximum number of snapshots that a host sends at the same time.
 const MAX_SNAPSHOTS: usize = 8;
@@ -132,14 +135,32 @@ impl Network {
         log.groups().into_iter().filter_map(|id| log.group(id)).all(|group| group.last_index() == Ok(0))
     }
 
-    /// The groups in the log, running or not, that have this member.
-    pub(super) fn groups_with(&self, member: u64) -> Vec<u64> {
+    /// The groups in the log, running or not, that have this member and no registry.
+    pub(super) fn unprotected_groups_with(&self, member: u64) -> Vec<u64> {
         let Some(log) = self.log.lock().clone() else { return Vec::new() };
         let has_member = |id: &u64| {
             let conf = log.group(*id).map(|group| group.conf_state()).unwrap_or_default();
             [conf.voters, conf.learners, conf.voters_outgoing].iter().any(|ids| ids.contains(&member))
         };
-        log.groups().into_iter().filter(has_member).collect()
+        log.groups()
+            .into_iter()
+            .filter(|id| !self.context.incarnations.has_met_registry(*id))
+            .filter(has_member)
+            .collect()
+    }
+
+    /// Takes a start of this host that a peer remembers, and declares all data lost if the
+    /// directory has forgotten it.
+    pub(super) fn check_rollback(&self, peer: u64, remembered: Start) {
+        let context = &self.context;
+        if context.settings.enforces(Guard::DataLoss) && context.incarnations.check_rollback(remembered) {
+            event!(error, "this directory was rolled back", member = context.id, peer = peer);
+            context.troubles.record(format_args!(
+                "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"
+            ));
+            context.directories.mark_lost(&self.unprotected_groups_with(context.id));
+            context.sync_identity_soon();
+        }
     }
 
     pub(super) fn peer(&self, id: u64) -> Option<Arc<Peer>> {
@@ -203,6 +224,11 @@ impl Network {
         self.peer(id)?.versions()
     }
 
+    /// The address that a member advertises, if this host is connected to it there.
+    pub(crate) fn confirmed_address(&self, id: u64) -> Option<String> {
+        self.peer(id)?.confirmed_address()
+    }
+
     /// Why a member is unreachable, if it is known to be.
     pub(crate) fn error(&self, id: u64) -> Option<String> {
         match self.peer(id) {
@@ -233,7 +259,7 @@ impl Network {
     }
 
     pub(super) fn has_cluster_id(&self) -> bool {
-        self.routes.read().values().any(|route| route.cluster_id().is_some())
+        self.routes.read().values().any(|route| route.stamp().cluster_id.is_some())
     }
 
     /// Sends an admin request to a member, which may no longer be the leader.
@@ -241,7 +267,7 @@ impl Network {
         &self,
         to: u64,
         group: u64,
-        cluster_id: Option<ClusterId>,
+        stamp: Stamp,
         request: Request,
     ) -> oneshot::Receiver<Reply> {
         let (sender, receiver) = oneshot::channel();
@@ -250,7 +276,7 @@ impl Network {
         requests.retain(|_, sender| !sender.is_closed());
         requests.insert(number, sender);
         drop(requests);
-        if !self.send(to, Frame { group, cluster_id, body: Body::AdminRequest { number, request } }) {
+        if !self.send(to, Frame { group, stamp, body: Body::AdminRequest { number, request } }) {
             self.complete_request(number, Reply::Retry(format!("member {to} cannot be reached")));
         }
         receiver

@@ -13,6 +13,7 @@ use crate::context::telemetry::{Gauge, event};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::protocol::Protocol;
+use crate::wire::starts::Start;
 
 /// The limits of one send queue. Further frames are dropped, and Raft or the proposing replica
 /// resends them.
@@ -45,7 +46,7 @@ pub(crate) enum Source {
     /// Given to `Host::set_address`. Replaces the addresses from all other sources.
     Set,
     /// Set on some running host and replicated. The configuration may be older or newer than this
-    /// address, so both addresses are tried in turn.
+    /// address, so both addresses are tried.
     Replicated,
 }
 
@@ -67,6 +68,8 @@ pub(super) struct Peer {
     /// Subscribers are notified when the connections must be reopened.
     addresses: watch::Sender<Addresses>,
     versions: Mutex<Option<Versions>>,
+    /// The other end of the control connection, while that is open.
+    dialed: Mutex<Option<Dialed>>,
     /// The network's counter of changes to addresses and versions.
     generation: Arc<AtomicU64>,
     error: Mutex<Option<String>>,
@@ -77,6 +80,24 @@ pub(super) struct Peer {
     control: SendQueue,
     bulk: SendQueue,
     heartbeats: HeartbeatChannel,
+}
+
+/// The process that has answered this host's call.
+#[derive(Clone, Debug)]
+pub(super) struct Dialed {
+    pub(super) address: String,
+    /// Whether the process gives that address as its own.
+    pub(super) is_advertised: bool,
+    /// `None` before protocol 3.
+    pub(super) start: Option<Start>,
+}
+
+pub(super) struct Connected<'a>(&'a Peer);
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        self.0.dialed.lock().take();
+    }
 }
 
 struct SendQueue {
@@ -147,6 +168,7 @@ impl Peer {
             id,
             addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
             versions: Mutex::default(),
+            dialed: Mutex::default(),
             generation,
             error: Mutex::default(),
             unreachable,
@@ -162,8 +184,10 @@ impl Peer {
         self.id
     }
 
-    pub(super) fn address(&self) -> String {
-        self.sourced_address().0
+    /// The addresses to try, the preferred one first.
+    pub(super) fn addresses(&self) -> (String, Option<String>) {
+        let Addresses { current, alternative } = &*self.addresses.borrow();
+        (current.0.clone(), alternative.as_ref().map(|(address, _)| address.clone()))
     }
 
     pub(super) fn sourced_address(&self) -> (String, Source) {
@@ -191,15 +215,34 @@ impl Peer {
         });
     }
 
-    /// After a failure to connect to `address`, switches to the peer's alternative address, if
-    /// there is one and no other task has switched already.
-    pub(super) fn address_failed(&self, address: &str) {
+    /// Prefers the peer's alternative address from now on, if that is where it has answered.
+    pub(super) fn address_answered(&self, address: &str) {
         self.addresses.send_if_modified(|Addresses { current, alternative }| {
-            if let Some(alternative) = alternative.as_mut().filter(|_| current.0 == address) {
+            if let Some(alternative) = alternative.as_mut().filter(|alternative| alternative.0 == address) {
                 std::mem::swap(current, alternative);
             }
             false
         });
+    }
+
+    /// Records that the control connection is open, until the guard is dropped.
+    pub(super) fn connected(&self, dialed: Dialed) -> Connected<'_> {
+        self.set_error(None);
+        if self.dialed.lock().replace(dialed).is_none() && self.addresses.borrow().alternative.is_some() {
+            // A leader may now correct the address that its group has stored.
+            self.generation.fetch_add(1, Ordering::Release);
+        }
+        Connected(self)
+    }
+
+    /// The start of the process that the control connection leads to, if it is open.
+    pub(super) fn connected_start(&self) -> Option<Start> {
+        self.dialed.lock().as_ref()?.start
+    }
+
+    pub(super) fn confirmed_address(&self) -> Option<String> {
+        let dialed = self.dialed.lock();
+        dialed.as_ref().filter(|dialed| dialed.is_advertised).map(|dialed| dialed.address.clone())
     }
 
     /// Completes when the address is changed after this call.

@@ -13,13 +13,14 @@ use super::error::{CallerError, Refusal};
 use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
 use super::snapshots;
-use crate::mailbox::route::EventKind;
+use crate::mailbox::route::{EventKind, FrameSender};
 use crate::network::transport::Connection;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
 use crate::wire::protocol::Protocol;
+use crate::wire::stamp::Stamp;
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
 /// an application's transport may block in its own handshake.
@@ -147,8 +148,11 @@ async fn deliver_heartbeats(
     let epoch = peer.map(|peer| peer.heartbeats().receive(connection, number, &heartbeats));
     let mut result = Ok(());
     for heartbeat in heartbeats {
-        match screen(network, caller, heartbeat.group, heartbeat.cluster_id) {
-            Ok(Some(route)) => route.send(EventKind::Heartbeat { from: caller.id, epoch, heartbeat }).await,
+        match screen(network, caller, heartbeat.group, heartbeat.stamp) {
+            Ok(Some(route)) => {
+                let sender = FrameSender { member: caller.id, stamp: heartbeat.stamp };
+                route.deliver(sender, EventKind::Heartbeat { from: caller.id, epoch, heartbeat }, None).await;
+            }
             Ok(None) => {}
             Err(why) => result = Err(why),
         }
@@ -158,23 +162,25 @@ async fn deliver_heartbeats(
 
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
-    let Some(route) = screen(network, caller, frame.group, frame.cluster_id)? else { return Ok(()) };
+    let Some(route) = screen(network, caller, frame.group, frame.stamp)? else { return Ok(()) };
     let from = caller.id;
     let weight = frame.weight();
-    let Frame { group, cluster_id, body } = frame;
+    let Frame { group, stamp, body } = frame;
     let kind = match body {
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } | Body::Heartbeats { .. } => return Ok(()),
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
+        Body::Registration(message) => EventKind::Registration(message),
         Body::Load(load) => EventKind::Load { from, load },
         Body::Digest { index, digest } => EventKind::Digest { from, index, digest },
         Body::AdminRequest { number, request } => {
             let network = Arc::clone(network);
+            let stamp = Stamp { cluster_id: stamp.cluster_id, ..Stamp::default() };
             let responder = Box::new(move |reply| {
                 // If the reply is lost, the caller asks again.
-                network.send(from, Frame { group, cluster_id, body: Body::AdminReply { number, reply } });
+                network.send(from, Frame { group, stamp, body: Body::AdminReply { number, reply } });
             });
             EventKind::Admin { request, responder }
         }
@@ -189,6 +195,6 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
         permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
     }
     // If the driver has stopped, the event is dropped, like a message lost on the network.
-    route.send_charged(kind, permit).await;
+    route.deliver(FrameSender { member: from, stamp }, kind, permit).await;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Detects two live processes with the same member id and copies of the same directory.
+//! Detects two live processes with the same member id and copies of the same directory, if
+//! they speak a protocol before 3.
 //!
 //! A run is one lifetime of a host, identified by a random number that it draws at its start. A
 //! process that has restarted never returns to an earlier run, so an earlier run that calls again

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::error::{ConnectionError, UnreachablePeer};
-use super::handshake::connect;
+use super::handshake::{Outgoing, connect};
 use super::network::Network;
 use super::peer::{Lane, Peer, QueuedFrame};
 use crate::wire::frame::{CHUNK, KEEPALIVE, write_bytes};
@@ -88,15 +88,15 @@ impl Sender {
 
     /// Returns why the connection failed.
     async fn connect_and_send(&mut self) -> UnreachablePeer {
-        let (connection, versions) = match connect(&self.network, &self.peer, Purpose::Messages).await {
-            Ok(connected) => connected,
-            Err(why) => return why,
-        };
-        if self.lane == Lane::Control {
-            self.peer.set_error(None);
-        }
-        let address = self.peer.address();
-        let (from, to) = tokio::io::split(connection);
+        let Outgoing { stream, versions, dialed } =
+            match connect(&self.network, &self.peer, Purpose::Messages).await {
+                Ok(connected) => connected,
+                Err(why) => return why,
+            };
+        let address = dialed.address.clone();
+        let peer = Arc::clone(&self.peer);
+        let _connected = (self.lane == Lane::Control).then(|| peer.connected(dialed));
+        let (from, to) = tokio::io::split(stream);
         let why = tokio::select! {
             biased;
             why = watch_keepalives(from, versions.protocol) => why,

@@ -10,14 +10,14 @@ use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
 use super::error::{CallerError, TransferError};
-use super::handshake::{Caller, connect};
+use super::handshake::{Caller, Outgoing, connect};
 use super::network::Network;
-use crate::mailbox::route::{EventKind, Route};
+use crate::mailbox::route::{EventKind, FrameSender, Route};
 use crate::network::transport::Connection;
-use crate::wire::cluster_id::ClusterId;
-use crate::wire::envelope::check_snapshot;
+use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
+use crate::wire::stamp::Stamp;
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
 /// syncs the snapshot before it answers.
@@ -27,14 +27,20 @@ const STALL: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Sends a snapshot in the background, and reports the result to the group's driver.
-pub(crate) fn send_snapshot(network: &Arc<Network>, route: Route, group: u64, snapshot: OutgoingSnapshot) {
+pub(crate) fn send_snapshot(
+    network: &Arc<Network>,
+    route: Route,
+    group: u64,
+    stamp: Stamp,
+    snapshot: OutgoingSnapshot,
+) {
     // The node counts a dropped snapshot as failed, and Raft asks for another one soon.
     let Ok(permit) = network.snapshot_permits().try_acquire_owned() else { return };
     let this = Arc::clone(network);
     let to = snapshot.to();
     network.context().tasks.spawn(async move {
         let context = this.context();
-        let sent = send(&this, group, route.cluster_id(), snapshot).await;
+        let sent = send(&this, group, stamp, snapshot).await;
         drop(permit);
         match &sent {
             Ok(()) => context.metrics.snapshots_sent.increment(1),
@@ -65,17 +71,23 @@ async fn read_chunk(
 async fn send(
     network: &Network,
     group: u64,
-    cluster_id: Option<ClusterId>,
+    stamp: Stamp,
     snapshot: OutgoingSnapshot,
 ) -> Result<(), TransferError> {
     let peer = network.peer(snapshot.to()).ok_or(TransferError::NoAddress)?;
     let body = Body::Snapshot { length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
-    let (mut connection, versions) = connect(network, &peer, Purpose::Snapshot).await?;
+    let Outgoing { stream: mut connection, versions, .. } =
+        connect(network, &peer, Purpose::Snapshot).await?;
+    if !versions.protocol.includes(stamp.protocol()) {
+        return Err(
+            UnloadableSnapshot::Protocol { required: stamp.protocol(), spoken: versions.protocol }.into()
+        );
+    }
     let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
     // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
     check_snapshot(&chunk, versions.protocol, versions.application)?;
     let mut bytes = Vec::new();
-    Frame { group, cluster_id, body }.encode(versions.protocol, &mut bytes)?;
+    Frame { group, stamp, body }.encode(versions.protocol, &mut bytes)?;
     write_bytes(&mut connection, &bytes, STALL).await?;
     while !chunk.is_empty() {
         write_frame(&mut connection, &chunk, STALL).await?;
@@ -116,8 +128,8 @@ async fn store(
         read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     }
     let frame = Frame::decode(caller.versions.protocol, &chunk)?;
-    let route = screen(network, caller, frame.group, frame.cluster_id)?
-        .ok_or(TransferError::NotRunning(frame.group))?;
+    let route =
+        screen(network, caller, frame.group, frame.stamp)?.ok_or(TransferError::NotRunning(frame.group))?;
     let (mut remaining, message) = match frame.body {
         Body::Snapshot { length, message } if message.from == caller.id => (length, message),
         _ => return Err(TransferError::NotAnnounced),
@@ -125,7 +137,13 @@ async fn store(
     read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     check_snapshot(&chunk, context.settings.max_protocol, context.settings.application_version)?;
     let (reply, receiving) = oneshot::channel();
-    route.send(EventKind::ReceiveSnapshot { message, reply }).await;
+    route
+        .deliver(
+            FrameSender { member: caller.id, stamp: frame.stamp },
+            EventKind::ReceiveSnapshot { message, reply },
+            None,
+        )
+        .await;
     let mut receiving = receiving.await.map_err(|_| TransferError::Stopped)??;
     loop {
         let fits = remaining.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());

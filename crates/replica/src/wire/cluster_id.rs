@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use super::cursor::{Cursor, put_u64};
 use crate::util::random::random_id;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {

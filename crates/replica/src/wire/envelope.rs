@@ -1,9 +1,9 @@
 //! The envelopes around the application's bytes: in log entries, in snapshots, and in the position
 //! that a durable state machine stores. `docs/FORMAT.md` specifies them.
 //!
-//! Each envelope starts with its version. Version 1 is written whenever it can express the content,
-//! so members that speak only protocol 1 can read everything until the group has a cluster id,
-//! which is set only once all members speak protocol 2.
+//! Each envelope starts with its version, which is the protocol that a reader must speak. The
+//! lowest version that can express the content is written, so an older member can read everything
+//! until its group has switched to a newer protocol.
 
 use std::io::{self, Read};
 
@@ -39,7 +39,7 @@ pub(crate) enum Payload<'a> {
 fn open(bytes: &[u8]) -> Result<(u8, Cursor<'_>), EnvelopeError> {
     let mut from = Cursor::new(bytes);
     match from.u8() {
-        Some(version @ (1 | 2)) => Ok((version, from)),
+        Some(version @ 1..=3) => Ok((version, from)),
         None | Some(0) => Err(EnvelopeError::Malformed),
         Some(newer) => Err(EnvelopeError::Newer(newer)),
     }
@@ -76,6 +76,9 @@ impl<'a> Payload<'a> {
 
     pub(crate) fn decode(data: &'a [u8]) -> Result<Self, EnvelopeError> {
         let (version, mut from) = open(data)?;
+        if version > 2 {
+            return Err(EnvelopeError::Newer(version));
+        }
         Self::decode_body(version, &mut from).filter(|_| from.is_empty()).ok_or(EnvelopeError::Malformed)
     }
 
@@ -134,6 +137,10 @@ pub(crate) struct SystemState {
 }
 
 impl SystemState {
+    fn version(&self) -> u8 {
+        self.metadata.protocol().0.max(if self.metadata.is_empty() { 1 } else { 2 })
+    }
+
     fn encode(&self, version: u8, to: &mut Vec<u8>) {
         if version >= 2 {
             self.metadata.encode(to);
@@ -142,7 +149,8 @@ impl SystemState {
     }
 
     fn decode(version: u8, from: &mut Cursor<'_>) -> Option<SystemState> {
-        let metadata = if version >= 2 { Metadata::decode(from)? } else { Metadata::default() };
+        let metadata =
+            if version >= 2 { Metadata::decode(Protocol(version), from)? } else { Metadata::default() };
         Some(SystemState { metadata, dedup: Dedup::decode(from.rest())? })
     }
 
@@ -150,7 +158,7 @@ impl SystemState {
     /// version.
     pub(crate) fn snapshot_header(&self, required_version: u32) -> Vec<u8> {
         let required_version = required_version.max(self.metadata.required_version);
-        let version = if self.metadata.is_empty() && required_version == 0 { 1 } else { 2 };
+        let version = self.version().max(if required_version == 0 { 1 } else { 2 });
         let mut to = vec![version];
         let mut body = Vec::new();
         if version >= 2 {
@@ -183,7 +191,7 @@ impl SystemState {
     /// Encodes the position that a durable state machine stores with its data: the index and term
     /// of the last applied entry, and the library's own replicated state.
     pub(crate) fn position(&self, Position { index, term }: Position) -> Vec<u8> {
-        let version = if self.metadata.is_empty() { 1 } else { 2 };
+        let version = self.version();
         let mut to = vec![version];
         put_u64(&mut to, index);
         put_u64(&mut to, term);
@@ -231,6 +239,8 @@ pub(crate) fn check_snapshot(start: &[u8], spoken: Protocol, own: u32) -> Result
 mod tests {
     use super::*;
     use crate::wire::golden;
+    use crate::wire::registry::{Registry, RegistryChange, Timeline};
+    use crate::wire::stamp::ReplicaId;
 
     const HEADER: CommandHeader = CommandHeader { session: 1 << 100, opened: 2, number: 3, below: 1 };
 
@@ -240,14 +250,36 @@ mod tests {
         StoredAddress { address: "10.0.0.4:7001".to_owned(), is_update: true }
     }
 
+    fn begin() -> RegistryChange {
+        RegistryChange::Begin { timeline: Timeline(6), replicas: [(4, ReplicaId::from_hash(44))].into() }
+    }
+
+    #[test]
+    fn registry_changes_match_the_golden_files() {
+        let toggle = RegistryChange::Toggle([(4, ReplicaId::from_hash(45))].into());
+        for (name, change) in [("registry-3-begin", begin()), ("registry-3-toggle", toggle)] {
+            let bytes = golden::check(name, &change.encode());
+            assert!((0..bytes.len()).all(|length| RegistryChange::decode(&bytes[..length]).is_none()));
+            assert_eq!(RegistryChange::decode(&bytes), Some(change));
+        }
+    }
+
     fn system_state(version: u8) -> SystemState {
         let mut state = SystemState::default();
         state.dedup.classify(5, &HEADER);
         state.dedup.record(&HEADER, Some(b"answer".to_vec()));
-        if version == 2 {
+        if version >= 2 {
             let addresses = [(4, address())].into();
-            state.metadata =
-                Metadata { cluster_id: ClusterId::new(9), lowest_version: 3, required_version: 2, addresses };
+            state.metadata = Metadata {
+                cluster_id: ClusterId::new(9),
+                lowest_version: 3,
+                required_version: 2,
+                addresses,
+                registry: None,
+            };
+        }
+        if version >= 3 {
+            Registry::apply(&mut state.metadata.registry, 4, begin());
         }
         state
     }
@@ -277,7 +309,7 @@ mod tests {
 
     #[test]
     fn snapshot_headers_and_positions_match_the_golden_files() {
-        for version in [1, 2] {
+        for version in [1, 2, 3] {
             let state = system_state(version);
             let header = golden::check(&format!("snapshot-{version}"), &state.snapshot_header(0));
             let (decoded, required) = SystemState::read_snapshot_header(&mut &header[..]).unwrap();
@@ -290,10 +322,10 @@ mod tests {
     #[test]
     fn a_newer_version_is_reported_as_newer() {
         assert_eq!(Payload::decode(&[3; 50]), Err(EnvelopeError::Newer(3)));
-        assert_eq!(SystemState::from_position(&[3; 50]), Err(EnvelopeError::Newer(3)));
-        let e = SystemState::read_snapshot_header(&mut &[3; 50][..]).unwrap_err();
+        assert_eq!(SystemState::from_position(&[4; 50]), Err(EnvelopeError::Newer(4)));
+        let e = SystemState::read_snapshot_header(&mut &[4; 50][..]).unwrap_err();
         assert!(e.to_string().contains("newer"), "{e}");
-        assert!(check_snapshot(&[3; 50], Protocol::V2, 0).unwrap_err().to_string().contains("newer"));
+        assert!(check_snapshot(&[4; 50], Protocol::V2, 0).unwrap_err().to_string().contains("newer"));
     }
 
     #[test]

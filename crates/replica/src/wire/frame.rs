@@ -10,12 +10,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::wire::admin_request::{Reply, Request};
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::load::Load;
 use crate::wire::protobuf;
 use crate::wire::protocol::Protocol;
+use crate::wire::registration::Registration;
+use crate::wire::stamp::Stamp;
 
 /// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
 /// at most 1 MiB of entries.
@@ -35,8 +36,7 @@ pub(crate) const MAX_HEARTBEATS: usize = 4096;
 #[derive(Debug, PartialEq)]
 pub(crate) struct Frame {
     pub(crate) group: u64,
-    /// The group's cluster id at the sender; `None` if it has none yet, and in protocol 1.
-    pub(crate) cluster_id: Option<ClusterId>,
+    pub(crate) stamp: Stamp,
     pub(crate) body: Body,
 }
 
@@ -70,7 +70,8 @@ pub(crate) enum Body {
         digest: u64,
     },
     Repair(RepairMessage),
-    /// The heartbeats of any groups. The frame's own group and cluster id are 0.
+    Registration(Registration),
+    /// The heartbeats of any groups. The frame's own group is 0, and its stamp is empty.
     Heartbeats {
         number: u64,
         heartbeats: Vec<Heartbeat>,
@@ -161,12 +162,13 @@ impl Frame {
 
     /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> Protocol {
-        match &self.body {
-            _ if self.cluster_id.is_some() => Protocol::V2,
+        let of_body = match &self.body {
+            Body::Registration(_) => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => Protocol::V1,
-        }
+        };
+        of_body.max(self.stamp.protocol())
     }
 
     /// Appends the frame with its length prefix.
@@ -185,11 +187,10 @@ impl Frame {
             // The handshake uses the type bytes that are left out.
             Body::Repair(_) => 10,
             Body::Heartbeats { .. } => 14,
+            Body::Registration(_) => 15,
         });
         put_u64(to, self.group);
-        if protocol.includes(Protocol::V2) {
-            ClusterId::encode(self.cluster_id, to);
-        }
+        self.stamp.encode(protocol, to);
         self.body.encode(protocol, to);
         let prefix = length_prefix(to.len() - start - 4)?;
         to.iter_mut().skip(start).zip(prefix).for_each(|(slot, byte)| *slot = byte);
@@ -202,8 +203,8 @@ impl Frame {
         let mut decode = || {
             let kind = from.u8()?;
             let group = from.u64()?;
-            let cluster_id = if protocol.includes(Protocol::V2) { ClusterId::decode(from)? } else { None };
-            Some(Frame { group, cluster_id, body: Body::decode(protocol, kind, from)? })
+            let stamp = Stamp::decode(protocol, from)?;
+            Some(Frame { group, stamp, body: Body::decode(protocol, kind, from)? })
         };
         let frame = decode().filter(|frame| frame.protocol() <= protocol);
         frame.ok_or_else(|| invalid(format!("received a frame that is not valid in protocol {protocol}")))
@@ -240,9 +241,12 @@ impl Body {
             }
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
             Body::Repair(message) => to.extend(message.encode()),
+            Body::Registration(message) => message.encode(to),
             Body::Heartbeats { number, heartbeats } => {
-                [*number, heartbeats.len() as u64].into_iter().for_each(|n| put_u64(to, n));
-                heartbeats.iter().for_each(|heartbeat| heartbeat.encode(to));
+                let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
+                put_u64(to, *number);
+                put_u64(to, understood().count() as u64);
+                understood().for_each(|heartbeat| heartbeat.encode(protocol, to));
             }
         }
     }
@@ -267,10 +271,12 @@ impl Body {
             }),
             8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
             10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
+            15 => Body::Registration(Registration::decode(from)?),
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
-                let heartbeats = (0..count).map(|_| Heartbeat::decode(from)).collect::<Option<_>>()?;
+                let heartbeats =
+                    (0..count).map(|_| Heartbeat::decode(protocol, from)).collect::<Option<_>>()?;
                 Body::Heartbeats { number, heartbeats }
             }
             _ => return None,
@@ -282,9 +288,26 @@ impl Body {
 mod tests {
     use super::*;
     use crate::wire::admin_request::Operation;
+    use crate::wire::cluster_id::ClusterId;
     use crate::wire::golden;
+    use crate::wire::registration::Announcement;
+    use crate::wire::registry::Timeline;
+    use crate::wire::stamp::{Addressee, ReplicaId};
 
     const PATIENCE: Duration = Duration::from_secs(10);
+
+    fn stamp(protocol: Protocol) -> Stamp {
+        let cluster_id = ClusterId::new(9);
+        match protocol {
+            Protocol::V1 => Stamp::default(),
+            Protocol::V2 => Stamp { cluster_id, ..Stamp::default() },
+            _ => Stamp {
+                cluster_id,
+                sender: ReplicaId::new(11),
+                to: Addressee::Replica(ReplicaId::from_hash(22)),
+            },
+        }
+    }
 
     fn frames(protocol: Protocol) -> Vec<Frame> {
         let mut message = Box::new(Message::default());
@@ -298,20 +321,36 @@ mod tests {
             Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) },
             Body::Snapshot { length: 5, message },
         ];
-        if protocol == Protocol::V2 {
+        if protocol.includes(Protocol::V2) {
             let address = Some("10.0.0.4:7001".to_owned());
             let request = Request { operation: Operation::SetAddress, member: 4, is_forced: true, address };
             bodies.push(Body::AdminRequest { number: 4, request });
             bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
             bodies.push(Body::Digest { index: 10, digest: 11 });
         }
-        let cluster_id = if protocol == Protocol::V2 { ClusterId::new(9) } else { None };
-        bodies.into_iter().map(|body| Frame { group: 1, cluster_id, body }).collect()
+        let mut frames: Vec<_> =
+            bodies.into_iter().map(|body| Frame { group: 1, stamp: stamp(protocol), body }).collect();
+        if protocol.includes(Protocol::V3) {
+            let announcement = Announcement { timeline: Some(Timeline(6)), is_restored: true };
+            for (to, message) in [
+                (Addressee::Founder, Registration::AskMembership),
+                (Addressee::Restored, Registration::Announce(announcement)),
+                (Addressee::Nobody, Registration::NotAMember),
+                (Addressee::Nobody, Registration::OtherTimeline),
+            ] {
+                frames.push(Frame {
+                    group: 1,
+                    stamp: Stamp { to, ..stamp(protocol) },
+                    body: Body::Registration(message),
+                });
+            }
+        }
+        frames
     }
 
     #[tokio::test]
     async fn frames_match_the_golden_files() {
-        for protocol in [Protocol::V1, Protocol::V2] {
+        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3] {
             let mut bytes = Vec::new();
             frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
@@ -327,25 +366,26 @@ mod tests {
     }
 
     #[test]
-    fn merged_heartbeats_match_the_golden_file() {
+    fn merged_heartbeats_match_the_golden_files() {
         use crate::wire::heartbeat::HeartbeatKind::*;
 
-        let heartbeat =
-            |kind| Heartbeat { group: 1, cluster_id: ClusterId::new(9), kind, term: 7, commit: 12 };
         let frame = |heartbeats| Frame {
             group: 0,
-            cluster_id: None,
+            stamp: Stamp::default(),
             body: Body::Heartbeats { number: 3, heartbeats },
         };
-        let merged = frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec());
-        let mut bytes = Vec::new();
-        merged.encode(Protocol::V2, &mut bytes).unwrap();
-        let golden = golden::check("heartbeats-2", &bytes);
-        assert_eq!(Frame::decode(Protocol::V2, &golden[4..]).unwrap(), merged);
-        assert!((4..golden.len()).all(|length| Frame::decode(Protocol::V2, &golden[4..length]).is_err()));
-        bytes.clear();
-        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(Protocol::V2, &mut bytes).unwrap();
-        assert!(Frame::decode(Protocol::V2, &bytes[4..]).is_err());
+        for protocol in [Protocol::V2, Protocol::V3] {
+            let heartbeat = |kind| Heartbeat { group: 1, stamp: stamp(protocol), kind, term: 7, commit: 12 };
+            let merged = frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec());
+            let mut bytes = Vec::new();
+            merged.encode(protocol, &mut bytes).unwrap();
+            let golden = golden::check(&format!("heartbeats-{protocol}"), &bytes);
+            assert_eq!(Frame::decode(protocol, &golden[4..]).unwrap(), merged);
+            assert!((4..golden.len()).all(|length| Frame::decode(protocol, &golden[4..length]).is_err()));
+            bytes.clear();
+            frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(protocol, &mut bytes).unwrap();
+            assert!(Frame::decode(protocol, &bytes[4..]).is_err());
+        }
     }
 
     #[tokio::test]

@@ -2,13 +2,14 @@
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
+use crate::wire::protocol::Protocol;
+use crate::wire::stamp::Stamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat {
     pub(crate) group: u64,
-    pub(crate) cluster_id: Option<ClusterId>,
+    pub(crate) stamp: Stamp,
     pub(crate) kind: HeartbeatKind,
     pub(crate) term: u64,
     pub(crate) commit: u64,
@@ -55,14 +56,15 @@ impl Heartbeat {
         Some(message)
     }
 
-    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         to.push(self.kind as u8);
-        [self.group, ClusterId::number(self.cluster_id), self.term, self.commit]
-            .into_iter()
-            .for_each(|n| put_u64(to, n));
+        put_u64(to, self.group);
+        self.stamp.encode(protocol, to);
+        put_u64(to, self.term);
+        put_u64(to, self.commit);
     }
 
-    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Heartbeat> {
+    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Heartbeat> {
         let kind = match from.u8()? {
             0 => HeartbeatKind::Request,
             1 => HeartbeatKind::Response,
@@ -74,7 +76,7 @@ impl Heartbeat {
         Some(Heartbeat {
             kind,
             group: from.u64()?,
-            cluster_id: ClusterId::decode(from)?,
+            stamp: Stamp::decode(protocol, from)?,
             term: from.u64()?,
             commit: from.u64()?,
         })

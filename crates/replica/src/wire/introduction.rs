@@ -3,6 +3,7 @@
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
 use crate::wire::protocol::Protocol;
 use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
+use crate::wire::starts::{Start, Starts};
 
 /// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
 /// the messages that follow.
@@ -66,6 +67,10 @@ pub(crate) struct Introduction {
     /// Empty unless the caller remembers the callee with another directory. Then it lists the
     /// groups that they share, whose data the callee has lost.
     pub(crate) lost_groups: Vec<u64>,
+    /// Present if the host speaks protocol 3.
+    pub(crate) starts: Option<Starts>,
+    /// The latest start of the other end that this host has verified.
+    pub(crate) remembered: Option<Start>,
 }
 
 impl Introduction {
@@ -86,13 +91,18 @@ impl Introduction {
         encode_roster(&self.roster, &mut to);
         put_u64(&mut to, self.lost_groups.len() as u64);
         self.lost_groups.iter().for_each(|group| put_u64(&mut to, *group));
+        if let Some(starts) = &self.starts {
+            starts.encode(&mut to);
+            to.push(u8::from(self.remembered.is_some()));
+            self.remembered.iter().for_each(|start| start.encode(&mut to));
+        }
         to
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Introduction> {
         let from = &mut Cursor::new(bytes);
         from.u8().filter(|kind| *kind == INTRODUCTION)?;
-        Some(Introduction {
+        let mut introduction = Introduction {
             min_protocol: Protocol(from.u8()?),
             max_protocol: Protocol(from.u8()?),
             application_version: from.u32()?,
@@ -101,7 +111,14 @@ impl Introduction {
             address: from.text().filter(|address| address.len() <= MAX_TEXT)?,
             roster: decode_roster(from)?,
             lost_groups: from.list(Cursor::u64)?,
-        })
+            starts: None,
+            remembered: None,
+        };
+        if introduction.max_protocol.includes(Protocol::V3) {
+            introduction.starts = Some(Starts::decode(from)?);
+            introduction.remembered = if from.bool()? { Some(Start::decode(from)?) } else { None };
+        }
+        Some(introduction)
     }
 }
 
@@ -159,23 +176,36 @@ mod tests {
             address: text.to_owned(),
             roster: (1..=members).map(|id| (id, DirectoryId { log: 10 * id, nonce: 100 * id })).collect(),
             lost_groups: vec![7],
+            starts: None,
+            remembered: None,
         }
+    }
+
+    fn with_starts(introduction: Introduction, count: u64) -> Introduction {
+        let mut starts = Starts::first(5, 100);
+        (101..100 + count).for_each(|run| starts.add(run));
+        let remembered = Some(Start { incarnation: 6, count: 7, run: 8 });
+        Introduction { max_protocol: Protocol::V3, starts: Some(starts), remembered, ..introduction }
     }
 
     #[test]
     fn the_handshake_matches_the_golden_files() {
         let hello = Hello { purpose: Purpose::Messages, from: 1, to: 2, run: 3 };
         assert_eq!(Hello::decode(&golden::check("hello-1", &hello.encode())), Some(hello));
-        let introduction = introduction(2, "text");
-        let mut bytes = golden::check("introduction-2", &introduction.encode());
-        bytes.extend(b"a field of a later version");
-        assert_eq!(Introduction::decode(&bytes), Some(introduction));
+        for (name, introduction) in [
+            ("introduction-2", introduction(2, "text")),
+            ("introduction-3", with_starts(introduction(2, "text"), 3)),
+        ] {
+            let mut bytes = golden::check(name, &introduction.encode());
+            bytes.extend(b"a field of a later version");
+            assert_eq!(Introduction::decode(&bytes), Some(introduction));
+        }
         let verdict = Verdict::Refused("why".to_owned());
         assert_eq!(Verdict::decode(&golden::check("verdict-2", &verdict.encode())), Some(verdict));
     }
 
     #[test]
     fn the_longest_reply_fits_the_limit_of_protocol_1() {
-        assert!(introduction(128, &"x".repeat(MAX_TEXT)).encode().len() < 4096);
+        assert!(with_starts(introduction(128, &"x".repeat(MAX_TEXT)), 100).encode().len() < 4096);
     }
 }

@@ -1,4 +1,4 @@
-//! The replicated facts about a group itself: its cluster id, versions and member addresses.
+//! The replicated facts about a group itself: its cluster id, versions, addresses and registry.
 //!
 //! Only log entries change the metadata, and every snapshot includes it, so it is the same on all
 //! members at the same index. It stays empty until every member speaks protocol 2.
@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
+use crate::wire::protobuf::ConfChange;
 use crate::wire::protocol::Protocol;
+use crate::wire::registry::{Registry, RegistryChange};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
@@ -18,6 +20,8 @@ pub(crate) struct Metadata {
     /// The highest application version that an applied command required.
     pub(crate) required_version: u32,
     pub(crate) addresses: BTreeMap<u64, StoredAddress>,
+    /// `None` until every member speaks protocol 3.
+    pub(crate) registry: Option<Registry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,8 +68,26 @@ impl Metadata {
 
     /// Whether all members are known to speak this protocol, so that the group requires it for good.
     pub(crate) fn all_speak(&self, protocol: Protocol) -> bool {
-        let lowest = if self.cluster_id.is_some() { Protocol::V2 } else { Protocol::V1 };
-        lowest.includes(protocol)
+        self.protocol().includes(protocol)
+    }
+
+    /// The protocol that the group requires.
+    pub(crate) fn protocol(&self) -> Protocol {
+        match (&self.registry, self.cluster_id) {
+            (Some(_), _) => Protocol::V3,
+            (None, Some(_)) => Protocol::V2,
+            (None, None) => Protocol::V1,
+        }
+    }
+
+    /// Applies the configuration change at this index.
+    pub(crate) fn apply_conf_change(&mut self, index: u64, change: &ConfChange<'_>) {
+        if let Some(registry) = &mut self.registry {
+            change.removed.iter().for_each(|member| registry.remove(*member));
+        }
+        if let Some(change) = RegistryChange::decode(change.context) {
+            Registry::apply(&mut self.registry, index, change);
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -81,14 +103,18 @@ impl Metadata {
             put_u64(to, *member);
             address.encode(to);
         }
+        if let Some(registry) = &self.registry {
+            registry.encode(to);
+        }
     }
 
-    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Metadata> {
+    pub(crate) fn decode(version: Protocol, from: &mut Cursor<'_>) -> Option<Metadata> {
         Some(Metadata {
             cluster_id: ClusterId::decode(from)?,
             lowest_version: from.u32()?,
             required_version: from.u32()?,
             addresses: from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?,
+            registry: if version.includes(Protocol::V3) { Some(Registry::decode(from)?) } else { None },
         })
     }
 }

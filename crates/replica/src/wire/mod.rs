@@ -15,4 +15,8 @@ pub(crate) mod load;
 pub(crate) mod metadata;
 pub(crate) mod protobuf;
 pub(crate) mod protocol;
+pub(crate) mod registration;
+pub(crate) mod registry;
 pub(crate) mod roster;
+pub(crate) mod stamp;
+pub(crate) mod starts;

@@ -9,7 +9,9 @@
 // Byte and repeated fields have different types under the raft crate's two protobuf libraries.
 #![allow(clippy::useless_conversion)]
 
-use seawall::raft::raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
+use seawall::raft::raft::eraftpb::{
+    ConfChangeType, ConfState, Entry, EntryType, Message, MessageType, Snapshot,
+};
 
 use crate::wire::cursor::Cursor;
 
@@ -194,6 +196,38 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
         Some(())
     })?;
     Some(m)
+}
+
+/// The parts of a `ConfChangeV2` that concern the registry.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct ConfChange<'a> {
+    pub(crate) removed: Vec<u64>,
+    pub(crate) context: &'a [u8],
+}
+
+pub(crate) fn decode_conf_change(bytes: &[u8]) -> Option<ConfChange<'_>> {
+    let mut change = ConfChange::default();
+    fields(bytes, |field, value| {
+        match (field, value) {
+            (2, Bytes(single)) => {
+                let mut is_removal = false;
+                let mut member = 0;
+                fields(single, |field, value| {
+                    match (field, value) {
+                        (1, Number(kind)) => is_removal = kind == ConfChangeType::RemoveNode as u64,
+                        (2, Number(id)) => member = id,
+                        _ => {}
+                    }
+                    Some(())
+                })?;
+                change.removed.extend(is_removal.then_some(member));
+            }
+            (3, Bytes(context)) => change.context = context,
+            _ => {}
+        }
+        Some(())
+    })?;
+    Some(change)
 }
 
 fn decode_entry(bytes: &[u8]) -> Option<Entry> {

@@ -10,7 +10,9 @@ impl Protocol {
     /// Adds introductions, cluster ids, replicated metadata, merged heartbeats, keepalives in both
     /// directions, and repairs.
     pub(crate) const V2: Protocol = Protocol(2);
-    pub(crate) const NEWEST: Protocol = Protocol::V2;
+    /// Adds replica ids, the registry, and the count of starts.
+    pub(crate) const V3: Protocol = Protocol(3);
+    pub(crate) const NEWEST: Protocol = Protocol::V3;
 
     /// Whether this version has everything that `other` has.
     pub(crate) fn includes(self, other: Protocol) -> bool {

@@ -1,0 +1,55 @@
+//! Answers one question: is this the replica that made those promises? (Guarantees W16 and W22 in
+//! `docs/guide/durability.md`.)
+//!
+//! Raft assumes that a member id always refers to the same durable state. Operators break this by
+//! wiping, restoring or cloning a directory, and by deleting and moving groups. So Raft runs over
+//! *replicas* instead of member ids:
+//!
+//! * A **replica id** stands for one member's copy of one group in one directory. It changes
+//!   whenever the copy may have lost something. [`Incarnations`] derives it.
+//! * A group's **registry** names at most one replica for each member. It is replicated, and
+//!   changes by configuration changes, so Raft's rules for those apply to it.
+//! * Every frame has a **stamp** with its sender's replica id and that of its addressee.
+//!
+//! Invariants, of which [`Credentials`] checks the first three:
+//!
+//! 1. A replica obeys only requests (appends, heartbeats, snapshots, vote requests) that are
+//!    addressed to it. To others it answers with an announcement of its id.
+//! 2. Votes and acknowledgements count only if they come from the registered replica.
+//! 3. A replica leads only if its own registry names it.
+//! 4. A leader replaces a replica in two entries: one unregisters the old replica, and the next
+//!    registers the announced one. A member without a replica still counts towards the size of a
+//!    quorum, so any quorums before and after one entry share a replica.
+//!
+//! A new replica is thus a new voter to Raft. It has made no promises, and may vote at once.
+//!
+//! **The first registry.** Until a leader has heard from all members in protocol 3, a group has no
+//! registry, and any replica counts. [`Directories`] protects such groups with the weaker means of
+//! protocol 2.
+//!
+//! **Restored groups.** Replicas that are restored from backups are not registered. If they are a
+//! majority, and have met no registered replica, they elect a leader among themselves, which begins
+//! a new registry and a new *timeline*. A replica of the old timeline is never registered in it.
+//!
+//! **Rolled-back directories.** A disk image keeps its replica ids. Hosts therefore remember each
+//! other's latest start, and a directory that has forgotten one takes new ids.
+
+mod credentials;
+mod directories;
+mod error;
+mod identity_file;
+mod incarnations;
+mod incarnations_file;
+mod stored_file;
+
+pub(crate) use self::credentials::{Credentials, Electorate, Judgement, MessageClass};
+pub(crate) use self::directories::Directories;
+pub(crate) use self::error::IdentityError;
+#[cfg(feature = "test-hooks")]
+pub(crate) use self::identity_file::IdentityFile;
+pub(crate) use self::incarnations::Incarnations;
+#[cfg(feature = "test-hooks")]
+pub(crate) use self::incarnations_file::IncarnationsFile;
+pub(crate) use self::incarnations_file::{Origin, ReplicaRecord};
+#[cfg(feature = "test-hooks")]
+pub(crate) use self::stored_file::FileFormat;
