@@ -210,9 +210,9 @@ impl HostOptions {
             tls: self.tls,
         };
         let loading = log.clone();
-        let settings = self.settings;
-        let context = tokio::task::spawn_blocking(move || load_context(&loading, id, settings)).await;
-        let context = context.map_err(Error::invalid)?.map_err(Error::invalid)?;
+        let identity = tokio::task::spawn_blocking(move || load_identity(&loading, id)).await;
+        let (directories, incarnations) = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
+        let context = Context::new(id, self.settings, directories, incarnations);
         if let rate @ 1.. = context.settings.scrub_rate {
             log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
         }
@@ -371,12 +371,12 @@ impl Host {
 }
 
 /// Reads the identity files. Blocks.
-fn load_context(log: &RaftLog, id: u64, settings: Settings) -> Result<Arc<Context>, IdentityError> {
+fn load_identity(log: &RaftLog, id: u64) -> Result<(Directories, Incarnations), IdentityError> {
     let disk = log.wal().disk();
     let uuid = log.wal().uuid().as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
     let directories = Directories::load(Arc::clone(disk), id, uuid)?;
     let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), log.groups().into_iter())?;
-    Ok(Context::new(id, settings, directories, incarnations))
+    Ok((directories, incarnations))
 }
 
 fn check_settings(settings: &Settings) -> Result<(), Error> {

@@ -1,8 +1,10 @@
 //! Who leads a member's group, and the member's state while it does.
 
 use seawall::raft::Node;
+use seawall::raft::raft::eraftpb::Message;
 use tokio::time::Instant;
 
+use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::Leader;
 
 pub(super) struct Leadership {
@@ -12,6 +14,9 @@ pub(super) struct Leadership {
     checked: (Option<u64>, u64),
     since: Instant,
     own: Option<Box<Leader>>,
+    /// A leader's request to take over, and the tick of its arrival. Raft ignores it while a
+    /// committed configuration change is unapplied, so it is repeated for a while.
+    handover: Option<(Box<Message>, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +28,7 @@ pub(super) enum LeaderChange {
 
 impl Leadership {
     pub(super) fn new() -> Leadership {
-        Leadership { term: 0, checked: (None, 0), since: Instant::now(), own: None }
+        Leadership { term: 0, checked: (None, 0), since: Instant::now(), own: None, handover: None }
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -51,6 +56,16 @@ impl Leadership {
         self.own.as_deref_mut()
     }
 
+    pub(super) fn keep_handover(&mut self, request: Message, now: u64) {
+        self.handover = Some((Box::new(request), now));
+    }
+
+    /// The request to take over, if its sender still leads and still waits.
+    pub(super) fn handover(&self, now: u64) -> Option<Message> {
+        let (request, arrived) = self.handover.as_ref()?;
+        (now < arrived + ACTIVE_TICKS).then(|| Message::clone(request))
+    }
+
     /// Follows the node, whose leader is `leader`. After a change, a leader starts with a new state.
     pub(super) fn update(&mut self, node: &Node, leader: Option<u64>, now: u64) -> Option<LeaderChange> {
         let current = (leader, self.term);
@@ -58,6 +73,7 @@ impl Leadership {
         if std::mem::replace(&mut self.checked, current) == current {
             return None;
         }
+        self.handover = None;
         self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), now)));
         if leader == previous {
             return Some(LeaderChange::Term);

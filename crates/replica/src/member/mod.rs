@@ -473,6 +473,9 @@ impl Member {
                 return;
             }
         }
+        if kind == MessageType::MsgTimeoutNow {
+            self.leadership.keep_handover(message.clone(), self.now);
+        }
         let stepped = self.node.step(message);
         let is_from_leader =
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
@@ -733,6 +736,11 @@ impl Member {
             // Raft refuses to campaign while the replay has a configuration change left.
             self.campaign_if_first();
         }
+        if let Some(request) = self.leadership.handover(self.now) {
+            // The first attempt has reported any error.
+            self.node.step(request).ok();
+            self.check_leader();
+        }
         self.answer_questions();
         if let Some(Digest { index, value: digest }) = progress.digest {
             self.record_digest(self.node.id(), Digest { index, value: digest });
@@ -799,6 +807,9 @@ impl Member {
             self.update_membership();
         } else if had_snapshot {
             self.update_bar();
+        }
+        if self.leadership.handover(self.now).is_some() {
+            self.mailbox.wakeup().wake_driver();
         }
     }
 

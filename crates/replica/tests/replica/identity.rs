@@ -109,7 +109,9 @@ async fn busy_neighbour(production: &Cluster, protocol: u8) -> Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_an_address_in_another_cluster_is_refused() {
-    for (protocol, complaint) in [(2, "belongs to another cluster"), (1, "speaks protocol 1")] {
+    for (protocol, complaint) in
+        [(3, "belongs to another cluster"), (2, "belongs to another cluster"), (1, "speaks protocol 1")]
+    {
         let production = Cluster::of_three(1).await;
         production.settle().await;
         once(production.replica(1).clone(), 1).await.unwrap();
@@ -122,7 +124,7 @@ async fn a_leader_with_an_address_in_another_cluster_is_refused() {
 
         assert_eq!(production.replica(victim).read(Clone::clone).await.unwrap().0, [1]);
         assert_eq!(status_says(production.replica(victim), complaint).await.node.term, term);
-        if protocol == 2 {
+        if protocol >= 2 {
             status_says(test.replica(leader), complaint).await;
         }
     }
@@ -142,7 +144,7 @@ async fn a_new_member_of_another_cluster_cannot_take_over_an_id_by_calling_in() 
 /// The caller has the id of a real member, and a newer process than that member.
 #[tokio::test(start_paused = true)]
 async fn a_refused_caller_does_not_lock_the_real_member_out() {
-    for protocol in [1, 2] {
+    for protocol in [1, 2, 3] {
         let production = Cluster::new(2, |_| HostOptions::new().application_version(5)).with_three().await;
         production.settle().await;
         let test = busy_neighbour(&production, protocol).await;
@@ -164,7 +166,7 @@ async fn assert_unharmed(cluster: &Cluster) {
             once(cluster.replica(id).clone(), 10 * leader + id).await.unwrap();
             let status = cluster.replica(id).status().await.unwrap();
             assert!(!status.to_string().contains("lost its data"), "{status}");
-            assert!(status.members.iter().all(|member| member.protocol == Some(2)), "{status}");
+            assert!(status.members.iter().all(|member| member.protocol == Some(3)), "{status}");
         }
     }
 }
@@ -181,7 +183,7 @@ async fn a_second_process_on_a_copy_of_a_directory_is_noticed() {
     copy.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
     sleep(Duration::from_secs(2)).await;
     cluster.mesh.disconnect_all();
-    status_says(cluster.replica(1), "two processes are member 2: give each").await;
+    status_says(cluster.replica(1), "two processes are member 2").await;
 }
 
 #[tokio::test(start_paused = true)]
