@@ -24,9 +24,8 @@ use crate::network::Network;
 use crate::wire::envelope::COMMAND_OVERHEAD;
 use crate::wire::protocol::Protocol;
 
-/// The log is purged at this interval if it has grown by this many bytes, or has corruption.
+/// The interval at which the log is purged, if that may free something.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
-const PURGE_AFTER: u64 = 16 << 20;
 
 /// Bytes of committed entries that the node hands to the applier at a time, and in total.
 const MAX_APPLY_BYTES: u64 = 1 << 20;
@@ -220,17 +219,18 @@ impl Drop for RunningHost {
 /// Frees the segments that no group needs, for as long as the host runs.
 async fn purge(log: RaftLog, context: Arc<Context>) {
     let mut clock = interval(PURGE_INTERVAL);
-    let mut last = log.wal().next_lsn();
+    // The end of the log when a purge last found nothing to do.
+    let mut clean_at = None;
     loop {
         clock.tick().await;
-        let next = log.wal().next_lsn();
-        if next.get().saturating_sub(last.get()) < PURGE_AFTER && !log.has_corrupt_segment() {
+        let end = log.wal().next_lsn();
+        let is_clean = clean_at == Some(end) || log.wal().segments().len() < 2;
+        if is_clean && !log.has_corrupt_segment() {
             continue;
         }
-        last = next;
         let log = log.clone();
         match context.tasks.block(move || log.purge()).await {
-            Ok(Ok(_)) => {}
+            Ok(Ok(report)) => clean_at = (report.segments_freed == 0 && !report.no_room).then_some(end),
             Ok(Err(e)) => context.troubles.record(format_args!("cannot free log segments: {e}")),
             Err(e) => context.troubles.record(format_args!("cannot free log segments: {e}")),
         }

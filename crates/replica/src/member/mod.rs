@@ -11,6 +11,7 @@ pub(crate) mod quiescence;
 mod removal;
 mod replica_identity;
 mod reported_loss;
+mod retention;
 mod unregistered_peers;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use self::peers::Peers;
 use self::removal::{MembershipQuestions, Removal};
 use self::replica_identity::ReplicaIdentity;
 use self::reported_loss::ReportedLoss;
+use self::retention::Retention;
 use self::unregistered_peers::UnregisteredPeers;
 use crate::apply::applier::AnyApplier;
 use crate::context::Context;
@@ -104,6 +106,7 @@ pub(crate) struct Member {
     loss: ReportedLoss,
     /// `None` if the state machine has no digest.
     digests: Option<Digests>,
+    retention: Retention,
     gauges: Gauges,
 
     /// The node started below the state machine's applied index. It rereads the entries in between,
@@ -147,8 +150,12 @@ impl Member {
             reads: Reads::default(),
             loss: ReportedLoss::default(),
             digests: has_digest.then(Digests::default),
+            retention: Retention::default(),
             stop_at: None,
         });
+        if let Some((index, _)) = member.node.storage().recovered().snapshot {
+            member.retention.snapshot_saved(index, member.context().settings.retained_entries());
+        }
         member.set_metadata(metadata);
         member.update_membership();
         member.check_data_loss();
@@ -337,6 +344,7 @@ impl Member {
         self.check_recovery();
         self.check_removal();
         self.hand_over_if_unfit();
+        self.compact();
         if self.is_rereading && self.node.status().applied >= self.queue.applied() {
             self.is_rereading = false;
             self.update_membership();
@@ -755,10 +763,9 @@ impl Member {
         {
             drop(reply.send(writer));
         }
-        let retained = self.context().settings.retained_entries();
-        if let Some(index) = progress.saved.filter(|index| *index > retained) {
-            let compacted = self.node.compact(index - retained);
-            self.check(compacted.map(drop));
+        if let Some(index) = progress.saved {
+            self.retention.snapshot_saved(index, self.context().settings.retained_entries());
+            self.compact();
         }
         self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
         let has_digest = self.digests.is_some();
@@ -813,7 +820,21 @@ impl Member {
         }
     }
 
+    fn compact(&mut self) {
+        let Some(target) = self.retention.target().filter(|target| *target <= self.queue.applied()) else {
+            return;
+        };
+        if self.restart_at.is_none() && !self.is_rereading {
+            let compacted = self.node.compact(target).map(|index| self.retention.compacted(index));
+            self.check(compacted);
+        }
+    }
+
     fn apply(&mut self, work: Apply) {
+        if let Apply::Entries(entries) = &work {
+            let (last_index, _) = work.last();
+            self.retention.committed(last_index, entries.iter().map(|entry| entry.data.len() as u64).sum());
+        }
         if let Some(leader) = self.leadership.own_mut() {
             let (last_index, _) = work.last();
             leader.committed(last_index, &self.network.context().metrics);
