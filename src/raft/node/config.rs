@@ -131,8 +131,9 @@ impl NodeConfig {
     }
 
     /// Limits how long compaction retains the entries that follow an outgoing snapshot, so that the
-    /// receiver can catch up from the log without a second snapshot. Retention ends after `ticks`
-    /// ticks, or once `bytes` bytes of entries were written. Default: 1000 ticks and 1 GiB.
+    /// receiver can catch up from the log without a second snapshot. Retention ends `ticks` ticks
+    /// after the transfer's last progress, or once `bytes` bytes of entries were written. Default:
+    /// 1000 ticks and 1 GiB.
     pub fn hold_for_snapshots(mut self, ticks: u64, bytes: u64) -> Self {
         (self.snapshots.hold_ticks, self.snapshots.hold_bytes) = (ticks, bytes);
         self

@@ -159,8 +159,8 @@ struct Transfer {
     progress: Arc<Progress>,
     /// The value of `progress.bytes` that was last seen, and the tick at which it changed.
     seen: (u64, u64),
-    /// The values of `Outgoing::ticks` and `Outgoing::bytes` when the snapshot was sent.
-    since: (u64, u64),
+    /// The value of `Outgoing::bytes` when the snapshot was sent.
+    bytes_before: u64,
 }
 
 impl Outgoing {
@@ -179,7 +179,7 @@ impl Outgoing {
                 index: snapshot.index(),
                 progress: Arc::clone(&snapshot.progress),
                 seen: (0, self.ticks),
-                since: (self.ticks, self.bytes),
+                bytes_before: self.bytes,
             },
         );
         snapshot
@@ -206,11 +206,12 @@ impl Outgoing {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// The lowest snapshot index among the transfers that are still within `limits`, in ticks and
-    /// in bytes written since they were sent. Compaction retains the entries after that index.
+    /// The lowest snapshot index among the transfers that are still within `limits`, in ticks since
+    /// their last progress and in bytes written since they were sent. Compaction retains the
+    /// entries after that index.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.transfers.values().filter(|sent| {
-            let (ticks, bytes) = (self.ticks - sent.since.0, self.bytes - sent.since.1);
+            let (ticks, bytes) = (self.ticks - sent.seen.1, self.bytes - sent.bytes_before);
             ticks <= limits.hold_ticks && bytes <= limits.hold_bytes
         });
         within.map(|sent| sent.index).min()
