@@ -142,10 +142,10 @@ impl HostOptions {
     }
 
     /// Limits the time that a busy state machine needs to apply its backlog. New commands start to
-    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. Keep it well
-    /// below the [timeout](HostOptions::timeout). The default is 1 s.
+    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. The default is four
+    /// fifths of the command's [timeout](HostOptions::timeout).
     pub fn max_backlog(mut self, time: Duration) -> Self {
-        self.settings.max_backlog = time;
+        self.settings.max_backlog = Some(time);
         self
     }
 
@@ -383,7 +383,7 @@ fn check_settings(settings: &Settings) -> Result<(), Error> {
     let problem = if settings.tick.is_zero() || settings.drivers == 0 || settings.snapshot_every == Some(0) {
         "`tick`, `drivers` and `snapshot_every` must not be zero".to_owned()
     } else if settings.max_pending_bytes == 0
-        || settings.max_backlog.is_zero()
+        || settings.slow_backlog().is_zero()
         || settings.digest_interval.is_zero()
     {
         "`max_pending_bytes`, `max_backlog` and `digest_interval` must not be zero".to_owned()

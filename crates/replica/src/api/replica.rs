@@ -148,7 +148,7 @@ impl<M: StateMachine> Replica<M> {
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
-        let (number, outcome) = self.shared.mailbox.submit(checked?, version)?;
+        let (number, outcome) = self.shared.mailbox.submit(checked?, version, self.timeout)?;
         Ok(Proposal {
             replica: self.clone(),
             number,

@@ -74,8 +74,8 @@ pub struct MemberStatus {
     /// The member's [application version](crate::HostOptions::application_version) at the last
     /// connection.
     pub application_version: Option<u32>,
-    /// How far the member's state machine is behind, if that is more than a quarter of
-    /// [`HostOptions::max_backlog`](crate::HostOptions::max_backlog).
+    /// How far the member's state machine is behind, if that is more than 250 ms, or a quarter of
+    /// [`HostOptions::max_backlog`](crate::HostOptions::max_backlog) if that is set.
     pub apply_lag: Option<Duration>,
     /// The index at which the member's [digest](crate::StateMachine::digest) differed from the
     /// majority's, in its latest comparison.

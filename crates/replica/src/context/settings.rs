@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
     pub(crate) max_pending_bytes: u64,
-    pub(crate) max_backlog: Duration,
+    pub(crate) max_backlog: Option<Duration>,
     pub(crate) digest_interval: Duration,
     /// In bytes per second; 0 for no scrubber.
     pub(crate) scrub_rate: u64,
@@ -67,7 +67,7 @@ impl Default for Settings {
             max_protocol: Protocol::NEWEST,
             application_version: 0,
             max_pending_bytes: 128 << 20,
-            max_backlog: Duration::from_secs(1),
+            max_backlog: None,
             digest_interval: Duration::from_secs(60),
             scrub_rate: 8 << 20,
             scrub_interval: Duration::from_secs(3600),
@@ -81,6 +81,17 @@ impl Settings {
     /// The number of entries that compaction keeps below a snapshot.
     pub(crate) fn retained_entries(&self) -> u64 {
         self.snapshot_every.map_or(RETAINED_ENTRIES, |every| every.min(RETAINED_ENTRIES))
+    }
+
+    /// The backlog at which every command with this timeout is refused. By default that leaves a
+    /// fifth of the timeout for replication.
+    pub(crate) fn backlog_limit(&self, timeout: Duration) -> Duration {
+        self.max_backlog.unwrap_or(timeout / 5 * 4)
+    }
+
+    /// The backlog from which a member counts as slow to apply. It reports a quarter of it.
+    pub(crate) fn slow_backlog(&self) -> Duration {
+        self.max_backlog.unwrap_or(Duration::from_secs(1))
     }
 
     /// The duration of a number of ticks.

@@ -61,8 +61,8 @@ pub(crate) struct Admission {
     /// The latest estimate of the time to apply one entry. Unlike `cost`, it is kept when the state
     /// machine goes idle.
     last_cost: Duration,
-    /// A peer for whose sake this member refuses new commands.
-    lagging_peer: Option<Overload>,
+    /// The apply lags of the peers that are about as fast as this member.
+    peer_lags: Vec<(u64, Duration)>,
 }
 
 fn times(cost: Duration, entries: u64) -> Duration {
@@ -95,15 +95,14 @@ impl Admission {
     /// slightly slower would fall behind without limit and starve its own clients, so this member
     /// slows down for it. A peer that is more than 25 % slower, or catching up from far behind, is
     /// ignored, so that it does not throttle the whole group.
-    pub(crate) fn set_peers(&mut self, peers: impl Iterator<Item = (u64, Load)>, limit: Duration) {
+    pub(crate) fn set_peers(&mut self, peers: impl Iterator<Item = (u64, Load)>) {
         let is_comparable = |load: &Load| !load.cost.is_zero() && load.cost <= times(self.last_cost, 5) / 4;
-        let is_lagging = |load: &Load| load.lag > times(limit / 4, 3) && load.lag < times(limit, 2);
-        let mut lagging = peers.filter(|(_, load)| is_comparable(load) && is_lagging(load));
-        self.lagging_peer = lagging.next().map(|(peer, load)| Overload::LaggingPeer { peer, lag: load.lag });
+        self.peer_lags =
+            peers.filter(|(_, load)| is_comparable(load)).map(|(peer, load)| (peer, load.lag)).collect();
     }
 
     /// Refuses a new command, with a reason, if this member's backlog is too long or a peer lags
-    /// too far behind in applying (`lagging_peer`).
+    /// too far behind in applying.
     ///
     /// Unless a peer lags, a command is admitted while applying the backlog takes at most half of
     /// `limit`. Between half and all of `limit`, a command is admitted only if this member's own
@@ -116,7 +115,11 @@ impl Admission {
         if total > limit || (total > limit / 2 && times(own, backlog.members) > limit / 2) {
             return Err(Overload::Backlog(total));
         }
-        self.lagging_peer.map_or(Ok(()), Err)
+        let is_lagging = |lag: Duration| lag > times(limit / 4, 3) && lag < times(limit, 2);
+        match self.peer_lags.iter().find(|(_, lag)| is_lagging(*lag)) {
+            Some(&(peer, lag)) => Err(Overload::LaggingPeer { peer, lag }),
+            None => Ok(()),
+        }
     }
 }
 
@@ -167,7 +170,7 @@ mod tests {
             [(800, 2200, false), (700, 2200, true), (800, 3000, true), (60_000, 2000, true), (800, 0, true)]
         {
             let load = Load { lag: ms(lag), cost: Duration::from_micros(cost_micros) };
-            admission.set_peers([(2, load)].into_iter(), LIMIT);
+            admission.set_peers([(2, load)].into_iter());
             assert_eq!(admits(&admission, 0, 0), is_admitted, "{load:?}");
         }
     }

@@ -223,6 +223,7 @@ impl Mailbox {
         &self,
         bytes: Vec<u8>,
         required_version: u32,
+        timeout: Duration,
     ) -> Result<(u64, oneshot::Receiver<Outcome>), Error> {
         let settings = &self.context.settings;
         let members = self.view.borrow().members().count() as u64;
@@ -231,7 +232,7 @@ impl Mailbox {
             Error::Unavailable { group: self.group, why: why.to_string() }
         };
         let (max_bytes, max_backlog) = match settings.enforces(Guard::Admission) {
-            true => (settings.max_pending_bytes, settings.max_backlog),
+            true => (settings.max_pending_bytes, settings.backlog_limit(timeout)),
             false => (u64::MAX, Duration::MAX),
         };
         let mut inner = self.inner.lock();
@@ -371,7 +372,7 @@ impl Mailbox {
         let mut inner = self.inner.lock();
         inner.readers.retain(|reader| !reader.is_closed());
         inner.session.tick(now);
-        inner.admission.set_peers(peers, self.context.settings.max_backlog);
+        inner.admission.set_peers(peers);
         let load = inner.admission.load(inner.unapplied(), oldest);
         inner.lag = load.lag;
         load
@@ -469,9 +470,12 @@ mod tests {
     fn a_driver_that_panics_fails_the_pending_commands() {
         let mailbox = Mailbox::new(7, &Context::for_test(), Wakeup::new(0, &Arc::default()), 0);
         let guard = FailOnDrop(Arc::clone(&mailbox));
-        let (_, mut outcome) = mailbox.submit(b"a command".to_vec(), 0).unwrap();
+        let (_, mut outcome) = mailbox.submit(b"a command".to_vec(), 0, Duration::MAX).unwrap();
         drop(guard);
         assert!(outcome.try_recv().is_ok(), "the command is still pending");
-        assert!(matches!(mailbox.submit(b"another".to_vec(), 0), Err(Error::Failed { group: 7, .. })));
+        assert!(matches!(
+            mailbox.submit(b"another".to_vec(), 0, Duration::MAX),
+            Err(Error::Failed { group: 7, .. })
+        ));
     }
 }

@@ -332,7 +332,7 @@ impl Member {
         let settings = &self.network.context().settings;
         let oldest = settings.ticks(self.queue.oldest_age(now));
         let load = self.mailbox.tick(now, oldest, self.liveness.loads(now));
-        if load.lag > settings.max_backlog / 4 {
+        if load.lag > settings.slow_backlog() / 4 {
             self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
         }
         // Admission control forgets a lag only at a tick, so the ticks must go on until it has.
@@ -448,7 +448,7 @@ impl Member {
         }
         let peers = self.liveness.loads(self.now).map(|(id, load)| (id, load.lag));
         let own = Some((node.id, self.mailbox.lag()))
-            .filter(|(_, lag)| *lag > self.context().settings.max_backlog / 4);
+            .filter(|(_, lag)| *lag > self.context().settings.slow_backlog() / 4);
         Report {
             node,
             is_quiescent: self.is_quiescent(),
@@ -852,7 +852,7 @@ impl Member {
     /// Whether this member should leave the current election to a member that applies faster.
     fn defers_campaign(&self) -> bool {
         let settings = &self.context().settings;
-        self.mailbox.lag() > settings.max_backlog.max(Duration::from_secs(1))
+        self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1))
             && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
     }
 
