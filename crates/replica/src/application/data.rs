@@ -23,6 +23,13 @@ pub trait Data: Sized + Send + 'static {
     /// If the bytes are not a value of this type. A replica that cannot decode a command fails,
     /// because skipping the command would make it diverge from the other members.
     fn decode(bytes: &[u8]) -> Result<Self, Failure>;
+
+    /// The lowest [application version](crate::HostOptions::application_version) that understands
+    /// this value; 0 by default. [`InMemory`](crate::InMemory) asks this of its commands and of its
+    /// state. Other state machines have methods of their own for it.
+    fn min_application_version(&self) -> u32 {
+        0
+    }
 }
 
 macro_rules! integers {
@@ -125,7 +132,12 @@ fn tagged(tag: u8, value: &impl Data) -> Result<Vec<u8>, Failure> {
 /// Implements [`Data`] for a `serde` type as JSON, which is also readable in the log:
 /// `impl Json for MyCommand {}`.
 #[cfg(feature = "json")]
-pub trait Json: serde::Serialize + serde::de::DeserializeOwned + Send + 'static {}
+pub trait Json: serde::Serialize + serde::de::DeserializeOwned + Send + 'static {
+    /// See [`Data::min_application_version`].
+    fn min_application_version(&self) -> u32 {
+        0
+    }
+}
 
 #[cfg(feature = "json")]
 impl<T: Json> Data for T {
@@ -135,6 +147,10 @@ impl<T: Json> Data for T {
 
     fn decode(bytes: &[u8]) -> Result<Self, Failure> {
         Ok(serde_json::from_slice(bytes)?)
+    }
+
+    fn min_application_version(&self) -> u32 {
+        Json::min_application_version(self)
     }
 }
 

@@ -10,7 +10,8 @@ use crate::application::state_machine::StateMachine;
 /// The simplest [`StateMachine`]: a state in memory, and a function that applies a command to it.
 ///
 /// The state is any [`Data`]. Every snapshot encodes all of it, which temporarily doubles its
-/// memory. Commands wait for the encoding, but not for the disk.
+/// memory. Commands wait for the encoding, but not for the disk. For upgrades, commands and the
+/// state declare their [`Data::min_application_version`].
 ///
 /// ```
 /// use seawall_replica::InMemory;
@@ -27,13 +28,21 @@ pub struct InMemory<S, C, A> {
     pub state: S,
     // A function pointer rather than a closure, so that the type of a replica can be named.
     apply: fn(&mut S, C) -> A,
+    digest: Option<fn(&S) -> u64>,
 }
 
 impl<S, C, A> InMemory<S, C, A> {
     /// Takes the initial state and the function, which must follow the rules of
     /// [`StateMachine::apply`].
     pub fn new(state: S, apply: fn(&mut S, C) -> A) -> Self {
-        InMemory { state, apply }
+        InMemory { state, apply, digest: None }
+    }
+
+    /// Makes the members compare their states by this function, which must follow the rules of
+    /// [`StateMachine::digest`].
+    #[must_use]
+    pub fn with_digest(self, digest: fn(&S) -> u64) -> Self {
+        InMemory { digest: Some(digest), ..self }
     }
 }
 
@@ -49,6 +58,18 @@ impl<S: Data + Sync, C: Data, A: Data> StateMachine for InMemory<S, C, A> {
 
     fn apply(&mut self, command: C) -> A {
         (self.apply)(&mut self.state, command)
+    }
+
+    fn required_version(command: &C) -> u32 {
+        command.min_application_version()
+    }
+
+    fn snapshot_version(&self) -> u32 {
+        self.state.min_application_version()
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.digest.map(|digest| digest(&self.state))
     }
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
@@ -71,6 +92,25 @@ impl<S: Data + Sync, C: Data, A: Data> StateMachine for InMemory<S, C, A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "json")]
+    #[test]
+    fn versions_come_from_the_values_and_the_digest_from_its_function() {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        struct Versioned(u32);
+
+        impl crate::Json for Versioned {
+            fn min_application_version(&self) -> u32 {
+                self.0
+            }
+        }
+
+        let mut machine = InMemory::new(Versioned(0), |state: &mut Versioned, command| *state = command);
+        assert_eq!(InMemory::<Versioned, Versioned, ()>::required_version(&Versioned(2)), 2);
+        machine.apply(Versioned(3));
+        assert_eq!((machine.snapshot_version(), machine.digest()), (3, None));
+        assert_eq!(machine.with_digest(|state| state.0.into()).digest(), Some(3));
+    }
 
     #[test]
     fn a_snapshot_restores_the_state() {
