@@ -84,6 +84,8 @@ async fn serve(
     if purpose == Purpose::Snapshot {
         return snapshots::receive(network, caller, stream, first_frame).await;
     }
+    // The caller may lead a group that this host has yet to join, and must not take it for down.
+    let _interest = network.keep_connected(caller.id).filter(|_| caller.unconfirmed_address.is_none());
     let id = caller.id;
     let protocol = caller.versions.protocol;
     let (from, to) = tokio::io::split(stream);
