@@ -23,9 +23,15 @@ pub(crate) struct Incarnations {
     file: StoredFile<IncarnationsFile>,
     /// A copy from the file, because every frame needs it.
     incarnation: AtomicU64,
-    /// The starts before the present one, until that is durable. A peer must not remember a start
-    /// that a power failure can take back.
-    earlier_starts: Mutex<Option<Starts>>,
+    /// The starts that this host shows to its peers, without the present one if that could not be
+    /// made durable at once. A peer must not remember a start that a power failure can take back.
+    shown: Mutex<ShownStarts>,
+}
+
+struct ShownStarts {
+    starts: Starts,
+    /// A peer has seen them, and would take any others for those of a second process.
+    is_final: bool,
 }
 
 /// The finalizer of `SplitMix64`. Replica ids are stored, so this function must never change.
@@ -47,7 +53,6 @@ impl Incarnations {
             Err(IdentityError::Format { source: FormatError::Corrupt, .. }) => None,
             stored => stored?.filter(|stored| stored.directory == directory.nonce),
         };
-        let earlier_starts = Mutex::new(stored.as_ref().map(|stored| stored.starts.clone()));
         let restored = ReplicaRecord { origin: Origin::Restored, ..ReplicaRecord::default() };
         let contents = stored.unwrap_or_else(|| IncarnationsFile {
             directory: directory.nonce,
@@ -56,12 +61,13 @@ impl Incarnations {
             replicas: existing.map(|group| (group, restored)).collect(),
         });
         let incarnation = AtomicU64::new(contents.starts.latest().incarnation);
+        let shown = Mutex::new(ShownStarts { starts: contents.starts.clone(), is_final: false });
         let file = StoredFile::new(disk, contents);
         file.update(|contents| {
             contents.starts.add(random_id());
             true
         });
-        Ok(Incarnations { file, incarnation, earlier_starts })
+        Ok(Incarnations { file, incarnation, shown })
     }
 
     pub(crate) fn incarnation(&self) -> u64 {
@@ -79,7 +85,11 @@ impl Incarnations {
     /// Writes the file if its contents have changed. Blocks.
     pub(crate) fn sync(&self) -> Result<(), IdentityError> {
         self.file.sync()?;
-        self.earlier_starts.lock().take();
+        let durable = self.file.get(|contents| contents.starts.clone());
+        let mut shown = self.shown.lock();
+        if !shown.is_final {
+            shown.starts = durable;
+        }
         Ok(())
     }
 
@@ -89,8 +99,9 @@ impl Incarnations {
 
     /// The starts that this host shows to its peers.
     pub(crate) fn starts(&self) -> Starts {
-        let earlier = self.earlier_starts.lock().clone();
-        earlier.unwrap_or_else(|| self.file.get(|contents| contents.starts.clone()))
+        let mut shown = self.shown.lock();
+        shown.is_final = true;
+        shown.starts.clone()
     }
 
     pub(crate) fn remembered(&self, peer: u64) -> Option<Start> {
@@ -112,7 +123,7 @@ impl Incarnations {
                 let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
                 with_data.for_each(|record| record.origin = Origin::RolledBack);
                 self.incarnation.store(contents.starts.latest().incarnation, Ordering::Release);
-                self.earlier_starts.lock().take();
+                *self.shown.lock() = ShownStarts { starts: contents.starts.clone(), is_final: true };
             }
             is_rolled_back
         });

@@ -35,6 +35,9 @@ use crate::wire::starts::{Start, Starts};
 /// resolver usually takes to fail over to its next server.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The time that a handshake waits for its records to become durable.
+const SYNC_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The time for which only the preferred one of a peer's two addresses is tried.
 const HEAD_START: Duration = Duration::from_millis(250);
 
@@ -49,6 +52,11 @@ async fn receive(stream: &mut Connection, max_length: u32) -> io::Result<Vec<u8>
     let mut body = Vec::new();
     read_frame(stream, max_length, &mut body, TIMEOUT).await?;
     Ok(body)
+}
+
+/// A full or stalled disk must not disconnect this member, so the write may also fail or come later.
+async fn try_to_sync(network: &Network) {
+    drop(timeout(SYNC_PATIENCE, network.context().sync_identity()).await);
 }
 
 fn introduce(network: &Network, peer: u64) -> Introduction {
@@ -228,8 +236,7 @@ async fn call(
             "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
         ));
     }
-    // A full disk must not disconnect this member. The write is repeated later.
-    context.sync_identity().await.ok();
+    try_to_sync(network).await;
     outcome.map(|()| (versions, Some(theirs)))
 }
 
@@ -355,8 +362,7 @@ async fn admit(
         Some(start) => check_process(network, &peer, start)?,
         None => network.runs().record(from, run, theirs.roster.get(&from).copied()),
     }
-    // A full disk must not disconnect this member. The write is repeated later.
-    context.sync_identity().await.ok();
+    try_to_sync(network).await;
     peer.set_versions(versions);
     Ok(Caller { id: from, versions, unconfirmed_address: None })
 }

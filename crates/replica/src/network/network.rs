@@ -135,11 +135,12 @@ impl Network {
         log.groups().into_iter().filter_map(|id| log.group(id)).all(|group| group.last_index() == Ok(0))
     }
 
-    /// The groups in the log, running or not, that have this member and no registry.
+    /// The groups in the log, running or not, that have this member, entries and no registry.
     pub(super) fn unprotected_groups_with(&self, member: u64) -> Vec<u64> {
         let Some(log) = self.log.lock().clone() else { return Vec::new() };
         let has_member = |id: &u64| {
-            let conf = log.group(*id).map(|group| group.conf_state()).unwrap_or_default();
+            let group = log.group(*id).filter(|group| group.last_index() != Ok(0));
+            let conf = group.map(|group| group.conf_state()).unwrap_or_default();
             [conf.voters, conf.learners, conf.voters_outgoing].iter().any(|ids| ids.contains(&member))
         };
         log.groups()
