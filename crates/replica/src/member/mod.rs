@@ -4,6 +4,7 @@ mod apply_queue;
 mod digests;
 pub(crate) mod driver_clock;
 mod gauges;
+mod identity_checks;
 mod leadership;
 pub(crate) mod outbox;
 mod peers;
@@ -12,19 +13,24 @@ mod removal;
 mod replica_identity;
 mod reported_loss;
 mod retention;
+mod turn;
+mod unfit;
 mod unregistered_peers;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use seawall::groups::Position;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
-use seawall::raft::{Apply, Forgotten, Membership, Node, NodeError, NodeResult, Output};
+use seawall::raft::{Forgotten, Membership, Node, NodeError, NodeResult};
 
 use self::apply_queue::ApplyQueue;
+use self::digests::Digests;
+use self::driver_clock::DriverClock;
 use self::gauges::Gauges;
 use self::leadership::{LeaderChange, Leadership};
+use self::outbox::Outbox;
 use self::peers::Peers;
+use self::quiescence::{IdleGroup, Quiescence};
 use self::removal::{MembershipQuestions, Removal};
 use self::replica_identity::ReplicaIdentity;
 use self::reported_loss::ReportedLoss;
@@ -33,10 +39,8 @@ use self::unregistered_peers::UnregisteredPeers;
 use crate::apply::applier::AnyApplier;
 use crate::context::Context;
 use crate::context::telemetry::event;
-use crate::error::Error;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
-use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER, Liveness};
-use crate::identity::{Electorate, Judgement, MessageClass};
+use crate::health::liveness::{ACTIVE_TICKS, Liveness};
 use crate::leader::led_group::LedGroup;
 use crate::leader::{CommandId, Leader, Rejection};
 use crate::mailbox::effects::Digest;
@@ -44,30 +48,17 @@ use crate::mailbox::reads::Reads;
 use crate::mailbox::route::{EventKind, FrameSender, Report, Route};
 use crate::mailbox::session::Pause;
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
-use crate::member::digests::Digests;
-use crate::member::driver_clock::DriverClock;
-use crate::member::outbox::Outbox;
-use crate::member::quiescence::{IdleGroup, Quiescence};
-use crate::network::{Network, Source, send_snapshot};
+use crate::network::{Network, Source};
 use crate::wire::admin_request::{Operation, Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::metadata::Metadata;
 use crate::wire::protocol::Protocol;
-use crate::wire::registration::Registration;
-use crate::wire::registry::Registry;
-use crate::wire::stamp::Addressee;
 
 /// Ticks that a stopping member waits for another member to take over leadership and for its
 /// pending commands.
 const STOP_TICKS: u64 = 30;
-
-/// Ticks without a leader for which a member that is slow to apply leaves the election to others.
-const DEFER_CAMPAIGN_TICKS: u64 = 50;
-
-/// Ticks between attempts to start a node again that has failed on a full disk.
-const RESTART_TICKS: u64 = 10;
 
 /// A peer whose message arrived within this many ticks gets heartbeats even if its host seems
 /// silent.
@@ -508,414 +499,6 @@ impl Member {
             Err(Rejection::Final(why)) => Some(why),
         };
         self.outbox.send(from, Body::Rejected { session, number, refusal });
-    }
-}
-
-/// The member's side of [`identity`](crate::identity).
-impl Member {
-    /// Must follow every change of the metadata, the members, or the replica's record.
-    fn update_identity(&mut self) {
-        self.identity.update(&self.metadata, &self.node.conf_state().voters);
-        self.route.set_stamp(self.identity.stamp());
-        self.outbox.set_identity(self.identity.stamp(), self.identity.credentials());
-        self.update_bar();
-    }
-
-    /// Raft takes a snapshot's members before the applier has loaded its registry, so the node must
-    /// not count votes in between.
-    fn update_bar(&mut self) {
-        let barred = self.node.bar_from_leading(!self.identity.may_lead() || self.queue.has_snapshot());
-        self.check(barred);
-    }
-
-    /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
-    /// group. Which one depends on the group, to spread the leaders.
-    fn campaign_if_first(&mut self) {
-        let mut voters = self.node.conf_state().voters;
-        voters.sort_unstable();
-        let first = voters.iter().min_by_key(|id| id.wrapping_add(self.node.group()) % voters.len() as u64);
-        if first == Some(&self.node.id()) && (self.node.last_index() == 0 || voters.len() == 1) {
-            // If the node cannot campaign now, it waits for its election timeout like the others.
-            self.node.campaign().ok();
-        }
-    }
-
-    fn reset_replaced_peers(&mut self, before: &Registry) {
-        let registered =
-            |peer| self.metadata.registry.as_ref().and_then(|registry| registry.replica_of(peer));
-        for &peer in self.peers.ids().iter().filter(|peer| before.replica_of(**peer) != registered(**peer)) {
-            // Fails only for a peer that is being removed, or a node that has failed.
-            drop(self.node.reset_peer(peer));
-        }
-    }
-
-    /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
-    fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
-        self.check_data_loss();
-        if let EventKind::Registration(message) = event {
-            self.receive_registration(sender, *message);
-            return false;
-        }
-        let class = event.class();
-        let judgement = self.identity.judge(sender, class, &self.node);
-        match (judgement, class) {
-            (Judgement::Accept, MessageClass::Response) => {
-                if let Some(leader) = self.leadership.own_mut() {
-                    leader.record_response(sender.member, sender.stamp.sender);
-                }
-            }
-            (Judgement::Accept, MessageClass::Request) if event.is_vote_request() => {
-                // A replica that waits to be added may have the id of a member that was removed.
-                return sender.stamp.to != Addressee::Founder
-                    || !self.mailbox.view().borrow().voters.is_empty();
-            }
-            (Judgement::Accept, MessageClass::Request) if self.identity.is_removed() => {
-                self.identity.set_removed(false);
-                self.update_identity();
-            }
-            // A removed member that still campaigns says nothing about the present.
-            (Judgement::Misaddressed, _)
-                if !event.is_vote_request()
-                    || self.peers.contains(sender.member)
-                    || self.peers.ids().is_empty() =>
-            {
-                self.announce(sender);
-            }
-            _ => {}
-        }
-        judgement == Judgement::Accept
-    }
-
-    fn announce(&mut self, requester: FrameSender) {
-        // The timeline is known only once the committed entries have been applied.
-        let status = self.node.status();
-        if status.applied < status.commit && !status.awaits_snapshot && self.metadata.registry.is_none() {
-            return;
-        }
-        let was_displaced = self.identity.is_displaced();
-        let announcement = self.identity.misaddressed(requester.stamp, &self.node, self.now);
-        self.update_identity();
-        if let Some(announcement) = announcement {
-            self.outbox.answer(requester, Registration::Announce(announcement));
-        }
-        if self.identity.is_displaced() && !was_displaced {
-            self.mailbox.troubles().record(
-                "this replica is not the one that its peers know: it has lost its data, and does not vote until a \
-                 leader has registered it",
-            );
-        }
-    }
-
-    fn receive_registration(&mut self, sender: FrameSender, message: Registration) {
-        let credentials = self.identity.credentials();
-        let is_addressed = sender.stamp.to == Addressee::Replica(credentials.id);
-        match (message, sender.stamp.sender) {
-            (Registration::Announce(announcement), Some(replica)) if self.peers.contains(sender.member) => {
-                self.unregistered.record(sender.member, self.now);
-                match self.leadership.own_mut() {
-                    Some(leader) if credentials.shares_timeline(announcement) => {
-                        leader.record_announcement(sender.member, replica, self.now);
-                    }
-                    Some(_) => self.outbox.answer(sender, Registration::OtherTimeline),
-                    None => {}
-                }
-            }
-            (Registration::Announce(_) | Registration::AskMembership, _) => {
-                if !self.peers.contains(sender.member) && credentials.electorate() == Electorate::Registered {
-                    self.questions.push(sender, &self.mailbox, self.now);
-                }
-            }
-            (Registration::NotAMember, _) if is_addressed && self.may_be_removed() => {
-                self.identity.set_removed(!self.removal.is_unconfirmed());
-                self.mailbox.end(&Error::Removed { group: self.node.group() });
-            }
-            (Registration::OtherTimeline, _) if is_addressed => self.mailbox.fail(format_args!(
-                "member {} leads the group from a restored backup, and this replica may have entries that the \
-                 backup lacks. Keep a copy of its directory, then call `Host::delete_group` and `Host::join`",
-                sender.member
-            )),
-            (Registration::NotAMember | Registration::OtherTimeline, _) => {}
-        }
-    }
-
-    fn is_member(&self) -> bool {
-        self.mailbox.view().borrow().members().any(|member| member == self.node.id())
-    }
-
-    /// Whether this replica has been a member, and has not reported the end of that.
-    fn may_be_removed(&self) -> bool {
-        self.removal.is_unconfirmed() || (self.is_member() && !self.identity.is_removed())
-    }
-
-    fn check_removal(&mut self) {
-        if self.removal.is_unconfirmed() {
-            // Without a registry, the peers may not understand the question.
-            let is_final = self.removal.is_current(self.queue.applied()) || !self.identity.has_met_registry();
-            if self.node.status().membership != Membership::None {
-                self.removal.set_unconfirmed(false);
-            } else if is_final {
-                return self.mailbox.end(&Error::Removed { group: self.node.group() });
-            }
-        }
-        if self.leadership.is_own() || self.is_quiescent() {
-            self.removal.heard_leader(self.now);
-        } else if self.removal.take_turn_to_ask(self.now) && self.may_be_removed() {
-            let question = || Body::Registration(Registration::AskMembership);
-            self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, question()));
-        }
-    }
-
-    fn answer_questions(&mut self) {
-        for asker in self.questions.take_answerable(self.now) {
-            if !self.peers.contains(asker.member) {
-                self.outbox.answer(asker, Registration::NotAMember);
-            }
-        }
-    }
-}
-
-/// A member that is up, but cannot do the work.
-impl Member {
-    /// Takes the failure of the node. After a full disk the node is started again.
-    pub(crate) fn node_failed(&mut self, error: &NodeError) {
-        let cause = if let NodeError::Failed { cause, .. } = error { cause } else { error };
-        let is_full = matches!(cause, NodeError::Storage(e) if e.is_full());
-        if !is_full || self.node.storage().log().wal().poisoned().is_some() {
-            self.mailbox.fail(error);
-        } else if self.restart_at.is_none() {
-            self.restart_at = Some(self.now + RESTART_TICKS);
-            self.mailbox
-                .troubles()
-                .record(format_args!("this replica pauses until the disk has space: {cause}"));
-            self.check_leader();
-        }
-    }
-
-    fn restart_node(&mut self) {
-        let is_due = self.restart_at.is_some_and(|tick| tick <= self.now);
-        let Some(Position { index, term }) = self.queue.resting_position().filter(|_| is_due) else { return };
-        self.restart_at = None;
-        if let Err(e) = self.node.restart(index, term) {
-            return self.node_failed(&e);
-        }
-        self.node.set_waker(&self.mailbox.wakeup().waker());
-        self.is_rereading = self.node.status().applied < index;
-        self.loss = ReportedLoss::default();
-        self.update_membership();
-        self.campaign_if_first();
-    }
-
-    /// Whether a member's digest differs from that of a majority.
-    fn is_outvoted(&self, member: u64) -> bool {
-        self.digests.as_ref().is_some_and(|digests| digests.is_outvoted(member))
-    }
-
-    /// Hands leadership over if this member's state machine hangs, or has diverged.
-    fn hand_over_if_unfit(&mut self) {
-        let is_hanging = self.context().settings.ticks(self.queue.stalled_ticks(self.now)) > HANGING_AFTER;
-        if self.leadership.is_own()
-            && (is_hanging || self.is_outvoted(self.node.id()))
-            && self.now.is_multiple_of(ACTIVE_TICKS)
-            && let Some(successor) = self.successor()
-            && !self.liveness.is_hanging(successor, self.now)
-            && !self.is_outvoted(successor)
-        {
-            event!(warn, "an unfit leader hands over", group = self.node.group(), peer = successor);
-            let transferred = self.node.transfer_leader(successor);
-            self.check(transferred);
-        }
-    }
-}
-
-/// The work in each iteration of the driver's loop, before and after the node is driven.
-impl Member {
-    /// Passes on what the handles and the applier have left in the mailbox.
-    pub(crate) fn prepare(&mut self) {
-        self.check_data_loss();
-        self.check_leader();
-        let (progress, readers) =
-            self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
-        let has_new_metadata = progress.metadata.is_some();
-        if let Some(metadata) = progress.metadata {
-            self.set_metadata(metadata);
-        }
-        self.report_applied(progress.applied);
-        if has_new_metadata && self.identity.credentials().is_only_voter && self.node.leader().is_none() {
-            // Raft refuses to campaign while the replay has a configuration change left.
-            self.campaign_if_first();
-        }
-        if let Some(request) = self.leadership.handover(self.now) {
-            // The first attempt has reported any error.
-            self.node.step(request).ok();
-            self.check_leader();
-        }
-        self.answer_questions();
-        if let Some(Digest { index, value: digest }) = progress.digest {
-            self.record_digest(self.node.id(), Digest { index, value: digest });
-            self.peers
-                .ids()
-                .iter()
-                .for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
-        }
-        // A dropped reply tells the applier that no snapshot is needed now.
-        if let Some((index, reply)) = progress.save
-            && let Ok(writer) = self.node.snapshot_writer(index)
-        {
-            drop(reply.send(writer));
-        }
-        if let Some(index) = progress.saved {
-            self.retention.snapshot_saved(index, self.context().settings.retained_entries());
-            self.compact();
-        }
-        self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
-        let has_digest = self.digests.is_some();
-        self.as_leader(|leader, group| leader.maintain(group, has_digest));
-        if let Some(leader) = self.node.leader() {
-            self.send_commands(leader);
-        }
-    }
-
-    /// Appends or forwards queued commands until the limit on sent but unapplied bytes is reached
-    /// or one is rejected.
-    fn send_commands(&mut self, to: u64) {
-        loop {
-            let (session, commands) = self.mailbox.take_commands(self.now, self.leadership.is_own());
-            if commands.is_empty() {
-                return;
-            }
-            let pause = if self.leadership.is_own() { Pause::Local } else { Pause::Remote };
-            for (number, entry) in commands {
-                let sent = match self.leadership.own_mut() {
-                    Some(leader) => leader.append(&mut self.node, entry, None),
-                    None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
-                };
-                match sent {
-                    Ok(()) => {}
-                    Err(Rejection::Busy) => self.mailbox.reject(session, number, pause),
-                    Err(Rejection::Final(why)) => self.mailbox.refuse(session, number, why),
-                }
-            }
-        }
-    }
-
-    fn report_applied(&mut self, index: u64) {
-        if index <= self.queue.applied() {
-            return;
-        }
-        let reported = self.node.report_applied(index);
-        self.check(reported);
-        if let Some(leader) = self.leadership.own_mut() {
-            leader.applied(index);
-        }
-        let had_snapshot = self.queue.has_snapshot();
-        if self.queue.advance(index, self.now)
-            && !self.mailbox.view().borrow().has_members(&self.node.conf_state())
-        {
-            self.update_membership();
-        } else if had_snapshot {
-            self.update_bar();
-        }
-        if self.leadership.handover(self.now).is_some() {
-            self.mailbox.wakeup().wake_driver();
-        }
-    }
-
-    fn compact(&mut self) {
-        let Some(target) = self.retention.target().filter(|target| *target <= self.queue.applied()) else {
-            return;
-        };
-        if self.restart_at.is_none() && !self.is_rereading {
-            let compacted = self.node.compact(target).map(|index| self.retention.compacted(index));
-            self.check(compacted);
-        }
-    }
-
-    fn apply(&mut self, work: Apply) {
-        if let Apply::Entries(entries) = &work {
-            let (last_index, _) = work.last();
-            self.retention.committed(last_index, entries.iter().map(|entry| entry.data.len() as u64).sum());
-        }
-        if let Some(leader) = self.leadership.own_mut() {
-            let (last_index, _) = work.last();
-            leader.committed(last_index, &self.network.context().metrics);
-        }
-        if let Some(applied) = self.queue.push(work, self.now) {
-            self.report_applied(applied.index);
-            if applied.needs_turn {
-                self.mailbox.wakeup().wake_driver();
-            }
-        } else if self.queue.has_snapshot() {
-            self.update_bar();
-        }
-    }
-
-    /// Whether this member should leave the current election to a member that applies faster.
-    fn defers_campaign(&self) -> bool {
-        let settings = &self.context().settings;
-        self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1))
-            && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
-    }
-
-    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {
-        self.check_leader();
-        if let Some(output) = output {
-            self.act_on(output, clock);
-        }
-        self.review_quiescence(clock.hosts());
-    }
-
-    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
-        let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
-        if has(MessageType::MsgRequestVote) {
-            self.context().metrics.elections.increment(1);
-        }
-        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !clock.admit_election()) {
-            messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
-        }
-        // Only the commit of a command can wait. Operators expect to see other changes everywhere.
-        let may_delay = self.stop_at.is_none()
-            && self
-                .leadership
-                .own()
-                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
-        for message in messages {
-            let to = message.to;
-            let term = message.term;
-            if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
-                self.report_unreachable(to);
-            }
-        }
-    }
-
-    fn act_on(&mut self, out: Output, clock: &mut DriverClock) {
-        self.send_messages(out.messages, clock);
-        // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
-        out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
-        // The node counts a dropped snapshot as failed.
-        for snapshot in out.snapshots.into_iter().filter(|_| !self.is_outvoted(self.node.id())) {
-            send_snapshot(
-                &self.network,
-                self.route.clone(),
-                out.group,
-                self.outbox.stamp_for(snapshot.to()),
-                snapshot,
-            );
-        }
-        let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
-        out.apply.into_iter().for_each(|work| self.apply(work));
-        out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
-        out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
-        if has_progress && self.leadership.own().is_some_and(|leader| leader.has_requests()) {
-            self.mailbox.wakeup().wake_driver();
-        }
-        if let Some(at_least) = out.wanted_snapshot {
-            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
-            self.queue.request_snapshot(at_least, is_corrupt);
-        }
-        if out.removed {
-            self.removal.set_unconfirmed(true);
-            self.check_removal();
-        }
     }
 }
 

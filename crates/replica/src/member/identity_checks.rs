@@ -1,0 +1,174 @@
+//! A member's side of [`identity`](crate::identity): the stamps of frames, registration, and
+//! removal.
+
+use super::Member;
+use crate::error::Error;
+use crate::identity::{Electorate, Judgement, MessageClass};
+use crate::mailbox::route::{EventKind, FrameSender};
+use crate::wire::frame::Body;
+use crate::wire::registration::Registration;
+use crate::wire::registry::Registry;
+use crate::wire::stamp::Addressee;
+use seawall::raft::Membership;
+
+impl Member {
+    /// Must follow every change of the metadata, the members, or the replica's record.
+    pub(super) fn update_identity(&mut self) {
+        self.identity.update(&self.metadata, &self.node.conf_state().voters);
+        self.route.set_stamp(self.identity.stamp());
+        self.outbox.set_identity(self.identity.stamp(), self.identity.credentials());
+        self.update_bar();
+    }
+
+    /// Raft takes a snapshot's members before the applier has loaded its registry, so the node must
+    /// not count votes in between.
+    pub(super) fn update_bar(&mut self) {
+        let barred = self.node.bar_from_leading(!self.identity.may_lead() || self.queue.has_snapshot());
+        self.check(barred);
+    }
+
+    /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
+    /// group. Which one depends on the group, to spread the leaders.
+    pub(super) fn campaign_if_first(&mut self) {
+        let mut voters = self.node.conf_state().voters;
+        voters.sort_unstable();
+        let first = voters.iter().min_by_key(|id| id.wrapping_add(self.node.group()) % voters.len() as u64);
+        if first == Some(&self.node.id()) && (self.node.last_index() == 0 || voters.len() == 1) {
+            // If the node cannot campaign now, it waits for its election timeout like the others.
+            self.node.campaign().ok();
+        }
+    }
+
+    pub(super) fn reset_replaced_peers(&mut self, before: &Registry) {
+        let registered =
+            |peer| self.metadata.registry.as_ref().and_then(|registry| registry.replica_of(peer));
+        for &peer in self.peers.ids().iter().filter(|peer| before.replica_of(**peer) != registered(**peer)) {
+            // Fails only for a peer that is being removed, or a node that has failed.
+            drop(self.node.reset_peer(peer));
+        }
+    }
+
+    /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
+    pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
+        self.check_data_loss();
+        if let EventKind::Registration(message) = event {
+            self.receive_registration(sender, *message);
+            return false;
+        }
+        let class = event.class();
+        let judgement = self.identity.judge(sender, class, &self.node);
+        match (judgement, class) {
+            (Judgement::Accept, MessageClass::Response) => {
+                if let Some(leader) = self.leadership.own_mut() {
+                    leader.record_response(sender.member, sender.stamp.sender);
+                }
+            }
+            (Judgement::Accept, MessageClass::Request) if event.is_vote_request() => {
+                // A replica that waits to be added may have the id of a member that was removed.
+                return sender.stamp.to != Addressee::Founder
+                    || !self.mailbox.view().borrow().voters.is_empty();
+            }
+            (Judgement::Accept, MessageClass::Request) if self.identity.is_removed() => {
+                self.identity.set_removed(false);
+                self.update_identity();
+            }
+            // A removed member that still campaigns says nothing about the present.
+            (Judgement::Misaddressed, _)
+                if !event.is_vote_request()
+                    || self.peers.contains(sender.member)
+                    || self.peers.ids().is_empty() =>
+            {
+                self.announce(sender);
+            }
+            _ => {}
+        }
+        judgement == Judgement::Accept
+    }
+
+    fn announce(&mut self, requester: FrameSender) {
+        // The timeline is known only once the committed entries have been applied.
+        let status = self.node.status();
+        if status.applied < status.commit && !status.awaits_snapshot && self.metadata.registry.is_none() {
+            return;
+        }
+        let was_displaced = self.identity.is_displaced();
+        let announcement = self.identity.misaddressed(requester.stamp, &self.node, self.now);
+        self.update_identity();
+        if let Some(announcement) = announcement {
+            self.outbox.answer(requester, Registration::Announce(announcement));
+        }
+        if self.identity.is_displaced() && !was_displaced {
+            self.mailbox.troubles().record(
+                "this replica is not the one that its peers know: it has lost its data, and does not vote until a \
+                 leader has registered it",
+            );
+        }
+    }
+
+    fn receive_registration(&mut self, sender: FrameSender, message: Registration) {
+        let credentials = self.identity.credentials();
+        let is_addressed = sender.stamp.to == Addressee::Replica(credentials.id);
+        match (message, sender.stamp.sender) {
+            (Registration::Announce(announcement), Some(replica)) if self.peers.contains(sender.member) => {
+                self.unregistered.record(sender.member, self.now);
+                match self.leadership.own_mut() {
+                    Some(leader) if credentials.shares_timeline(announcement) => {
+                        leader.record_announcement(sender.member, replica, self.now);
+                    }
+                    Some(_) => self.outbox.answer(sender, Registration::OtherTimeline),
+                    None => {}
+                }
+            }
+            (Registration::Announce(_) | Registration::AskMembership, _) => {
+                if !self.peers.contains(sender.member) && credentials.electorate() == Electorate::Registered {
+                    self.questions.push(sender, &self.mailbox, self.now);
+                }
+            }
+            (Registration::NotAMember, _) if is_addressed && self.may_be_removed() => {
+                self.identity.set_removed(!self.removal.is_unconfirmed());
+                self.mailbox.end(&Error::Removed { group: self.node.group() });
+            }
+            (Registration::OtherTimeline, _) if is_addressed => self.mailbox.fail(format_args!(
+                "member {} leads the group from a restored backup, and this replica may have entries that the \
+                 backup lacks. Keep a copy of its directory, then call `Host::delete_group` and `Host::join`",
+                sender.member
+            )),
+            (Registration::NotAMember | Registration::OtherTimeline, _) => {}
+        }
+    }
+
+    fn is_member(&self) -> bool {
+        self.mailbox.view().borrow().members().any(|member| member == self.node.id())
+    }
+
+    /// Whether this replica has been a member, and has not reported the end of that.
+    fn may_be_removed(&self) -> bool {
+        self.removal.is_unconfirmed() || (self.is_member() && !self.identity.is_removed())
+    }
+
+    pub(super) fn check_removal(&mut self) {
+        if self.removal.is_unconfirmed() {
+            // Without a registry, the peers may not understand the question.
+            let is_final = self.removal.is_current(self.queue.applied()) || !self.identity.has_met_registry();
+            if self.node.status().membership != Membership::None {
+                self.removal.set_unconfirmed(false);
+            } else if is_final {
+                return self.mailbox.end(&Error::Removed { group: self.node.group() });
+            }
+        }
+        if self.leadership.is_own() || self.is_quiescent() {
+            self.removal.heard_leader(self.now);
+        } else if self.removal.take_turn_to_ask(self.now) && self.may_be_removed() {
+            let question = || Body::Registration(Registration::AskMembership);
+            self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, question()));
+        }
+    }
+
+    pub(super) fn answer_questions(&mut self) {
+        for asker in self.questions.take_answerable(self.now) {
+            if !self.peers.contains(asker.member) {
+                self.outbox.answer(asker, Registration::NotAMember);
+            }
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! A member's work in each iteration of the driver's loop, before and after its node is driven.
+
+use super::Member;
+use super::driver_clock::DriverClock;
+use crate::leader::Rejection;
+use crate::mailbox::effects::Digest;
+use crate::mailbox::session::Pause;
+use crate::network::send_snapshot;
+use crate::wire::frame::Body;
+use seawall::raft::raft::eraftpb::{Message, MessageType};
+use seawall::raft::{Apply, Output};
+use std::time::Duration;
+
+/// Ticks without a leader for which a member that is slow to apply leaves the election to others.
+const DEFER_CAMPAIGN_TICKS: u64 = 50;
+
+impl Member {
+    /// Passes on what the handles and the applier have left in the mailbox.
+    pub(crate) fn prepare(&mut self) {
+        self.check_data_loss();
+        self.check_leader();
+        let (progress, readers) =
+            self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
+        let has_new_metadata = progress.metadata.is_some();
+        if let Some(metadata) = progress.metadata {
+            self.set_metadata(metadata);
+        }
+        self.report_applied(progress.applied);
+        if has_new_metadata && self.identity.credentials().is_only_voter && self.node.leader().is_none() {
+            // Raft refuses to campaign while the replay has a configuration change left.
+            self.campaign_if_first();
+        }
+        if let Some(request) = self.leadership.handover(self.now) {
+            // The first attempt has reported any error.
+            self.node.step(request).ok();
+            self.check_leader();
+        }
+        self.answer_questions();
+        if let Some(Digest { index, value: digest }) = progress.digest {
+            self.record_digest(self.node.id(), Digest { index, value: digest });
+            self.peers
+                .ids()
+                .iter()
+                .for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
+        }
+        // A dropped reply tells the applier that no snapshot is needed now.
+        if let Some((index, reply)) = progress.save
+            && let Ok(writer) = self.node.snapshot_writer(index)
+        {
+            drop(reply.send(writer));
+        }
+        if let Some(index) = progress.saved {
+            self.retention.snapshot_saved(index, self.context().settings.retained_entries());
+            self.compact();
+        }
+        self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
+        let has_digest = self.digests.is_some();
+        self.as_leader(|leader, group| leader.maintain(group, has_digest));
+        if let Some(leader) = self.node.leader() {
+            self.send_commands(leader);
+        }
+    }
+
+    /// Appends or forwards queued commands until the limit on sent but unapplied bytes is reached
+    /// or one is rejected.
+    fn send_commands(&mut self, to: u64) {
+        loop {
+            let (session, commands) = self.mailbox.take_commands(self.now, self.leadership.is_own());
+            if commands.is_empty() {
+                return;
+            }
+            let pause = if self.leadership.is_own() { Pause::Local } else { Pause::Remote };
+            for (number, entry) in commands {
+                let sent = match self.leadership.own_mut() {
+                    Some(leader) => leader.append(&mut self.node, entry, None),
+                    None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
+                };
+                match sent {
+                    Ok(()) => {}
+                    Err(Rejection::Busy) => self.mailbox.reject(session, number, pause),
+                    Err(Rejection::Final(why)) => self.mailbox.refuse(session, number, why),
+                }
+            }
+        }
+    }
+
+    fn report_applied(&mut self, index: u64) {
+        if index <= self.queue.applied() {
+            return;
+        }
+        let reported = self.node.report_applied(index);
+        self.check(reported);
+        if let Some(leader) = self.leadership.own_mut() {
+            leader.applied(index);
+        }
+        let had_snapshot = self.queue.has_snapshot();
+        if self.queue.advance(index, self.now)
+            && !self.mailbox.view().borrow().has_members(&self.node.conf_state())
+        {
+            self.update_membership();
+        } else if had_snapshot {
+            self.update_bar();
+        }
+        if self.leadership.handover(self.now).is_some() {
+            self.mailbox.wakeup().wake_driver();
+        }
+    }
+
+    pub(super) fn compact(&mut self) {
+        let Some(target) = self.retention.target().filter(|target| *target <= self.queue.applied()) else {
+            return;
+        };
+        if self.restart_at.is_none() && !self.is_rereading {
+            let compacted = self.node.compact(target).map(|index| self.retention.compacted(index));
+            self.check(compacted);
+        }
+    }
+
+    fn apply(&mut self, work: Apply) {
+        if let Apply::Entries(entries) = &work {
+            let (last_index, _) = work.last();
+            self.retention.committed(last_index, entries.iter().map(|entry| entry.data.len() as u64).sum());
+        }
+        if let Some(leader) = self.leadership.own_mut() {
+            let (last_index, _) = work.last();
+            leader.committed(last_index, &self.network.context().metrics);
+        }
+        if let Some(applied) = self.queue.push(work, self.now) {
+            self.report_applied(applied.index);
+            if applied.needs_turn {
+                self.mailbox.wakeup().wake_driver();
+            }
+        } else if self.queue.has_snapshot() {
+            self.update_bar();
+        }
+    }
+
+    /// Whether this member should leave the current election to a member that applies faster.
+    fn defers_campaign(&self) -> bool {
+        let settings = &self.context().settings;
+        self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1))
+            && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
+    }
+
+    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {
+        self.check_leader();
+        if let Some(output) = output {
+            self.act_on(output, clock);
+        }
+        self.review_quiescence(clock.hosts());
+    }
+
+    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
+        let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
+        if has(MessageType::MsgRequestVote) {
+            self.context().metrics.elections.increment(1);
+        }
+        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !clock.admit_election()) {
+            messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
+        }
+        // Only the commit of a command can wait. Operators expect to see other changes everywhere.
+        let may_delay = self.stop_at.is_none()
+            && self
+                .leadership
+                .own()
+                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
+        for message in messages {
+            let to = message.to;
+            let term = message.term;
+            if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
+                self.report_unreachable(to);
+            }
+        }
+    }
+
+    fn act_on(&mut self, out: Output, clock: &mut DriverClock) {
+        self.send_messages(out.messages, clock);
+        // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
+        out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
+        // The node counts a dropped snapshot as failed.
+        for snapshot in out.snapshots.into_iter().filter(|_| !self.is_outvoted(self.node.id())) {
+            send_snapshot(
+                &self.network,
+                self.route.clone(),
+                out.group,
+                self.outbox.stamp_for(snapshot.to()),
+                snapshot,
+            );
+        }
+        let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
+        out.apply.into_iter().for_each(|work| self.apply(work));
+        out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
+        out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
+        if has_progress && self.leadership.own().is_some_and(|leader| leader.has_requests()) {
+            self.mailbox.wakeup().wake_driver();
+        }
+        if let Some(at_least) = out.wanted_snapshot {
+            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
+            self.queue.request_snapshot(at_least, is_corrupt);
+        }
+        if out.removed {
+            self.removal.set_unconfirmed(true);
+            self.check_removal();
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! A member that is up, but cannot do the work: its disk is full, or its state machine hangs or has
+//! diverged.
+
+use super::Member;
+use super::reported_loss::ReportedLoss;
+use crate::context::telemetry::event;
+use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
+use seawall::groups::Position;
+use seawall::raft::NodeError;
+
+/// Ticks between attempts to start a node again that has failed on a full disk.
+const RESTART_TICKS: u64 = 10;
+
+impl Member {
+    /// Takes the failure of the node. After a full disk the node is started again.
+    pub(crate) fn node_failed(&mut self, error: &NodeError) {
+        let cause = if let NodeError::Failed { cause, .. } = error { cause } else { error };
+        let is_full = matches!(cause, NodeError::Storage(e) if e.is_full());
+        if !is_full || self.node.storage().log().wal().poisoned().is_some() {
+            self.mailbox.fail(error);
+        } else if self.restart_at.is_none() {
+            self.restart_at = Some(self.now + RESTART_TICKS);
+            self.mailbox
+                .troubles()
+                .record(format_args!("this replica pauses until the disk has space: {cause}"));
+            self.check_leader();
+        }
+    }
+
+    pub(super) fn restart_node(&mut self) {
+        let is_due = self.restart_at.is_some_and(|tick| tick <= self.now);
+        let Some(Position { index, term }) = self.queue.resting_position().filter(|_| is_due) else { return };
+        self.restart_at = None;
+        if let Err(e) = self.node.restart(index, term) {
+            return self.node_failed(&e);
+        }
+        self.node.set_waker(&self.mailbox.wakeup().waker());
+        self.is_rereading = self.node.status().applied < index;
+        self.loss = ReportedLoss::default();
+        self.update_membership();
+        self.campaign_if_first();
+    }
+
+    /// Whether a member's digest differs from that of a majority.
+    pub(super) fn is_outvoted(&self, member: u64) -> bool {
+        self.digests.as_ref().is_some_and(|digests| digests.is_outvoted(member))
+    }
+
+    /// Hands leadership over if this member's state machine hangs, or has diverged.
+    pub(super) fn hand_over_if_unfit(&mut self) {
+        let is_hanging = self.context().settings.ticks(self.queue.stalled_ticks(self.now)) > HANGING_AFTER;
+        if self.leadership.is_own()
+            && (is_hanging || self.is_outvoted(self.node.id()))
+            && self.now.is_multiple_of(ACTIVE_TICKS)
+            && let Some(successor) = self.successor()
+            && !self.liveness.is_hanging(successor, self.now)
+            && !self.is_outvoted(successor)
+        {
+            event!(warn, "an unfit leader hands over", group = self.node.group(), peer = successor);
+            let transferred = self.node.transfer_leader(successor);
+            self.check(transferred);
+        }
+    }
+}
