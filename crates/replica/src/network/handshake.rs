@@ -15,7 +15,7 @@
 //! directory, must therefore not change how this host treats the real member with that id.
 
 use std::io;
-use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -124,19 +124,26 @@ pub(super) async fn connect(
     purpose: Purpose,
 ) -> Result<Outgoing, UnreachablePeer> {
     let (preferred, alternative) = peer.addresses();
-    let mut first = pin!(connect_at(network, peer, purpose, preferred));
-    let Some(alternative) = alternative else { return first.await };
-    let mut second = pin!(async {
-        sleep(HEAD_START).await;
-        connect_at(network, peer, purpose, alternative).await
-    });
+    let Some(alternative) = alternative else { return connect_at(network, peer, purpose, preferred).await };
+    let failed_addresses = AtomicUsize::new(0);
+    // One address may refuse until the peer is up, while the other never answers.
+    let keep_trying = |address: String, delay: Duration| {
+        let failed_addresses = &failed_addresses;
+        async move {
+            sleep(delay).await;
+            let mut result = connect_at(network, peer, purpose, address.clone()).await;
+            failed_addresses.fetch_add(1, Ordering::Relaxed);
+            while result.is_err() && failed_addresses.load(Ordering::Relaxed) < 2 {
+                sleep(2 * HEAD_START).await;
+                result = connect_at(network, peer, purpose, address.clone()).await;
+            }
+            result
+        }
+    };
     tokio::select! {
         biased;
-        result = &mut first => match result {
-            Ok(outgoing) => Ok(outgoing),
-            Err(e) => second.await.map_err(|_| e),
-        },
-        Ok(outgoing) = &mut second => Ok(outgoing),
+        result = keep_trying(preferred, Duration::ZERO) => result,
+        result = keep_trying(alternative, HEAD_START) => result,
     }
 }
 
