@@ -45,6 +45,8 @@ pub(crate) struct Credentials {
     pub(crate) origin: Origin,
     /// As of the last applied entry.
     pub(crate) registry: Option<Registry>,
+    /// The last index of the log when the replica started.
+    pub(crate) recovered_index: u64,
     pub(crate) is_only_voter: bool,
     /// An operator has forced the present members on this replica.
     pub(crate) is_forced: bool,
@@ -105,15 +107,17 @@ impl Credentials {
     }
 
     pub(crate) fn announcement(&self) -> Announcement {
+        let is_restored = matches!(self.origin, Origin::Restored | Origin::Rejoining);
         Announcement {
             timeline: self.registry.as_ref().map(Registry::timeline),
-            is_restored: matches!(self.origin, Origin::Restored | Origin::Rejoining),
+            restored_index: is_restored.then_some(self.recovered_index),
         }
     }
 
     /// Whether an announced replica's committed entries are a prefix of this one's log.
     pub(crate) fn shares_timeline(&self, announcement: Announcement) -> bool {
         let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.timeline) else { return true };
-        theirs == ours.timeline() || (announcement.is_restored && theirs == ours.parent())
+        let precedes_fork = announcement.restored_index.is_some_and(|index| index <= ours.fork_index());
+        theirs == ours.timeline() || (theirs == ours.parent() && precedes_fork)
     }
 }

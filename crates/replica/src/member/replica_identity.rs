@@ -50,6 +50,7 @@ impl ReplicaIdentity {
             id: Incarnations::replica_id(incarnation, group, record.nonce),
             origin: record.origin,
             registry: None,
+            recovered_index: node.last_index(),
             is_only_voter: false,
             is_forced: false,
         };
@@ -154,10 +155,10 @@ impl ReplicaIdentity {
         let judgement = self.credentials.judge(sender.member, sender.stamp, class);
         let is_addressed =
             class == MessageClass::Request && sender.stamp.to == Addressee::Replica(self.credentials.id);
+        let enforces = |guard| self.context.settings.enforces(guard);
         match judgement {
-            _ if !self.context.settings.enforces(Guard::DataLoss) && class != MessageClass::Other => {
-                Judgement::Accept
-            }
+            _ if !enforces(Guard::ClusterIdentity) => Judgement::Accept,
+            _ if !enforces(Guard::DataLoss) && class != MessageClass::Other => Judgement::Accept,
             // Its predecessor had the same id if it was deleted before its record was durable.
             _ if is_addressed && self.record.origin == Origin::New && node.last_index() == 0 => {
                 Judgement::Misaddressed

@@ -331,7 +331,7 @@ mod tests {
         let mut frames: Vec<_> =
             bodies.into_iter().map(|body| Frame { group: 1, stamp: stamp(protocol), body }).collect();
         if protocol.includes(Protocol::V3) {
-            let announcement = Announcement { timeline: Some(Timeline(6)), is_restored: true };
+            let announcement = Announcement { timeline: Some(Timeline(6)), restored_index: Some(7) };
             for (to, message) in [
                 (Addressee::Founder, Registration::AskMembership),
                 (Addressee::Restored, Registration::Announce(announcement)),

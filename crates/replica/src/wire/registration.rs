@@ -8,7 +8,8 @@ use super::registry::Timeline;
 pub(crate) struct Announcement {
     /// `None` if the replica has no registry.
     pub(crate) timeline: Option<Timeline>,
-    pub(crate) is_restored: bool,
+    /// The last index of the backup that the replica was restored from, if it was.
+    pub(crate) restored_index: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +26,9 @@ pub(crate) enum Registration {
 impl Registration {
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         match self {
-            Registration::Announce(Announcement { timeline, is_restored }) => {
-                to.extend([1, u8::from(*is_restored)]);
+            Registration::Announce(Announcement { timeline, restored_index }) => {
+                to.push(1);
+                put_u64(to, restored_index.unwrap_or(0));
                 put_u64(to, timeline.map_or(0, |timeline| timeline.0));
             }
             Registration::AskMembership => to.push(2),
@@ -38,7 +40,7 @@ impl Registration {
     pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Registration> {
         Some(match from.u8()? {
             1 => Registration::Announce(Announcement {
-                is_restored: from.bool()?,
+                restored_index: Some(from.u64()?).filter(|index| *index != 0),
                 timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
             }),
             2 => Registration::AskMembership,

@@ -22,6 +22,8 @@ pub(crate) struct Registry {
     timeline: Timeline,
     /// The timeline of the backups that this one began from; the same one if there were none.
     parent: Timeline,
+    /// The index of the entry that began the timeline.
+    began_at: u64,
     replicas: BTreeMap<u64, ReplicaId>,
 }
 
@@ -60,6 +62,12 @@ impl Registry {
         self.parent
     }
 
+    /// The last index that the timeline shares with its parent. Its first leader appended an empty
+    /// entry after that, and then began it.
+    pub(crate) fn fork_index(&self) -> u64 {
+        self.began_at.saturating_sub(2)
+    }
+
     pub(crate) fn replica_of(&self, member: u64) -> Option<ReplicaId> {
         self.replicas.get(&member).copied()
     }
@@ -69,7 +77,7 @@ impl Registry {
         match (change, registry.as_mut()) {
             (RegistryChange::Begin { timeline, replicas }, before) => {
                 let parent = before.map_or(timeline, |before| before.timeline);
-                *registry = Some(Registry { index, timeline, parent, replicas });
+                *registry = Some(Registry { index, timeline, parent, began_at: index, replicas });
             }
             (RegistryChange::Toggle(replicas), Some(registry)) => {
                 registry.index = index;
@@ -89,7 +97,9 @@ impl Registry {
     }
 
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
-        [self.index, self.timeline.0, self.parent.0].into_iter().for_each(|number| put_u64(to, number));
+        [self.index, self.timeline.0, self.parent.0, self.began_at]
+            .into_iter()
+            .for_each(|number| put_u64(to, number));
         encode_replicas(&self.replicas, to);
     }
 
@@ -98,6 +108,7 @@ impl Registry {
             index: from.u64()?,
             timeline: Timeline(from.u64()?),
             parent: Timeline(from.u64()?),
+            began_at: from.u64()?,
             replicas: decode_replicas(from)?,
         })
     }
