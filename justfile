@@ -20,6 +20,10 @@ sweep states="1000000" seed=`date +%s`:
     cargo run --release -p seawall-checks --bin crash_sweep -- --states {{ states }} --seed {{ seed }}
     cargo run --release -p seawall-checks --bin crash_sweep -- --states {{ states }} --seed {{ seed }} --raft
 
+# Search for faults in simulated clusters, with fresh seeds
+simulate minutes="10":
+    SEAWALL_MINUTES={{ minutes }} .ci/run simulator-long
+
 # Fuzz each target for the given number of minutes; needs cargo-fuzz
 fuzz minutes="10" *targets:
     fuzz/run.sh {{ minutes }} {{ targets }}

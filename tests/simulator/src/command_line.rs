@@ -8,7 +8,7 @@ use clap::{Args, Parser, ValueEnum as _};
 
 use crate::operator::Action;
 use crate::product_events::Verbosity;
-use crate::report::Report;
+use crate::report::{Property, Report};
 use crate::run::{DisabledGuard, Run};
 use crate::search::{CHILD_ARGUMENT, Search, perform, shrink};
 
@@ -27,6 +27,9 @@ enum Command {
         /// Ends after this many failures. With more than one, they are only listed.
         #[arg(long, default_value_t = 1)]
         max_failures: usize,
+        /// Goes on until one of these properties is violated, whatever else fails.
+        #[arg(long, value_delimiter = ',')]
+        until: Vec<Property>,
         /// Concurrent runs; by default one for each core.
         #[arg(long)]
         jobs: Option<usize>,
@@ -63,6 +66,9 @@ struct RunOptions {
     /// Turns off a check of the product, as a negative control.
     #[arg(long)]
     disable: Option<DisabledGuard>,
+    /// Also takes volumes from groups that have no registry yet, and creates such groups again.
+    #[arg(long)]
+    unprotected: bool,
 }
 
 impl RunOptions {
@@ -76,6 +82,7 @@ impl RunOptions {
             allowed: allowed.collect(),
             steps: None,
             disabled_guard: self.disable,
+            is_unprotected: self.unprotected,
             verbosity: Verbosity::Events,
         }
     }
@@ -94,6 +101,7 @@ impl RunOptions {
             list("only", self.only.iter().map(Action::to_string).collect()),
             list("without", self.without.iter().map(Action::to_string).collect()),
             list("disable", guards.map(|guard| guard.get_name().to_owned()).collect()),
+            if self.unprotected { " --unprotected".to_owned() } else { String::new() },
             steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
         ]
         .concat()
@@ -128,12 +136,14 @@ pub fn main() -> ExitCode {
         serde_json::from_str::<Run>(run).expect("the search passes a run").perform();
     }
     let has_failed = match Command::parse() {
-        Command::Search { first_seed, seeds, minutes, max_failures, jobs, coverage, options } => {
+        Command::Search { first_seed, seeds, minutes, max_failures, until, jobs, coverage, options } => {
+            let max_failures = if until.is_empty() { max_failures } else { usize::MAX };
             let search = Search {
                 template: options.run(first_seed),
                 seeds: first_seed..first_seed.saturating_add(seeds),
                 time_limit: minutes.map(|minutes| Duration::from_secs_f64(60.0 * minutes)),
                 max_failures,
+                until,
                 jobs: jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from)),
             };
             let started = Instant::now();
@@ -142,6 +152,9 @@ pub fn main() -> ExitCode {
             if let Some((seed, violation)) = findings.failures.first_key_value().filter(|_| max_failures == 1)
             {
                 options.explain(&shrink(&options.run(*seed), violation.property));
+            }
+            if let Some((seed, violation)) = findings.first_of(&search.until) {
+                println!("found: {:?} with seed {seed}", violation.property);
             }
             if coverage {
                 print!("{}", findings.coverage);

@@ -11,7 +11,8 @@ use crate::kernel;
 use crate::random::mix;
 
 /// A promise of the product.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[value(rename_all = "verbatim")]
 pub enum Property {
     /// An acknowledged command is never replaced, unless the faults destroyed every copy.
     NoLostWrite,

@@ -50,6 +50,7 @@ pub struct Run {
     /// The numbers of the steps that are performed; all if `None`. The others only take their time.
     pub steps: Option<BTreeSet<usize>>,
     pub disabled_guard: Option<DisabledGuard>,
+    pub is_unprotected: bool,
     pub verbosity: Verbosity,
 }
 
@@ -79,7 +80,7 @@ impl Run {
     async fn simulate(&self) {
         let schedule = self.schedule();
         let mut random = Random::new(!self.seed);
-        let scenario = Scenario::draw(&mut random, self.disabled_guard.map(Guard::from));
+        let scenario = Scenario::draw(&mut random, self.disabled_guard.map(Guard::from), self.is_unprotected);
         note(format_args!("{scenario:?}"));
         let world = World::start(scenario, &schedule.enabled, &mut random);
         for step in schedule.steps {

@@ -46,10 +46,12 @@ pub struct Scenario {
     pub first_release: Release,
     /// A check of the product that is turned off, to show that the oracle notices.
     pub disabled_guard: Option<Guard>,
+    /// Whether groups that have no registry yet are held to the promises of those with one.
+    pub is_unprotected: bool,
 }
 
 impl Scenario {
-    pub fn draw(random: &mut Random, disabled_guard: Option<Guard>) -> Scenario {
+    pub fn draw(random: &mut Random, disabled_guard: Option<Guard>, is_unprotected: bool) -> Scenario {
         let largest_command: u64 = random.one_of([16, 16, 16, 1000, 1000, 20_000, 20_000, 200_000, 2 << 20]);
         Scenario {
             hosts: random.one_of([1, 2, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7]),
@@ -74,6 +76,7 @@ impl Scenario {
                 application_version: random.one_of([1, 2, 2, 2]),
             },
             disabled_guard,
+            is_unprotected,
         }
     }
 

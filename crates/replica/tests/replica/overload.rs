@@ -89,7 +89,8 @@ const COST: Duration = Duration::from_millis(2);
 async fn start(machines: [Slow; 3], timeout: Duration) -> (Vec<(Host, Syncing)>, Vec<Replica<Slow>>) {
     let (mesh, mut hosts, mut replicas) = (Mesh::default(), Vec::new(), Vec::new());
     for (id, machine) in (1..).zip(machines) {
-        let host = host_with(&mesh, id, &SimDisk::new(), HostOptions::new().timeout(timeout)).await;
+        let options = HostOptions::new().timeout(timeout).max_backlog(Duration::from_secs(1));
+        let host = host_with(&mesh, id, &SimDisk::new(), options).await;
         replicas.push(host.0.create(GROUP, [1, 2, 3], machine).await.unwrap());
         hosts.push(host);
     }

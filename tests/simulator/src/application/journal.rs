@@ -17,8 +17,8 @@ pub const INJECTED: &str = "injected fault";
 /// The first bytes of every command, by which bit rot finds it in a file.
 pub const COMMAND_MARKER: &[u8; 8] = b"COMMAND:";
 
-/// The time within which all members learn that one has diverged.
-const ALARM_SPREADS: Duration = Duration::from_secs(2);
+/// The time for which a snapshot may be on its way before its receiver starts.
+const IN_TRANSIT: Duration = Duration::from_secs(2);
 
 type DataError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -213,7 +213,7 @@ impl StateMachine for Journal {
         let named_at = self.incarnation.membership().named_as_diverged_at(source);
         // A member that has loaded such a state before may be loading its own snapshot.
         let is_news = source != 0 && self.incarnation.placement().tainted.insert(self.boot.id);
-        if is_news && named_at.is_some_and(|at| at + ALARM_SPREADS < self.started_at) {
+        if is_news && named_at.is_some_and(|at| at + IN_TRANSIT < self.started_at) {
             let what = format!("member {} loads the state of the diverged member {source}", self.boot.id);
             fail(Property::DivergenceContained, format!("{}: {what}", self.incarnation));
         }

@@ -179,7 +179,8 @@ impl Process {
         }
         match self.boot.site {
             Site::Clone(_) => {}
-            _ if incarnation.placement().unstarted.contains(&self.id()) => {
+            // Peers cannot tell a late founder on a new volume from one that has lost its data.
+            _ if incarnation.placement().unstarted.contains(&self.id()) && !volume.had_others => {
                 incarnation.membership().start_first(self.id(), volume.id);
             }
             _ => incarnation.membership().start(self.id(), volume.id, has_data),

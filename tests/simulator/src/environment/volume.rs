@@ -27,6 +27,8 @@ pub struct Volume {
     /// copy, or `create` is called on it again. A majority of such volumes would be a new cluster.
     pub impersonates: BTreeSet<u64>,
     pub has_bit_rot: bool,
+    /// Whether the machine has ever run on another volume.
+    pub had_others: bool,
 }
 
 impl Volume {
@@ -38,6 +40,7 @@ impl Volume {
             databases: BTreeMap::new(),
             impersonates: BTreeSet::new(),
             has_bit_rot: false,
+            had_others: false,
         }
     }
 

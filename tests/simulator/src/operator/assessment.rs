@@ -95,7 +95,9 @@ pub async fn assess(
         let is_outsider = !newest.has(it.status.id) && !group.history().is_stranded(it.status.id);
         is_outsider && it.status.node.membership != Role::None && knows_a_member
     };
-    if let Some(removed) = seen.values().find(is_unaware) {
+    // Before protocol 3 a member cannot ask its peers whether it was removed.
+    let can_ask = world.scenario.is_unprotected || world.are_all_upgraded();
+    if let Some(removed) = seen.values().find(is_unaware).filter(|_| can_ask) {
         return unsettled(
             Property::Removal,
             format!("member {} has not learned of its removal", removed.status.id),

@@ -99,7 +99,9 @@ impl Before {
                 .is_some_and(|at| at + Duration::from_secs(3) < self.at);
             !was_down && !(self.emptied.contains(&voter) && is_emptied(world, group, voter))
         };
-        if is_change && is_own && !group.is_retired() && !after.has_majority(is_able) {
+        // After a restore, the oracle knows no voters until a status shows them.
+        let is_known = !self.configuration.voters.is_empty() && !after.voters.is_empty();
+        if is_change && is_own && is_known && !group.is_retired() && !after.has_majority(is_able) {
             let unable: Vec<_> = after.voters.iter().filter(|voter| !is_able(**voter)).collect();
             let why = format!("of the voters {:?}, {unable:?} are down or have no data", after.voters);
             fail(Property::SafeMembershipChange, format!("{group}: {change:?} succeeded, although {why}"));

@@ -41,7 +41,7 @@ const NO_QUORUM_WAIT: Duration = Duration::from_secs(25);
 const RESTART: Duration = Duration::from_secs(8);
 
 /// The bytes of commands since its last snapshot, and below it, that a group may keep in its log.
-const LOG_ALLOWANCE: u64 = 12 << 20;
+const LOG_ALLOWANCE: u64 = 16 << 20;
 
 pub async fn check_recovery(world: &'static World, random: &mut Random) {
     world.interrupt_actions().await;

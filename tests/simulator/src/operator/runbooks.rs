@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use seawall::io::Disk;
+use seawall::io::sim::SimDisk;
 use seawall::raft::lost_quorum::{NewMembers, RecoverError, Replica, Survey};
 
 use super::membership_calls::{Insistence, request};
@@ -101,7 +102,9 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
         world.servers.iter().filter(|server| !group.history().is_stranded(server.id)).filter_map(|server| {
             let volume = server.volume().clone();
             let (survey, replica) = survey(world, server.id, &volume, group)?;
-            (!replica.members.voters.is_empty() && !volume.has_bit_rot).then_some((server, survey, replica))
+            let members = &replica.members;
+            let is_member = members.voters.contains(&server.id) || members.learners.contains(&server.id);
+            (is_member && !volume.has_bit_rot).then_some((server, survey, replica))
         });
     match survivors.max_by_key(|(_, _, replica)| replica.progress()) {
         Some((server, survey, replica)) => recover_on(server, group, &survey, &replica),
@@ -120,9 +123,10 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
 fn recover_on(survivor: &Server, group: &Incarnation, survey: &Survey, replica: &Replica) {
     note(format_args!("{group} is recovered by force on host {}", survivor.id));
     let learners = replica.members.learners.iter().copied().filter(|learner| *learner != survivor.id);
+    let undo_dir: Arc<dyn Disk> = Arc::new(SimDisk::new());
     let recovered = replica
         .recovery(&NewMembers::voters([survivor.id]).drop_learners(learners))
-        .and_then(|recovery| survey.apply(&[recovery], None));
+        .and_then(|recovery| survey.apply(&[recovery], Some(&undo_dir)));
     match recovered {
         Ok(_) | Err(RecoverError::QuorumRemains { .. }) => {}
         Err(e) => fail(Property::ElectsLeader, format!("{group} cannot be recovered by force: {e}")),

@@ -95,6 +95,7 @@ impl Server {
     /// Stops the machine and gives it another volume. Returns the old one.
     pub fn swap_volume(&self, volume: SharedVolume) -> SharedVolume {
         self.stop(Death::PowerFailure);
+        volume.lock().had_others = true;
         let mut state = self.state();
         state.on_missing_group = OnMissingGroup::Join;
         std::mem::replace(&mut state.volume, volume)

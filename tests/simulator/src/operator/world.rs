@@ -188,14 +188,17 @@ impl World {
         is_running && !volume.has_bit_rot && group.membership().is_intact(member, volume.id)
     }
 
+    pub(super) fn are_all_upgraded(&self) -> bool {
+        self.servers.iter().all(|server| server.state().release.old_protocol.is_none())
+    }
+
     /// Whether the guide's promises about lost directories apply to all groups of a host.
     pub(super) fn may_lose_data(&self, server: &Server) -> bool {
         let is_mounted = server.state().unmounted.is_none();
         let is_protected = |group: &&Incarnation| {
             group.membership().is_established() && group.placement().unstarted.is_empty()
         };
-        let are_all_upgraded = self.servers.iter().all(|other| other.state().release.old_protocol.is_none());
-        is_mounted && are_all_upgraded && self.groups_on(server).iter().all(is_protected)
+        is_mounted && self.are_all_upgraded() && self.groups_on(server).iter().all(is_protected)
     }
 
     /// Whether a host may start on a volume that pretends to be its own. No system can tell a

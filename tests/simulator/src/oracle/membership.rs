@@ -70,7 +70,7 @@ pub struct Membership {
     undecided: Vec<Change>,
     /// By member, when its last removal was confirmed.
     removed_at: BTreeMap<u64, Duration>,
-    /// By member, when a status first named it as diverged.
+    /// By member, since when its own status names it, and no other, as diverged.
     named_at: BTreeMap<u64, Duration>,
 }
 
@@ -88,13 +88,19 @@ impl Membership {
         if seen.index > self.newest.index && !seen.voters.is_empty() {
             self.newest = seen;
         }
-        for member in status.members.iter().filter(|member| member.diverged_at.is_some()) {
-            self.named_at.entry(member.id).or_insert_with(kernel::now);
+        let named: Vec<_> = status.members.iter().filter(|member| member.diverged_at.is_some()).collect();
+        // Without a majority all members are named, and nobody knows which one is wrong.
+        match named[..] {
+            [member] if member.id == status.id => {
+                _ = self.named_at.entry(status.id).or_insert_with(kernel::now)
+            }
+            _ => _ = self.named_at.remove(&status.id),
         }
     }
 
     /// Records that a member is about to run the group, on a volume that `has_data` of it or not.
     pub fn start(&mut self, member: u64, volume: VolumeId, has_data: bool) {
+        self.named_at.remove(&member);
         let standing = self.standings.entry(member).or_insert(Standing::Intact(volume));
         if *standing != Standing::Intact(volume) || !has_data {
             *standing = Standing::Doubtful;

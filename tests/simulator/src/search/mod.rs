@@ -22,6 +22,8 @@ pub struct Search {
     pub time_limit: Option<Duration>,
     /// The search ends after this many failures.
     pub max_failures: usize,
+    /// The search also ends at a violation of one of these properties.
+    pub until: Vec<Property>,
     pub jobs: usize,
 }
 
@@ -40,7 +42,9 @@ impl Search {
         let findings = Mutex::new(Findings::default());
         let next_seed = || {
             let has_time = self.time_limit.is_none_or(|limit| started.elapsed() < limit);
-            let wants_more = findings.lock().unwrap().failures.len() < self.max_failures;
+            let findings = findings.lock().unwrap();
+            let wants_more =
+                findings.failures.len() < self.max_failures && findings.first_of(&self.until).is_none();
             if has_time && wants_more { seeds.lock().unwrap().next() } else { None }
         };
         std::thread::scope(|scope| {
@@ -67,6 +71,11 @@ impl Search {
 }
 
 impl Findings {
+    /// The lowest seed that violates one of these properties.
+    pub fn first_of(&self, properties: &[Property]) -> Option<(&u64, &Violation)> {
+        self.failures.iter().find(|(_, violation)| properties.contains(&violation.property))
+    }
+
     pub fn failures_by_property(&self) -> BTreeMap<Property, usize> {
         let mut counts = BTreeMap::new();
         self.failures.values().for_each(|violation| *counts.entry(violation.property).or_default() += 1);

@@ -136,6 +136,7 @@ impl Step {
     }
 
     pub(super) async fn recreate_group(&mut self) -> Option<()> {
+        (self.world.scenario.is_unprotected || self.world.are_all_upgraded()).then_some(())?;
         let group = self.delete_group().await?;
         sleep(self.random.millis(1..=3000)).await;
         self.create(group).await

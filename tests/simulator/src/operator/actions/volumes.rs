@@ -52,6 +52,7 @@ impl Step {
     pub(super) async fn missing_volume(&mut self) -> Option<()> {
         let server = self.pick_server();
         server.state().unmounted.is_none().then_some(())?;
+        (self.world.scenario.is_unprotected || self.world.may_lose_data(server)).then_some(())?;
         let call = self.draw_join_or_create(server).filter(|_| !self.random.one_in(3));
         let real = self.mount_empty_volume(server, call.unwrap_or(OnMissingGroup::Open));
         server.state().unmounted = Some(real);

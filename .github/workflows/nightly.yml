@@ -1,0 +1,15 @@
+# Searches for faults with new seeds. A failure prints its seed, its shrunk steps and a timeline.
+name: nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  simulator:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - run: SEAWALL_MINUTES=240 .ci/run simulator-long

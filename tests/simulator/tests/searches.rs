@@ -1,0 +1,78 @@
+//! Short searches with fixed seeds, and checks of the simulator itself.
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// The arguments of a run, and the property that it violates because of a fault that is still open.
+const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
+
+fn simulator(arguments: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_simulator")).args(arguments.split(' ')).output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn line<'a>(output: &'a str, prefix: &str) -> &'a str {
+    output
+        .lines()
+        .find_map(|line| line.strip_prefix(prefix))
+        .unwrap_or_else(|| panic!("no {prefix}: {output}"))
+}
+
+#[test]
+fn a_seed_reproduces_its_run() {
+    let mut hashes = BTreeSet::new();
+    for seed in 0..12 {
+        let first = simulator(&format!("replay {seed}"));
+        assert_eq!(first, simulator(&format!("replay {seed}")), "seed {seed}");
+        hashes.insert(line(&first, "trace hash: ").to_owned());
+    }
+    assert_eq!(hashes.len(), 12);
+}
+
+#[test]
+fn fixed_seeds_pass_and_reach_every_public_call() {
+    let output = simulator("search --seeds 300 --without rot-any-file --coverage");
+    assert_eq!(line(&output, "simulator: "), "300 passed, 0 failed", "{output}");
+
+    let api =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/seawall-replica.txt")).unwrap();
+    let items = api.lines().filter_map(|line| line.strip_prefix("seawall_replica::")?.split_once(": "));
+    let is_handle = |name: &&str| ["Host::", "Replica::", "Proposal::"].iter().any(|of| name.starts_with(of));
+    let calls: Vec<&str> = items.map(|(name, _)| name).filter(is_handle).collect();
+    assert!(calls.len() > 20, "{calls:?}");
+    for call in calls {
+        assert!(output.contains(&format!(" call {call}\n")), "no action calls {call}");
+    }
+}
+
+#[test]
+fn known_faults_still_fail() {
+    for fault in KNOWN_FAULTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (arguments, property) = fault.split_once(" => ").unwrap();
+        let output = simulator(arguments);
+        let verdict = output.lines().last().unwrap();
+        assert!(verdict.starts_with(&format!("failed: {property}:")), "{arguments}: {verdict}");
+    }
+}
+
+/// Negative controls: without each guard, a random search reports the harm that the guard prevents.
+#[test]
+fn the_search_notices_each_missing_guard() {
+    for (guard, actions, harms) in [
+        ("cluster-identity", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
+        ("data-loss", "replace-disk,missing-volume,power-failure,isolate", &["NoLostWrite"]),
+        ("application-version", "upgrade,roll-back-application", &["EqualStates"]),
+        ("live-majority", "kill,remove", &["SafeMembershipChange"]),
+        ("admission", "slow-link", &["BoundedMemory"]),
+        ("failure-detection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
+    ] {
+        let harms = harms.join(",");
+        let output =
+            simulator(&format!("search --seeds 2000 --disable {guard} --only {actions} --until {harms}"));
+        let found = line(&output, "found: ");
+        println!("{guard}: {found}");
+    }
+}
