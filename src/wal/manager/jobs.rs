@@ -158,6 +158,13 @@ impl Jobs {
         }
     }
 
+    /// Makes a sleeping manager look again at when the recycle pool should shrink.
+    pub(super) fn note_pool_grown(&self) {
+        if self.queue.lock().is_asleep {
+            self.changed.notify_all();
+        }
+    }
+
     /// Makes a sleeping manager wake up in time to report a stall of I/O that begins now.
     pub(super) fn watch_for_stalls(&self) {
         let mut queue = self.queue.lock();

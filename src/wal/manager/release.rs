@@ -52,6 +52,7 @@ impl SegmentManager {
         let ids = released.iter().map(|segment| segment.id()).collect();
         released.retain(|segment| mutant!(!self.quarantine.has(segment.id()), NoQuarantine => true));
         self.recycler.add_released(released);
+        self.jobs.note_pool_grown();
         let deleted = self.recycler.delete_obsolete(&self.monitor.release);
         mutant!(ReleaseOrder => self.superblock.lock().update(record_remaining)?);
         drop(one_at_a_time);
