@@ -130,6 +130,10 @@ impl ReplicaIdentity {
         let is_current =
             |forced: &ForcedConf| forced.index > registry_index && forced.after.voters.len() == voters.len();
         self.credentials.is_forced = self.forced.as_ref().is_some_and(is_current);
+        if self.credentials.is_forced {
+            // The members that removed this one are the majority that the operator has given up.
+            self.set_removed(false);
+        }
         if self.credentials.electorate() == Electorate::Registered {
             self.is_displaced = false;
             self.store(ReplicaRecord {

@@ -404,10 +404,10 @@ async fn check_space(world: &'static World) {
         while server.volume().used_bytes() > bound {
             if kernel::now() > deadline {
                 let used = server.volume().used_bytes();
-                fail(
-                    Property::SpaceReturns,
-                    format!("{} uses {used} bytes, and needs {bound} at most", server.site),
-                );
+                let log = server.process().and_then(Process::service).map(|service| service.log);
+                let space = log.map(|log| (log.groups(), log.space()));
+                let what = format!("{} uses {used} bytes, and needs {bound} at most", server.site);
+                fail(Property::SpaceReturns, format!("{what}\n{space:?}"));
             }
             sleep(5 * POLL).await;
         }
