@@ -326,6 +326,7 @@ impl<M: StateMachine> Replica<M> {
         let group = self.shared.mailbox.group();
         let deadline = after(self.timeout);
         let mut why = "no leader is known".to_owned();
+        let mut has_reason = false;
         let mut view = self.watch();
         loop {
             if self.shared.mailbox.has_ended() {
@@ -352,7 +353,12 @@ impl<M: StateMachine> Replica<M> {
                     reply = reply => match reply {
                         Ok(Some(Reply::Done)) => return Ok(()),
                         Ok(Some(Reply::Refused(why))) => return Err(Error::Refused { group, why }),
-                        Ok(Some(Reply::Retry(reason))) => why = reason,
+                        Ok(Some(Reply::Retry(reason))) => {
+                            why = reason;
+                            has_reason = true;
+                        }
+                        // The deadline has only cut the last attempt short.
+                        Err(_) if has_reason && Instant::now() >= deadline => {}
                         Ok(None) | Err(_) => why = "the leader has not answered".to_owned(),
                     },
                     () = obsolete => why = "the leader has changed".to_owned(),

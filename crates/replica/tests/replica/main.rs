@@ -7,6 +7,7 @@ mod durable;
 mod identity;
 mod membership;
 mod mesh;
+mod mistakes;
 mod over_tcp;
 mod overload;
 mod quiescence;

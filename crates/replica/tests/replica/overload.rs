@@ -145,6 +145,24 @@ async fn excess_commands_are_refused_without_effect_and_every_member_is_served()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_wait_for_their_answers_within_the_timeout_are_not_refused() {
+    let options = HostOptions::new().timeout(Duration::from_secs(60));
+    let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
+    let machine = Slow { cost: Duration::from_millis(40), ..Slow::default() };
+    let replica = host.create(GROUP, [1], machine).await.unwrap();
+    let mut clients = tokio::task::JoinSet::new();
+    for _ in 0..32 {
+        let replica = replica.clone();
+        clients.spawn(async move {
+            for _ in 0..3 {
+                replica.propose(Note(0, 0)).await.unwrap();
+            }
+        });
+    }
+    clients.join_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes three minutes, and needs an idle machine"]
 async fn five_times_the_capacity_for_a_minute() {
     let (_hosts, replicas) = start(slow(), Duration::from_secs(5)).await;

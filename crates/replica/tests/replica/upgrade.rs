@@ -69,6 +69,10 @@ impl Cluster {
         self.ask(leader, &format!("lead {leader}"));
         self.members[id - 1] = None;
         (0..60).for_each(|_| self.add(leader));
+        self.replace_stopped(id, binary);
+    }
+
+    fn replace_stopped(&mut self, id: usize, binary: &str) {
         self.start(id, binary);
         assert_eq!(self.ask(id, "read sum"), self.sum.to_string());
         assert!(!self.ask(id, "status").contains("snapshots_received: 0"));
@@ -84,7 +88,7 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
     let mut cluster = Cluster { dir, addresses, members: [None, None, None], sum: 0 };
     (1..=3).for_each(|id| cluster.start(id, old));
     cluster.exercise();
-    assert!(!cluster.ask(1, "status").contains("cluster_id"), "the old binary is not old");
+    assert!(!cluster.ask(1, "status").contains("protocol: Some(3)"), "the old binary is not old");
 
     // Snapshots go from old to new and from new to old. Then an upgraded member is rolled back.
     cluster.replace(1, new, 2);
@@ -92,14 +96,25 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
     cluster.replace(2, new, 1);
     cluster.replace(1, old, 2);
     cluster.replace(1, new, 3);
-    assert!(cluster.ask(1, "status").contains("cluster_id: None"));
+
+    // The last old member is down for a while, which must not make the upgrade final.
+    cluster.replace(3, old, 1);
 
     cluster.replace(3, new, 1);
     let started = Instant::now();
-    while !(1..=3).all(|id| cluster.ask(id, "status").contains("cluster_id: Some")) {
-        assert!(started.elapsed() < Duration::from_secs(60), "protocol 2 is not in use");
+    while !(1..=3).all(|id| cluster.ask(id, "status").matches("protocol: Some(3)").count() == 3) {
+        assert!(started.elapsed() < Duration::from_secs(60), "protocol 3 is not in use");
         std::thread::sleep(Duration::from_millis(100));
     }
+    cluster.exercise();
     (1..=3).for_each(|id| cluster.start(id, new));
     cluster.exercise();
+    assert!(cluster.ask(1, "status").contains("cluster_id: Some"));
+
+    // A member may now lose its directory more than once.
+    for _ in 0..2 {
+        cluster.members[2] = None;
+        std::fs::remove_dir_all(cluster.dir.path().join("3")).unwrap();
+        cluster.replace_stopped(3, new);
+    }
 }

@@ -1,0 +1,224 @@
+//! The table of operators' mistakes in `docs/guide/cluster.md`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::{Error, HostOptions};
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{self, Cluster, GROUP, How, Journal, address, fill, once, others, status_when};
+
+const SOON: Duration = Duration::from_secs(20);
+
+/// Takes a backup of a member, which restarts for that.
+async fn backup(cluster: &mut Cluster, id: u64) -> SimDisk {
+    let backup = SimDisk::new();
+    let disk = cluster.kill(id, CrashStyle::KeepAll);
+    cluster::log(Some(id), &disk).0.backup_on(Arc::new(backup.clone())).unwrap();
+    cluster.start(id, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    backup
+}
+
+async fn assert_is_stranded(cluster: &Cluster, id: u64) {
+    let why = timeout(SOON, cluster.replica(id).ended()).await.expect("the replica continues");
+    assert!(why.to_string().contains("from a restored backup"), "{why}");
+}
+
+/// Only members 1 and 3 have command 2. Member 1 dies, and 3 returns on `older`, which lacks it.
+async fn assert_older_disk_does_not_count(mut cluster: Cluster, older: SimDisk) {
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    let of_second = cluster.kill(2, CrashStyle::LoseAll);
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    let of_first = cluster.kill(1, CrashStyle::LoseAll);
+    cluster.kill(3, CrashStyle::LoseAll);
+    cluster.start(3, older, How::Open).await;
+    cluster.start(2, of_second, How::Open).await;
+    let read = cluster.replica(3).within(SOON).read(Journal::clone).await;
+    assert!(read.is_err(), "{read:?}");
+
+    cluster.start(1, of_first, How::Open).await;
+    cluster.settle().await;
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_disk_that_was_missing_once_does_not_count_on_its_return() {
+    let mut cluster = Cluster::of_three(1).await;
+    cluster.settle().await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    let mut unmounted = Vec::new();
+    for _ in ["replaced", "missing"] {
+        unmounted.push(cluster.kill(3, CrashStyle::KeepAll));
+        cluster.start(3, SimDisk::new(), How::Join).await;
+        cluster.settle().await;
+    }
+    assert_older_disk_does_not_count(cluster, unmounted.pop().unwrap()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_image_with_its_identity_file_does_not_count() {
+    let mut cluster = Cluster::of_three(2).await;
+    cluster.settle().await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    let image = cluster.servers[&3].disk.crash(CrashStyle::KeepAll);
+    cluster.restart(3).await;
+    cluster.settle().await;
+    sleep(Duration::from_secs(5)).await;
+    assert_older_disk_does_not_count(cluster, image).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_learner_of_a_restored_only_voter_fails_instead_of_diverging() {
+    let mut cluster = Cluster::new(3, |_| HostOptions::new());
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.replica(1).add_learner(2).await.unwrap();
+    cluster.settle().await;
+    let backup = backup(&mut cluster, 1).await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    assert_eq!(cluster.journal().await, [1]);
+    cluster.kill(1, CrashStyle::LoseAll);
+    cluster.start(1, backup, How::Open).await;
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    assert_is_stranded(&cluster, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_backup_joins_a_restored_majority_only_if_it_is_not_newer() {
+    for is_newer in [false, true] {
+        let mut cluster = Cluster::of_three(4).await;
+        cluster.settle().await;
+        let mut late = backup(&mut cluster, 3).await;
+        once(cluster.replica(1).clone(), 1).await.unwrap();
+        cluster.journal().await;
+        let majority = [backup(&mut cluster, 1).await, backup(&mut cluster, 2).await];
+        once(cluster.replica(1).clone(), 2).await.unwrap();
+        if is_newer {
+            cluster.journal().await;
+            late = backup(&mut cluster, 3).await;
+        }
+        cluster.servers.clear();
+        for (id, disk) in (1..).zip(majority) {
+            cluster.start(id, disk, How::Open).await;
+        }
+        once(cluster.replica(1).clone(), 3).await.unwrap();
+        cluster.start(3, late, How::Open).await;
+        match is_newer {
+            true => assert_is_stranded(&cluster, 3).await,
+            false => assert_eq!(cluster.journal().await, [1, 3]),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_members_return_after_a_run_on_empty_directories() {
+    let mut cluster = Cluster::of_three(5).await;
+    cluster.settle().await;
+    let disks = [2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    let mut empty = Vec::new();
+    for id in [2, 3] {
+        let (host, syncing) = cluster::host(&cluster.mesh, id, &SimDisk::new()).await;
+        host.open(GROUP, Journal::default()).await.unwrap_err();
+        empty.push((host, syncing));
+    }
+    sleep(Duration::from_secs(3)).await;
+    drop(empty);
+    for (id, disk) in (2..).zip(disks) {
+        cluster.start(id, disk, How::Open).await;
+    }
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_deleted_everywhere_and_created_again() {
+    let mut cluster = Cluster::of_three(6).await;
+    for command in 0..5 {
+        cluster.settle().await;
+        for server in cluster.servers.values() {
+            server.host.delete_group(GROUP).await.unwrap();
+        }
+        sleep(Duration::from_secs(command)).await;
+        for server in cluster.servers.values_mut() {
+            server.replica = server.host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+            sleep(Duration::from_millis(40)).await;
+        }
+        once(cluster.replica(1).clone(), command).await.unwrap();
+        assert_eq!(cluster.journal().await, [command]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_moves_away_from_a_host_and_back() {
+    let mut cluster = Cluster::of_three(7).await;
+    cluster.start(4, SimDisk::new(), How::Join).await;
+    let admin = cluster.replica(1).within(SOON);
+    for (from, to) in [(3, 4), (4, 3), (3, 4)] {
+        admin.add_learner(to).await.unwrap();
+        admin.promote(to).await.unwrap();
+        admin.remove(from).await.unwrap();
+        let left = cluster.servers.get_mut(&from).unwrap();
+        left.host.delete_group(GROUP).await.unwrap();
+        left.replica = left.host.join(GROUP, Journal::default()).await.unwrap();
+        admin.transfer_leader(to).await.unwrap();
+        assert!(timeout(SOON, cluster.replica(to).ended()).await.is_err(), "member {to} has ended");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_that_has_run_briefly_does_not_lock_the_member_out() {
+    let mut cluster = Cluster::of_three(8).await;
+    cluster.settle().await;
+    let mut clone = cluster.neighbour(|_| HostOptions::new());
+    (clone.addresses[0].1, clone.addresses[2].1) = (address(1), address(3));
+    clone.start(2, cluster.servers[&2].disk.crash(CrashStyle::KeepAll), How::Open).await;
+    sleep(Duration::from_secs(3)).await;
+    drop(clone);
+    cluster.kill(3, CrashStyle::LoseAll);
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_fills_a_new_disk_and_survives_its_leader() {
+    let mut cluster = Cluster::of_three(9).await;
+    let leader = cluster.settle().await;
+    let (replaced, _) = others(leader);
+    once(cluster.replica(leader).clone(), 1).await.unwrap();
+    status_when(cluster.replica(leader), |status| status.is_quiescent).await;
+    cluster.kill(replaced, CrashStyle::LoseAll);
+    cluster.start(replaced, SimDisk::new(), How::Join).await;
+    sleep(Duration::from_secs(5)).await;
+    cluster.kill(leader, CrashStyle::LoseAll);
+    once(cluster.replica(replaced).clone(), 2).await.unwrap();
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_learns_of_its_removal_after_a_compaction() {
+    let mut cluster = Cluster::of_three(10).await;
+    cluster.settle().await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.replica(1).within(SOON).remove(3).await.unwrap();
+    fill(cluster.replica(1), 0).await;
+    cluster.restart(1).await;
+    cluster.restart(2).await;
+    cluster.start(3, disk, How::Open).await;
+    let why = timeout(SOON, cluster.replica(3).ended()).await;
+    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_does_not_count_on_a_member_that_is_still_catching_up() {
+    let mut cluster = Cluster::of_three(11).await;
+    cluster.settle().await;
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    fill(cluster.replica(1), 0).await;
+    cluster.kill(3, CrashStyle::LoseAll);
+    cluster.mesh.throttle(20_000);
+    cluster.start(3, SimDisk::new(), How::Join).await;
+    sleep(Duration::from_secs(2)).await;
+    let refusal = cluster.replica(1).remove(2).await.unwrap_err();
+    assert!(refusal.to_string().contains("[3] have not caught up"), "{refusal}");
+    assert_eq!(cluster.replica(1).status().await.unwrap().members.len(), 3);
+    once(cluster.replica(1).clone(), u64::from(u32::MAX)).await.unwrap();
+}
