@@ -213,6 +213,7 @@ async fn a_removal_does_not_count_on_a_member_that_is_still_catching_up() {
     cluster.settle().await;
     cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
     fill(cluster.replica(1), 0).await;
+    cluster.journal().await;
     cluster.kill(3, CrashStyle::LoseAll);
     cluster.mesh.throttle(20_000);
     cluster.start(3, SimDisk::new(), How::Join).await;
