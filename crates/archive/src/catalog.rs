@@ -95,7 +95,7 @@ impl<'a> Catalog<'a> {
                 promotion = promotion.max(Promotion::parse(name));
             }
         }
-        listed.sort_unstable_by_key(|point| (point.id, point.until_ms, point.lease == 0));
+        listed.sort_unstable_by_key(|point| (point.id, point.until_ms, point.has_stopped()));
         let (mut points, mut superseded) = (legacy::points(keys), Vec::new());
         for (newest, older) in listed.chunk_by(|a, b| a.id == b.id).filter_map(<[Point]>::split_last) {
             points.push(*newest);

@@ -24,10 +24,11 @@ use crate::layout::identity_and_claims::Promotion;
 use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
+use crate::time::Seconds;
 
-/// The shortest time, in seconds, for which a side branch (such as a trial restore) must outlive
+/// The shortest time for which a side branch (such as a trial restore) must outlive
 /// the current timeline before it too may be the one in production.
-const MIN_OUTLIVED: u64 = 600;
+const MIN_OUTLIVED: Seconds = Seconds::new(600);
 
 /// Which timelines have been in production (*current*), and which others may be now.
 #[derive(Debug, Default)]
@@ -66,7 +67,7 @@ impl Succession {
                 side.push(timeline);
             } else if is_readable(old)
                 && catalog.head(timeline).is_some()
-                && (old.lease == 0 || new.until().saturating_sub(lineage.started) > old.lease)
+                && (old.has_stopped() || new.until().saturating_sub(lineage.started) > old.lease)
             {
                 succession.mainline.push(timeline);
                 side.append(&mut undecided);

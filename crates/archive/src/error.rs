@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use seawall::Lsn;
 
-use crate::time::seconds;
+use crate::time::utc;
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -48,9 +48,9 @@ pub enum Error {
 
     /// The requested time or LSN is past the end of the archive.
     #[error(
-        "the archive ends at LSN {end}, {} seconds after 1970, and the log may have been written since: \
+        "the archive ends at LSN {end}, {}, and the log may have been written since: \
          ask for an earlier time or LSN, or for the latest restore point",
-        seconds(*until)
+        utc(*until)
     )]
     BeyondEnd {
         /// The end of the latest restore point.
@@ -75,10 +75,10 @@ pub enum Error {
     /// timelines, or the log's clock was stepped.
     #[error(
         "the archive cannot tell what the log held at that time: no timeline covers it, or the clock was \
-         stepped. The nearest restorable times are {} and {} seconds after 1970; a restore by LSN does not \
+         stepped. The nearest restorable times are {} and {}; a restore by LSN does not \
          depend on the clock",
-        seconds(*before),
-        seconds(*after)
+        utc(*before),
+        utc(*after)
     )]
     NotCovered {
         /// The last restorable second before the requested one.

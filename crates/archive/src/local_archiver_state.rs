@@ -18,6 +18,7 @@ use seawall::io::{Access, Disk, read_exact_at, write_all_at};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::envelope::{self, LAYOUT, Lines};
 use crate::layout::manifest::Manifest;
+use crate::time::Seconds;
 
 pub(crate) const DIRECTORY: &str = "archiver";
 const ORIGIN: &str = "origin";
@@ -40,12 +41,12 @@ pub(crate) struct Record {
 /// points keep ageing while the store is full, even if the process restarts often.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outage {
-    /// When the outage began: the last time of the latest restore point, in seconds since 1970.
-    pub(crate) since: u64,
+    /// When the outage began: the last time of the latest restore point.
+    pub(crate) since: Seconds,
     /// The clock's reading when `elapsed` was last updated.
-    pub(crate) clock: u64,
-    /// The length of the outage in seconds, not counting jumps of the clock.
-    pub(crate) elapsed: u64,
+    pub(crate) clock: Seconds,
+    /// The length of the outage, not counting jumps of the clock.
+    pub(crate) elapsed: Seconds,
 }
 
 pub(crate) fn hash_location(location: Option<&str>) -> u64 {
@@ -122,7 +123,7 @@ pub(crate) fn write_origin(directory: &dyn Disk, origin: &Manifest) -> Result<()
 fn parse_record(lines: &mut Lines<'_>) -> Option<Record> {
     let archive = lines.hex("archive")?;
     let [location, directory, timeline, epoch] = lines.optional("writer")??;
-    let [since, clock, elapsed] = lines.optional("outage")??;
+    let [since, clock, elapsed] = lines.optional("outage")??.map(Seconds::new);
     let outage = Outage { since, clock, elapsed };
     Some(Record { archive, location, directory, timeline: timeline.try_into().ok()?, epoch, outage })
 }

@@ -19,16 +19,17 @@ use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
+use crate::time::Seconds;
 
-/// The longest interval between two runs of the archiver, in seconds, that counts as elapsed time.
+/// The longest interval between two runs of the archiver that counts as elapsed time.
 /// A longer one is taken for a jump of the clock.
-pub(crate) const LONGEST_INTERVAL: u64 = 90 * 86_400;
+pub(crate) const LONGEST_INTERVAL: Seconds = Seconds::new(90 * 86_400);
 
 /// The seconds `from..=to`, and how to restore them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span<'a> {
-    pub(crate) from: u64,
-    pub(crate) to: u64,
+    pub(crate) from: Seconds,
+    pub(crate) to: Seconds,
     pub(crate) point: &'a Point,
     /// Whether the seconds lie between the previous restore point and `point`, so that a restore
     /// must truncate the blocks that are newer than the requested second.
@@ -41,13 +42,14 @@ pub(crate) fn points_of<'a>(catalog: &'a Catalog<'_>, timelines: &[u32]) -> Vec<
     points.filter(|point| !point.is_fork_record()).collect()
 }
 
-/// The longest interval between two runs of the archiver, in seconds, that counts as usual: four
+/// The longest interval between two runs of the archiver that counts as usual: four
 /// times the median interval between `points`.
-pub(crate) fn usual_interval(points: &[&Point]) -> u64 {
+pub(crate) fn usual_interval(points: &[&Point]) -> Seconds {
     let pairs = points.iter().zip(points.iter().skip(1));
-    let mut intervals: Vec<u64> = pairs.filter_map(|(a, b)| b.time.checked_sub(a.until())).collect();
+    let mut intervals: Vec<Seconds> = pairs.filter_map(|(a, b)| b.time.checked_sub(a.until())).collect();
     intervals.sort_unstable();
-    4 * intervals.get(intervals.len().saturating_sub(1) / 2).map_or(1, |median| (*median).max(1))
+    let median = intervals.get(intervals.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+    median.max(Seconds::ONE) * 4
 }
 
 /// The restorable ranges of seconds on one timeline, sorted and disjoint.
@@ -61,8 +63,10 @@ pub(crate) fn of_mainline<'a>(catalog: &'a Catalog<'_>, succession: &Succession)
     let promoted = catalog.promotion().map(|promotion| promotion.timeline);
     let mut spans = spans(&points_of(catalog, succession.mainline()), promoted);
     for rival in succession.rivals() {
-        let first =
-            catalog.timeline(*rival).first().map_or(0, |point| point.first_write.unwrap_or(point.time));
+        let first = catalog
+            .timeline(*rival)
+            .first()
+            .map_or(Seconds::ZERO, |point| point.first_write.unwrap_or(point.time));
         truncate(&mut spans, first.min(catalog.lineage(*rival).started));
     }
     spans
@@ -73,14 +77,14 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
     // A promoted timeline ran at the same time as the one that it replaced, so an overlap of their
     // times is no sign of a wrong clock.
     let takeover = points.iter().find(|point| Some(point.id.timeline) == promoted);
-    let is_replaced = |point: &Point, time: u64| {
+    let is_replaced = |point: &Point, time: Seconds| {
         takeover.is_some_and(|first| point.id < first.id && time >= first.first_write.unwrap_or(first.time))
     };
     let readings = points.iter().flat_map(|point| [(point, point.time), (point, point.until())]);
-    let mut times: Vec<u64> =
+    let mut times: Vec<Seconds> =
         readings.filter(|(point, time)| !is_replaced(point, *time)).map(|(_, time)| time).collect();
     times.sort_unstable();
-    let is_jump = |from: u64, to: u64| {
+    let is_jump = |from: Seconds, to: Seconds| {
         let next = times.get(times.partition_point(|time| *time <= from));
         to.saturating_sub(from) > usual && next.is_some_and(|next| *next < to) && !Mutant::TrustClock.is_on()
     };
@@ -105,14 +109,14 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
                 // The log was idle from the previous restore point until `start`. That is not known
                 // if `point.base` is above `previous.end`: restore points in between were lost.
                 if first_write.is_some() && point.base <= previous.end && point.legacy.is_none() {
-                    push(&mut stretch, previous.until() + 1, start, previous, false);
+                    push(&mut stretch, previous.until().next(), start, previous, false);
                 }
             }
             (Some(previous), None) if takes_over || start >= previous.until() => {}
             _ => all.append(&mut stretch),
         }
         push(&mut stretch, start, point.time, point, true);
-        push(&mut stretch, point.time, point.until() + 1, point, false);
+        push(&mut stretch, point.time, point.until().next(), point, false);
         previous = Some(point);
     }
     all.append(&mut stretch);
@@ -122,18 +126,18 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
 /// Appends a span that maps the seconds `from..end` to `point`. Existing spans are first truncated
 /// at `from`: a restore yields the state at the end of a second, so the later span wins a shared
 /// second.
-fn push<'a>(stretch: &mut Vec<Span<'a>>, from: u64, end: u64, point: &'a Point, is_cut: bool) {
+fn push<'a>(stretch: &mut Vec<Span<'a>>, from: Seconds, end: Seconds, point: &'a Point, is_cut: bool) {
     if from < end {
         truncate(stretch, from);
-        stretch.push(Span { from, to: end - 1, point, is_cut });
+        stretch.push(Span { from, to: end.previous(), point, is_cut });
     }
 }
 
 /// Drops all seconds from `end` on.
-fn truncate(spans: &mut Vec<Span<'_>>, end: u64) {
+fn truncate(spans: &mut Vec<Span<'_>>, end: Seconds) {
     spans.truncate(spans.partition_point(|span| span.from < end));
     if let Some(last) = spans.last_mut() {
-        last.to = last.to.min(end - 1);
+        last.to = last.to.min(end.previous());
     }
 }
 
@@ -141,18 +145,19 @@ fn truncate(spans: &mut Vec<Span<'_>>, end: u64) {
 fn without_overlaps(mut spans: Vec<Span<'_>>) -> Vec<Span<'_>> {
     spans.sort_by_key(|span| span.from);
     // `free` is the first second that no earlier span reaches.
-    let (mut result, mut free) = (Vec::<Span<'_>>::new(), 0);
+    let mut free = Seconds::ZERO;
+    let mut result = Vec::<Span<'_>>::new();
     for span in spans {
         if Mutant::TrustClock.is_on() {
-            push(&mut result, span.from, span.to + 1, span.point, span.is_cut);
+            push(&mut result, span.from, span.to.next(), span.point, span.is_cut);
             continue;
         }
         if let Some(last) = result.last().copied().filter(|last| last.to >= span.from) {
             truncate(&mut result, span.from);
-            push(&mut result, last.from.max(span.to + 1), last.to + 1, last.point, last.is_cut);
+            push(&mut result, last.from.max(span.to.next()), last.to.next(), last.point, last.is_cut);
         }
-        push(&mut result, span.from.max(free), span.to + 1, span.point, span.is_cut);
-        free = free.max(span.to + 1);
+        push(&mut result, span.from.max(free), span.to.next(), span.point, span.is_cut);
+        free = free.max(span.to.next());
     }
     result
 }

@@ -22,7 +22,6 @@ use crate::mutant::Mutant;
 use crate::restore_target::{self, Cut, Moment, Target};
 use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
-use crate::time::at_second;
 use crate::truncate_restored_log::{self, Truncated};
 
 /// Parts are downloaded in parallel, in batches of at most this many parts and about this many
@@ -151,7 +150,7 @@ impl<'a> Plan<'a> {
     /// log is known to have ended there.
     #[must_use]
     pub fn archive_end(&self) -> (Lsn, SystemTime) {
-        (self.target.latest.end, at_second(self.target.latest.until()))
+        (self.target.latest.end, self.target.latest.until().to_time())
     }
 
     /// Whether the archived log is a `RaftLog`. `None` for a restore point in the previous archive
@@ -237,7 +236,7 @@ impl<'a> Plan<'a> {
         let (source, end) = (&self.target.manifest, superblock.durable);
         let time = match self.target.cut {
             Some(Cut::Time { second, .. }) => second,
-            Some(Cut::Lsn(_)) => source.point.first_write.unwrap_or(0),
+            Some(Cut::Lsn(_)) => source.point.first_write.unwrap_or_default(),
             None => source.point.time,
         };
         let parent = Parent { point: source.point.id, fork: log.fork.unwrap_or(end), end };
@@ -249,7 +248,7 @@ impl<'a> Plan<'a> {
                 end,
                 first_write: None,
                 time,
-                until_ms: time * 1000,
+                until_ms: time.to_millis(),
                 legacy: None,
                 ..source.point
             },

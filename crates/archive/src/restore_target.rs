@@ -12,11 +12,11 @@ use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::restorable_times::{self, Span};
-use crate::time::{at_second, millis, seconds};
+use crate::time::{Millis, Seconds};
 
 /// Archivers of layout 1 (the previous archive format) read the clock before the log's state, so a
 /// restore point can contain blocks that are up to this many seconds newer than its time.
-const LEGACY_OVERSHOOT: u64 = 60;
+const LEGACY_OVERSHOOT: Seconds = Seconds::MINUTE;
 
 /// The state of the log to restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub(crate) enum Cut {
     /// Before the first block that is newer than `second`. Blocks below `base` belong to an earlier
     /// restore point, and none of them was written after the time `ceiling`. A later timestamp on
     /// one of them is therefore wrong, and is ignored.
-    Time { second: u64, base: Lsn, ceiling: u64 },
+    Time { second: Seconds, base: Lsn, ceiling: Seconds },
 }
 
 /// The restore point to read, and where to truncate its log.
@@ -71,7 +71,7 @@ pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Mome
                 Some(timeline) => restorable_times::of_timeline(catalog, timeline),
                 None => restorable_times::of_mainline(catalog, &succession),
             };
-            if spans.last().is_none_or(|last| last.to < seconds(time)) {
+            if spans.last().is_none_or(|last| last.to < Seconds::from(time)) {
                 check_uncontested()?;
             }
             at(catalog, &spans, latest, time)?
@@ -85,7 +85,7 @@ pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Mome
 }
 
 fn beyond_end(latest: &Point) -> Error {
-    Error::BeyondEnd { end: latest.end, until: at_second(latest.until()) }
+    Error::BeyondEnd { end: latest.end, until: latest.until().to_time() }
 }
 
 fn gap_before(catalog: &Catalog<'_>, point: &Point) -> Error {
@@ -101,15 +101,13 @@ fn at<'a>(
     latest: &'a Point,
     time: SystemTime,
 ) -> Result<(&'a Point, Option<Cut>)> {
-    let second = seconds(time);
+    let second = Seconds::from(time);
     let (earlier, later) = spans.split_at(spans.partition_point(|span| span.to < second));
     match (earlier.last(), later.first()) {
         (_, Some(span)) if span.from <= second => within(catalog, span, second),
         // A restore "as of now" right after a run of the archiver must not depend on when the clock
         // ticks over.
-        (Some(_), None) if (latest.until_ms..latest.until_ms + 1000).contains(&millis(time)) => {
-            Ok((latest, None))
-        }
+        (Some(_), None) if Millis::from(time).is_within_a_second_of(latest.until_ms) => Ok((latest, None)),
         (Some(_), None) if Mutant::RoundDownPastEnd.is_on() => Ok((latest, None)),
         (Some(_), None) => Err(beyond_end(latest)),
         (None, _) => Err(Error::NoMoment),
@@ -117,15 +115,19 @@ fn at<'a>(
             Some(previous) if after.point.link == Link::Gap && previous.until() < second => {
                 Err(gap_before(catalog, after.point))
             }
-            _ => Err(Error::NotCovered { before: at_second(before.to), after: at_second(after.from) }),
+            _ => Err(Error::NotCovered { before: before.to.to_time(), after: after.from.to_time() }),
         },
     }
 }
 
-fn within<'a>(catalog: &'a Catalog<'_>, span: &Span<'a>, second: u64) -> Result<(&'a Point, Option<Cut>)> {
+fn within<'a>(
+    catalog: &'a Catalog<'_>,
+    span: &Span<'a>,
+    second: Seconds,
+) -> Result<(&'a Point, Option<Cut>)> {
     let cut = |point: &Point| {
         let previous = catalog.previous(point).filter(|p| point.legacy.is_some() && !p.is_fork_record());
-        let ceiling = previous.map_or(0, |previous| previous.time + LEGACY_OVERSHOOT);
+        let ceiling = previous.map_or(Seconds::ZERO, |previous| previous.time + LEGACY_OVERSHOOT);
         Some(Cut::Time { second, base: point.base, ceiling })
     };
     if span.is_cut {

@@ -19,7 +19,7 @@ use crate::mutant::Mutant;
 use crate::restorable_times::{self, Span};
 use crate::restore_target::legacy_successor;
 use crate::store::{Client, Store};
-use crate::time::at_second;
+use crate::time::Seconds;
 
 /// The progress of a restore or a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ pub fn status(store: &dyn Store) -> Result<Status> {
         owner: contents.superblock.owner,
         first: first.summary(),
         last: last.summary(),
-        until: at_second(last.until()),
+        until: last.until().to_time(),
         ranges: survey.mainline_ranges(),
         timelines: survey.timelines(),
         moments: survey.health.len(),
@@ -350,14 +350,14 @@ impl<'a> Survey<'a> {
                     && (!needs_link || (health.has_link_files && health.link == Link::Complete))
             })
         };
-        let mut ranges: Vec<(u64, u64)> = Vec::new();
+        let mut ranges: Vec<(Seconds, Seconds)> = Vec::new();
         for span in spans.iter().filter(is_restorable) {
             match ranges.last_mut() {
-                Some((_, to)) if *to + 1 == span.from => *to = span.to,
+                Some((_, to)) if to.next() == span.from => *to = span.to,
                 _ => ranges.push((span.from, span.to)),
             }
         }
-        ranges.into_iter().map(|(from, to)| at_second(from)..=at_second(to)).collect()
+        ranges.into_iter().map(|(from, to)| from.to_time()..=to.to_time()).collect()
     }
 
     fn mainline_ranges(&self) -> Vec<RangeInclusive<SystemTime>> {
@@ -383,7 +383,7 @@ impl<'a> Survey<'a> {
                     .lineage(number)
                     .parent
                     .map(|parent| (parent.point.timeline, parent.fork)),
-                end: (latest.end, at_second(latest.until())),
+                end: (latest.end, latest.until().to_time()),
                 ranges: self.ranges(&restorable_times::of_timeline(&self.catalog, number)),
             })
         };

@@ -14,6 +14,7 @@ use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::predecessor_in;
 use crate::mutant::Mutant;
 use crate::restore_target::Cut;
+use crate::time::Seconds;
 
 /// The segments of a restored log that remain after its truncation.
 pub(crate) struct Truncated {
@@ -107,14 +108,14 @@ impl<'a> Segment<'a> {
     fn first_excluded(&self, cut: Cut) -> Result<Option<BlockHeader>> {
         let (identity, end) = (self.generation.identity(), self.archived.end_lsn());
         let mut at = match cut {
-            Cut::Lsn(lsn) | Cut::Time { base: lsn, ceiling: 0, .. } if end <= lsn => end,
+            Cut::Lsn(lsn) | Cut::Time { base: lsn, ceiling: Seconds::ZERO, .. } if end <= lsn => end,
             _ => self.generation.first_lsn,
         };
         while at < end {
             let mut bytes = [0; BLOCK_HEADER];
             read_exact_at(&*self.file, &mut bytes, self.offset(at)).map_err(Error::io("read", &self.path))?;
             let block = BlockHeader::decode(&bytes, &identity, at).map_err(|_| self.broken())?;
-            let time = u64::from(block.time);
+            let time = Seconds::new(block.time.into());
             let is_excluded = match cut {
                 Cut::Lsn(lsn) => block.records_end() > lsn,
                 Cut::Time { second, base, ceiling } => time > second && (at >= base || time <= ceiling),

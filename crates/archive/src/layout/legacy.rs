@@ -18,7 +18,7 @@ use super::manifest::Contents;
 use super::restore_point::{Link, Point, PointId};
 use crate::error::Result;
 use crate::store::Client;
-use crate::time::LAST_SECOND;
+use crate::time::Seconds;
 
 pub(crate) const PREFIX: &str = "moments/";
 
@@ -32,7 +32,7 @@ pub(crate) const GUARD: &str = "moments/ffffffffffffffff-000000000000-9999999999
 pub(crate) struct Key {
     /// The earliest manifests had no number (0), and are ordered by time.
     number: u64,
-    seconds: u64,
+    seconds: Seconds,
     end: Lsn,
     /// For a fork record, the number of the manifest that it is a prefix of.
     pub(crate) restored_from: Option<u64>,
@@ -50,7 +50,7 @@ impl Key {
         let mut fields = name.strip_prefix(PREFIX)?.split('-');
         let end = u64::from_str_radix(fields.next()?, 16).ok().filter(|end| *end < MAX_NUMBER)?;
         let mut number = || fields.next().and_then(|field| field.parse::<u64>().ok());
-        let seconds = number().filter(|seconds| *seconds <= LAST_SECOND)?;
+        let seconds = number().map(Seconds::new).filter(|seconds| *seconds <= Seconds::LAST)?;
         let key = Key { end: Lsn::new(end), seconds, number: number().unwrap_or(0), restored_from: number() };
         (key.name() == name).then_some(key)
     }
@@ -71,9 +71,9 @@ pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
         let (base, first_write) = match before {
             _ if key.restored_from.is_some() => (key.end, None),
             Some(fork) if fork.restored_from.is_some() => (fork.end, Some(fork.seconds)),
-            Some(before) => (before.end, Some(before.seconds + 1)),
+            Some(before) => (before.end, Some(before.seconds.next())),
             // The time of the first record is not known.
-            None => (Lsn::ZERO, Some(1)),
+            None => (Lsn::ZERO, Some(Seconds::ONE)),
         };
         Point {
             id: PointId { timeline: 1, epoch: 0, run: key.number },
@@ -82,8 +82,8 @@ pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
             link: if before.is_some() { Link::Complete } else { Link::Unproven },
             first_write: first_write.filter(|first| *first <= key.seconds),
             time: key.seconds,
-            until_ms: key.seconds * 1000,
-            lease: 0,
+            until_ms: key.seconds.to_millis(),
+            lease: Seconds::ZERO,
             file_set: 0,
             legacy: Some(key),
         }

@@ -15,6 +15,7 @@ use super::envelope::{self, LAYOUT, Lines};
 use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;
+use crate::time::Seconds;
 
 /// The files of a restore point.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,8 +57,8 @@ pub(crate) struct Parent {
 /// repeats this, so it outlives the expiry of older objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
-    /// The time at which the timeline began, in seconds since 1970.
-    pub(crate) started: u64,
+    /// The time at which the timeline began.
+    pub(crate) started: Seconds,
     pub(crate) parent: Option<Parent>,
     /// The writer found another copy of the log writing to its previous timeline.
     pub(crate) is_split: bool,
@@ -241,6 +242,7 @@ impl Manifest {
             None => None,
         };
         let (seen_while_alive, seen_on_return) = (alive.try_into().ok()?, returned.try_into().ok()?);
+        let started = Seconds::new(started);
         let lineage = Lineage { started, parent, is_split: is_split != 0, seen_while_alive, seen_on_return };
         Some(Manifest { point, archive, is_raft, lineage, tail, contents: Contents::parse(lines)? })
     }
@@ -274,7 +276,7 @@ mod tests {
         };
         let (bytes, point) = (manifest.encode(), manifest.point);
         assert_eq!(Manifest::decode(&point, &bytes).unwrap(), manifest);
-        Manifest::decode(&Point { time: 7, ..point }, &bytes).unwrap_err();
+        Manifest::decode(&Point { time: Seconds::new(7), ..point }, &bytes).unwrap_err();
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;

@@ -9,7 +9,7 @@ use seawall::Lsn;
 
 use super::identity_and_claims::MAX_NUMBER;
 use super::legacy;
-use crate::time::{LAST_SECOND, at_second};
+use crate::time::{Millis, Seconds};
 
 pub(crate) const POINTS: &str = "catalog/points/";
 
@@ -42,17 +42,17 @@ pub(crate) struct Point {
     pub(crate) base: Lsn,
     pub(crate) end: Lsn,
     pub(crate) link: Link,
-    /// The time of the first record after `base`, in seconds since 1970. `None` if the records
+    /// The time of the first record after `base`. `None` if the records
     /// after `base` cannot be restored by time, because the timestamps of their blocks contradict
     /// each other or the restore points around them, or jump.
-    pub(crate) first_write: Option<u64>,
-    /// The time at which the archiver recorded this state of the log, in seconds since 1970.
-    pub(crate) time: u64,
-    /// The last time at which the log was seen to still end at `end`, in milliseconds.
-    pub(crate) until_ms: u64,
-    /// For how many seconds after `until_ms` the archiver counts as alive without writing another
+    pub(crate) first_write: Option<Seconds>,
+    /// The time at which the archiver recorded this state of the log.
+    pub(crate) time: Seconds,
+    /// The last time at which the log was seen to still end at `end`.
+    pub(crate) until_ms: Millis,
+    /// For how long after `until_ms` the archiver counts as alive without writing another
     /// manifest; 0 once it has stopped cleanly.
-    pub(crate) lease: u64,
+    pub(crate) lease: Seconds,
     /// A checksum of the manifest's file lists. It is equal for manifests that differ only in the
     /// length of their last segment.
     pub(crate) file_set: u32,
@@ -61,13 +61,18 @@ pub(crate) struct Point {
 
 impl Point {
     /// [`Point::until_ms`] in seconds.
-    pub(crate) fn until(&self) -> u64 {
-        self.until_ms / 1000
+    pub(crate) fn until(&self) -> Seconds {
+        self.until_ms.to_seconds()
+    }
+
+    /// Whether the archiver stopped cleanly after this restore point.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.lease == Seconds::ZERO
     }
 
     /// The form in which the public API reports a restore point.
     pub(crate) fn summary(&self) -> (Lsn, SystemTime) {
-        (self.end, at_second(self.time))
+        (self.end, self.time.to_time())
     }
 
     /// Whether this restore point only records where a log was restored to, as the previous archive
@@ -87,7 +92,9 @@ impl Point {
             Link::Unproven => 'u',
             Link::Gap => 'g',
         };
-        let (base, end, first_write) = (self.base.get(), self.end.get(), self.first_write.unwrap_or(0));
+        let base = self.base.get();
+        let end = self.end.get();
+        let first_write = self.first_write.unwrap_or_default();
         format!(
             "{POINTS}{timeline:04}-{epoch:06}-{run:08}-{base:x}-{end:x}-{link}-{first_write}-{time}-{until_ms}-\
              {lease}-{file_set:08x}"
@@ -116,14 +123,15 @@ impl Point {
                 "g" => Link::Gap,
                 _ => return None,
             },
-            first_write: Some(number(first_write, 10)?).filter(|second| *second != 0),
-            time: number(time, 10)?,
-            until_ms: number(until_ms, 10)?,
-            lease: number(lease, 10)?,
+            first_write: Some(number(first_write, 10)?).filter(|second| *second != 0).map(Seconds::new),
+            time: Seconds::new(number(time, 10)?),
+            until_ms: Millis::new(number(until_ms, 10)?),
+            lease: Seconds::new(number(lease, 10)?),
             file_set: u32::from_str_radix(file_set, 16).ok()?,
             legacy: None,
         };
-        let in_order = [point.first_write.unwrap_or(0), point.time, point.until(), LAST_SECOND].is_sorted();
+        let in_order =
+            [point.first_write.unwrap_or_default(), point.time, point.until(), Seconds::LAST].is_sorted();
         (in_order && point.id.timeline > 0 && point.id.epoch > 0 && point.name() == name).then_some(point)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,11 +21,11 @@ use crate::layout::manifest::Contents;
 use crate::local_archiver_state::State;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
-use crate::time::{millis, seconds};
+use crate::time::{Millis, Seconds};
 
-/// The minimum and maximum lease, in seconds, when the application calls [`Archiver::save`] itself.
+/// The minimum and maximum lease when the application calls [`Archiver::save`] itself.
 /// The lease is how long the archiver counts as alive after a run.
-const MANUAL_LEASE: (u64, u64) = (600, 86_400);
+const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 
 /// Archives a log in a [`Store`], one run at a time.
 ///
@@ -192,7 +193,7 @@ impl Archiver {
         self.last_run_succeeded = result.is_ok();
         let Some(age) = self.retention else { return result };
         let is_due = match &result {
-            Ok(_) => self.expiry.is_due(seconds(self.log.wal().now()), age),
+            Ok(_) => self.expiry.is_due(self.log.wal().now().into(), age),
             Err(e) => {
                 matches!(e, Error::Store { op: "write", .. }) && !Mutant::ExpireOnlyAfterSuccess.is_on()
             }
@@ -205,15 +206,15 @@ impl Archiver {
         let (store, log) = (Arc::clone(&self.store), Arc::clone(&self.log));
         let (client, wal) = (Client::new(&*store), log.wal());
         let is_attached =
-            self.session.as_mut().map_or(Ok(false), |s| s.is_valid(client, seconds(wal.now())))?;
+            self.session.as_mut().map_or(Ok(false), |s| s.is_valid(client, wal.now().into()))?;
         // List the archive before capturing the log's state, so that no listed restore point of
         // this log is newer than that state.
         let catalog = (!is_attached).then(|| Catalog::load(client)).transpose()?;
 
         let (capture, side_files) = log.moment()?;
         // Read the clock after capturing the log's state, so that no block in it is newer.
-        let now_ms = millis(wal.precise_time());
-        let (now, has_side_files) = (now_ms / 1000, side_files.is_some());
+        let now_ms = Millis::from(wal.precise_time());
+        let (now, has_side_files) = (now_ms.to_seconds(), side_files.is_some());
         let (is_raft, has_snapshots) = if has_side_files { (true, false) } else { look_for_snapshots(wal)? };
         if has_snapshots {
             return Err(Error::LeavesOutSnapshots);
@@ -238,12 +239,13 @@ impl Archiver {
         let mut contents = captured.clone();
         let previous = session.previous();
         let linked = self.holds.with_capture(|c| link(c, &mut contents, previous, (now, snapshots_since)))?;
-        let elapsed = previous.map_or(0, |previous| now.saturating_sub(previous.manifest.point.until()));
+        let elapsed =
+            previous.map_or(Seconds::ZERO, |previous| now.saturating_sub(previous.manifest.point.until()));
         let bytes = upload(&mut self.uploader, client, &self.holds, &captured, (elapsed, check_all))?;
 
         let lease = match self.interval {
-            Some(interval) => interval.as_secs().min(1 << 30).saturating_mul(3).max(60),
-            None => (3 * elapsed).clamp(MANUAL_LEASE.0, MANUAL_LEASE.1),
+            Some(interval) => (Seconds::from(interval).min(Seconds::new(1 << 30)) * 3).max(Seconds::MINUTE),
+            None => (elapsed * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
         session.commit(client, Draft { contents, linked, end, now_ms, lease, is_raft })?;
         // The store's volume may have been unmounted while the run was writing to it.
@@ -264,7 +266,7 @@ fn upload(
     client: Client<'_>,
     holds: &Holds,
     captured: &Contents,
-    (elapsed, check_all): (u64, bool),
+    (elapsed, check_all): (Seconds, bool),
 ) -> Result<u64> {
     let live: Vec<&FileRef> = captured.all().collect();
     uploader.list(client, &live, captured.segments.len(), check_all)?;

@@ -17,6 +17,7 @@ use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
 use crate::local_archiver_state::{Outage, Record, State, hash_location};
 use crate::mutant::Mutant;
+use crate::time::Seconds;
 
 /// The archiver's expectations of the store, from its own earlier runs and its configuration.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +46,7 @@ pub(super) fn attach(
     wal: &Wal,
     holds: &Holds,
     expectation: Expectation,
-    now: u64,
+    now: Seconds,
 ) -> Result<Session> {
     let (client, state) = (catalog.client(), State::of(&**wal.disk()));
     let (location, directory) = (hash_location(client.location().as_deref()), state.directory_id()?);
@@ -71,7 +72,7 @@ pub(super) fn attach(
     let mut session = Session::new(archive, PointId { timeline, epoch, run: 0 }, lineage, previous, now);
     session.discard_later(stale.map(|point| point.name()));
     let is_alive =
-        head.is_some_and(|head| head.point.lease > 0 && now <= head.point.until() + head.point.lease);
+        head.is_some_and(|head| !head.point.has_stopped() && now <= head.point.until() + head.point.lease);
     session.observe(newest, is_alive);
     // A restored or copied log has records from before its own timeline began. The log that was in
     // production at those times may have held more.

@@ -9,10 +9,11 @@ use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
 use crate::mutant::Mutant;
 use crate::restorable_times::LONGEST_INTERVAL;
+use crate::time::Seconds;
 
-/// A block is timestamped before its fsync, so it can be this many seconds older than a restore
+/// A block is timestamped before its fsync, so it can be this much older than a restore
 /// point that does not contain it.
-const FSYNC_SLACK: u64 = 60;
+const FSYNC_SLACK: Seconds = Seconds::MINUTE;
 
 /// The previous restore point, and the LSN up to which the log still has its blocks.
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ pub(super) struct Previous {
 /// The properties of the log's history between the previous restore point and a new one.
 pub(super) struct Linked {
     pub(super) link: Link,
-    pub(super) first_write: Option<u64>,
+    pub(super) first_write: Option<Seconds>,
     pub(super) tail: Option<Tail>,
 }
 
@@ -77,7 +78,7 @@ pub(super) fn link(
     capture: &Capture,
     contents: &mut Contents,
     previous: Option<&Previous>,
-    (now, snapshots_since): (u64, Option<Lsn>),
+    (now, snapshots_since): (Seconds, Option<Lsn>),
 ) -> Result<Linked> {
     let before = previous.map(|previous| &previous.manifest);
     let has_same_snapshots = contents.replaced.is_empty()
@@ -89,14 +90,17 @@ pub(super) fn link(
         _ if has_all_snapshots => Link::Complete,
         _ => Link::Unproven,
     };
-    let earliest = before.map_or(0, |before| before.point.until());
+    let earliest = before.map_or(Seconds::ZERO, |before| before.point.until());
     let mut times =
         Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
     let (mut last_block, mut last_with_records) = (None, None);
     capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
         // Format version 1 has no timestamps. All blocks since the previous restore point get the
         // same time, so a restore includes all of them or none.
-        times.add(&block, if block.time == 0 { now.min(earliest + 1) } else { block.time.into() });
+        times.add(
+            &block,
+            if block.time == 0 { now.min(earliest.next()) } else { Seconds::new(block.time.into()) },
+        );
         last_block = Some(block);
         last_with_records = Some(block).filter(|block| block.has_records).or(last_with_records);
     })?;
@@ -110,7 +114,7 @@ pub(super) fn link(
         tail.map(|tail| Tail { last_digest: last_block.map_or(tail.last_digest, |b| b.digest), ..tail });
     times.step_to(now);
     let is_timed = times.are_plausible && earliest <= now && link != Link::Gap;
-    let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > 0);
+    let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > Seconds::ZERO);
     Ok(Linked { link, first_write, tail })
 }
 
@@ -120,18 +124,18 @@ pub(super) fn link(
 /// existed.
 struct Timestamps {
     /// The timestamp of the first block with records.
-    first: Option<u64>,
-    last: u64,
+    first: Option<Seconds>,
+    last: Seconds,
     are_plausible: bool,
 }
 
 impl Timestamps {
-    fn add(&mut self, block: &CapturedBlock, time: u64) {
+    fn add(&mut self, block: &CapturedBlock, time: Seconds) {
         self.step_to(time);
         self.first = self.first.or(block.has_records.then_some(time));
     }
 
-    fn step_to(&mut self, time: u64) {
+    fn step_to(&mut self, time: Seconds) {
         let is_jump = self.first.is_some()
             && time.saturating_sub(self.last) > LONGEST_INTERVAL
             && !Mutant::TrustClock.is_on();

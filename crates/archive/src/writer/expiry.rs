@@ -20,7 +20,7 @@ use crate::layout::restore_point::{Point, PointId};
 use crate::local_archiver_state::{Outage, Record, State};
 use crate::restorable_times::points_of;
 use crate::store::Client;
-use crate::time::seconds;
+use crate::time::Seconds;
 
 /// Automatic expiry stops after this long, so that it does not delay archiving. The archiver's next
 /// run resumes it.
@@ -43,16 +43,16 @@ pub(super) struct Expiry {
     users: BTreeMap<String, BTreeMap<u32, PointId>>,
     /// For each timeline, the last restore point that `users` reflects.
     indexed: BTreeMap<u32, PointId>,
-    /// The clock's reading at the last pass that finished, in seconds since 1970.
-    finished_at: Option<u64>,
+    /// The clock's reading at the last pass that finished.
+    finished_at: Option<Seconds>,
     is_unfinished: bool,
 }
 
 impl Expiry {
     /// Automatic expiry runs with the first run of a process, and then sixteen times per retention
     /// period, but at least hourly.
-    pub(super) fn is_due(&self, now: u64, age: Duration) -> bool {
-        let pause = (age.as_secs() / 16).min(3600);
+    pub(super) fn is_due(&self, now: Seconds, age: Duration) -> bool {
+        let pause = (Seconds::from(age) / 16).min(Seconds::HOUR);
         self.is_unfinished || self.finished_at.is_none_or(|then| now.abs_diff(then) >= pause)
     }
 
@@ -64,11 +64,13 @@ impl Expiry {
         uploader: &mut Uploader,
         pass: Pass,
     ) -> Result<usize> {
-        let (catalog, now) = (Catalog::load(client)?, seconds(wal.now()));
+        let (catalog, now) = (Catalog::load(client)?, Seconds::from(wal.now()));
         let Some((own, record)) = own_timeline(&catalog, wal, pass)? else { return Ok(0) };
         let mut outage = record.map_or_else(Outage::default, |record| record.outage);
         let expired = expired(&catalog, own, pass, &mut outage, now);
-        if let Some(record) = record.filter(|record| outage.elapsed > 0 && record.outage != outage) {
+        if let Some(record) =
+            record.filter(|record| outage.elapsed > Seconds::ZERO && record.outage != outage)
+        {
             State::of(&**wal.disk()).save(&Record { outage, ..record })?;
         }
         if !expired.is_empty() || pass.always_sweep || self.is_unfinished {
@@ -184,7 +186,7 @@ fn expired<'a>(
     own: u32,
     pass: Pass,
     outage: &mut Outage,
-    now: u64,
+    now: Seconds,
 ) -> Vec<&'a Point> {
     let succession = Succession::of(catalog);
     let is_current = succession.current().is_ok_and(|current| current == own);
@@ -196,7 +198,7 @@ fn expired<'a>(
     );
     // The newest of the old restore points stays: it holds the state at the start of the retention
     // period.
-    let newest = stopwatch.newest_expired(&points, outage, now, pass.age.as_secs());
+    let newest = stopwatch.newest_expired(&points, outage, now, pass.age.into());
     let Some(first_kept) = newest.and_then(|at| points.get(at)) else { return Vec::new() };
     let sides =
         catalog.timelines().into_iter().filter(|timeline| is_current && !timelines.contains(timeline));
@@ -225,7 +227,7 @@ impl Orphans {
         let claim =
             last_claim.map(|epoch| tolerate_damage(Claim::read(catalog.client(), epoch))).transpose()?;
         let is_stopped =
-            |timeline: &u32| *timeline == own || catalog.latest(*timeline).is_some_and(|p| p.lease == 0);
+            |timeline: &u32| *timeline == own || catalog.latest(*timeline).is_some_and(Point::has_stopped);
         let is_alone = catalog.has_sentinels()
             && catalog.timelines().iter().all(is_stopped)
             && claim.is_some_and(|claim| claim.is_ok_and(|claim| claim.timeline == own));

@@ -12,17 +12,18 @@ use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
+use crate::time::{Millis, Seconds};
 
-/// After this many seconds the archiver starts a new [`Session`], which lists the catalog and all
+/// After this long the archiver starts a new [`Session`], which lists the catalog and all
 /// live files. The first run of a session always writes a new restore point, so a longer step of
 /// the clock is never recorded as time in which the log was idle.
-const MAX_SESSION: u64 = 3600;
+const MAX_SESSION: Seconds = Seconds::HOUR;
 
 pub(super) struct Session {
     archive: u128,
     /// The id that was last used for a manifest.
     id: PointId,
-    attached_at: u64,
+    attached_at: Seconds,
     /// The highest epoch whose [`Claim`] has been examined.
     last_claim: u64,
     lineage: Lineage,
@@ -42,8 +43,8 @@ pub(super) struct Draft {
     pub(super) contents: Contents,
     pub(super) linked: Linked,
     pub(super) end: Lsn,
-    pub(super) now_ms: u64,
-    pub(super) lease: u64,
+    pub(super) now_ms: Millis,
+    pub(super) lease: Seconds,
     pub(super) is_raft: bool,
 }
 
@@ -53,7 +54,7 @@ impl Session {
         id: PointId,
         lineage: Lineage,
         previous: Option<Previous>,
-        now: u64,
+        now: Seconds,
     ) -> Self {
         Session {
             archive,
@@ -113,7 +114,7 @@ impl Session {
     }
 
     /// Whether the session can be used for another run.
-    pub(super) fn is_valid(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+    pub(super) fn is_valid(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         if now.abs_diff(self.attached_at) > MAX_SESSION || !self.has_identity(client)? {
             return Ok(false);
         }
@@ -128,7 +129,7 @@ impl Session {
 
     /// Reads the claims on timelines that other archivers have made since the last call. Returns
     /// `false` if one is for this timeline.
-    fn holds_claim(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+    fn holds_claim(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         loop {
             match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
                 Ok(claim) if claim.timeline != self.id.timeline || Mutant::SkipFence.is_on() => {
@@ -145,7 +146,7 @@ impl Session {
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
     /// previous manifest with a later `until`.
     pub(super) fn commit(&mut self, client: Client<'_>, draft: Draft) -> Result<()> {
-        if !self.holds_claim(client, draft.now_ms / 1000)? {
+        if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
         self.stale.drain(..).for_each(|name| client.discard(&name));
@@ -182,7 +183,7 @@ impl Session {
             end,
             link,
             first_write: first_write.filter(|_| self.previous.is_some() || self.trusts_unlinked_times),
-            time: now_ms / 1000,
+            time: now_ms.to_seconds(),
             until_ms: now_ms,
             lease,
             file_set: contents.file_set(end),
@@ -203,7 +204,7 @@ impl Session {
     pub(super) fn release(&self, client: Client<'_>) -> Result<()> {
         let Some(head) = self.own_head().filter(|_| self.is_settled) else { return Ok(()) };
         if self.has_identity(client)? {
-            let released = Manifest { point: Point { lease: 0, ..head.point }, ..head.clone() };
+            let released = Manifest { point: Point { lease: Seconds::ZERO, ..head.point }, ..head.clone() };
             client.put(&released.point.name(), &released.encode())?;
         }
         Ok(())

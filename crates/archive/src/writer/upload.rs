@@ -17,6 +17,7 @@ use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Encoding, MAX_PART, Part, Parts};
 use crate::mutant::Mutant;
 use crate::store::Client;
+use crate::time::Seconds;
 
 /// The minimum, initial and maximum limit on the stored size of a part. The limit adapts to the
 /// network's speed: the smallest size uploads within a 30 s timeout at 5 kbit/s.
@@ -139,11 +140,11 @@ impl Uploader {
 
     /// Reads back some parts, or all of them, and removes those that are corrupt. `elapsed` is the
     /// number of seconds since the last run.
-    pub(super) fn scrub(&mut self, client: Client<'_>, elapsed: u64, all: bool) -> Result<()> {
+    pub(super) fn scrub(&mut self, client: Client<'_>, elapsed: Seconds, all: bool) -> Result<()> {
         let parts = self.parts.iter().flat_map(|(key, parts)| parts.iter().map(move |part| (key, *part)));
         let parts: Vec<(&str, Part)> = parts.filter(|_| !Mutant::SkipScrub.is_on()).collect();
         let stored: u64 = parts.iter().map(|(_, part)| part.stored).sum();
-        let budget = SCRUB.1 + (stored / SCRUB.2).saturating_mul(elapsed.min(SCRUB.2));
+        let budget = SCRUB.1 + (stored / SCRUB.2).saturating_mul(elapsed.get().min(SCRUB.2));
         let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         self.scrub_credit = self.scrub_credit.min(0).saturating_add(signed(budget));
         let (start, mut due) = (self.cursors.1 % parts.len().max(1), Vec::new());

@@ -18,6 +18,7 @@ fn a_time_past_the_end_is_restored_only_if_the_log_is_known_to_have_been_quiet()
             matches!(refused, Err(Error::BeyondEnd { end: e, until }) if (e, until) == (end, at(3))),
             "{refused:?}"
         );
+        assert!(refused.unwrap_err().to_string().contains("2023-11-14 22:13:23 UTC"));
     }
     for second in 4..50 {
         world.set_clock(second);
