@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::archived_file_names::FileRef;
+use crate::layout::envelope;
 use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
-use crate::layout::parts::Parts;
-use crate::layout::restore_point::{Link, POINTS, Point};
+use crate::layout::restore_point::{POINTS, Point};
 use crate::mutant::Mutant;
 use crate::store::Client;
 
@@ -26,8 +25,7 @@ const MAX_SKIPPED: usize = 64;
 
 pub(crate) struct Catalog<'a> {
     client: Client<'a>,
-    /// `None` for an empty archive, for layout 1 (the previous archive format), and if the identity
-    /// object is missing or corrupt.
+    /// `None` for an empty archive, and if the identity object is missing or corrupt.
     identity: Option<Identity>,
     /// Sorted by id.
     points: Vec<Point>,
@@ -82,12 +80,12 @@ impl<'a> Catalog<'a> {
         let identity = tolerate_damage(Identity::read(client))?.ok();
         let (names, has_identity) = list_checked(client, CATALOG, IDENTITY)?;
         let (old_names, has_guard) = list_checked(client, legacy::PREFIX, legacy::GUARD)?;
-        let (mut keys, mut listed, mut claims, mut promotion) = (Vec::new(), Vec::new(), Vec::new(), None);
-        for name in names.iter().chain(&old_names).filter(|name| *name != legacy::GUARD) {
+        let mut listed = Vec::new();
+        let mut claims = Vec::new();
+        let mut promotion = None;
+        for name in names.iter().chain(&old_names).filter(|name| !legacy::is_known(name)) {
             if let Some(point) = Point::parse(name) {
                 listed.push(point);
-            } else if let Some(key) = legacy::Key::parse(name) {
-                keys.push(key);
             } else if looks_like_a_manifest(name) {
                 return Err(Error::NewerLayout { name: name.clone() });
             } else {
@@ -96,7 +94,8 @@ impl<'a> Catalog<'a> {
             }
         }
         listed.sort_unstable_by_key(|point| (point.id, point.until_ms, point.has_stopped()));
-        let (mut points, mut superseded) = (legacy::points(keys), Vec::new());
+        let mut points = legacy::points(&old_names);
+        let mut superseded = Vec::new();
         for (newest, older) in listed.chunk_by(|a, b| a.id == b.id).filter_map(<[Point]>::split_last) {
             points.push(*newest);
             superseded.extend_from_slice(older);
@@ -136,8 +135,8 @@ impl<'a> Catalog<'a> {
         self.identity.as_ref()
     }
 
-    /// The archive's identity, recovered from a manifest if necessary. In layout 1, its `archive`
-    /// is 0.
+    /// The archive's identity, recovered from a manifest if necessary. Its `archive` is 0 if
+    /// the archive [predates claims](Catalog::predates_claims).
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.identity.clone().or_else(|| {
             let head = self.heads.values().max_by_key(|head| head.archive)?;
@@ -145,11 +144,24 @@ impl<'a> Catalog<'a> {
         })
     }
 
-    /// Whether the listings of both manifest prefixes (current and legacy) are known to be
-    /// complete, because each included its last object, the sentinel. Nothing may be deleted
-    /// otherwise.
+    /// Whether the listings of both manifest prefixes are known to be complete, because each
+    /// included its last object, the sentinel. Nothing may be deleted otherwise.
     pub(crate) fn has_sentinels(&self) -> bool {
         self.has_sentinels
+    }
+
+    /// Creates the sentinel that is not the identity object, unless it exists.
+    pub(crate) fn create_guard(&self) -> Result<()> {
+        if !self.has_sentinels && self.client.get(legacy::GUARD)?.is_none() {
+            self.client.put(legacy::GUARD, &envelope::encode(""))?;
+        }
+        Ok(())
+    }
+
+    /// Whether no restore point was written under a [`Claim`]. No log has a record of such an
+    /// archive, and it has neither an identity nor sentinels.
+    pub(crate) fn predates_claims(&self) -> bool {
+        self.points.iter().all(|point| point.id.epoch == 0)
     }
 
     pub(crate) fn points(&self) -> &[Point] {
@@ -198,21 +210,16 @@ impl<'a> Catalog<'a> {
 
     /// The index of `point` in this catalog's sorted list of restore points.
     pub(crate) fn position(&self, point: &Point) -> usize {
-        self.points.partition_point(|other| (other.id, other.legacy) < (point.id, point.legacy))
+        self.points.partition_point(|other| (other.id, other.translation) < (point.id, point.translation))
     }
 
     /// The restore point from which the log continued to this one, on the same timeline.
     pub(crate) fn previous(&self, point: &Point) -> Option<&Point> {
-        let earlier = self.points.get(..self.position(point))?;
-        match point.legacy.filter(|_| point.is_fork_record()) {
-            Some(fork) => earlier.get(legacy::source_of(fork, earlier)?),
-            None => earlier.last().filter(|previous| previous.id.timeline == point.id.timeline),
+        if point.is_fork_record() {
+            return self.source_of(point);
         }
-    }
-
-    /// The first restore point after this one, on any timeline.
-    pub(crate) fn next(&self, point: &Point) -> Option<&Point> {
-        self.points.get(self.position(point) + 1)
+        let previous = self.points.get(self.position(point).checked_sub(1)?);
+        previous.filter(|previous| previous.id.timeline == point.id.timeline)
     }
 
     pub(crate) fn manifest(&self, point: &Point) -> Result<Manifest> {
@@ -223,32 +230,8 @@ impl<'a> Catalog<'a> {
         {
             return Ok(head.clone());
         }
-        match point.legacy {
-            Some(key) => self.legacy_manifest(point, key),
-            None => self.client.read(&point.name(), |bytes| Manifest::decode(point, &bytes)),
-        }
-    }
-
-    /// Reads a layout-1 manifest. That layout does not record the [`Link`], so it is derived from
-    /// the previous manifest.
-    fn legacy_manifest(&self, point: &Point, key: legacy::Key) -> Result<Manifest> {
-        let mut contents = key.read(self.client)?;
-        let previous = self.previous(point).and_then(|previous| previous.legacy);
-        let previous = previous.map(|key| tolerate_damage(key.read(self.client))).transpose()?;
-        let first_pages = |segment: &FileRef| {
-            let parts = Parts::list(self.client, &[&segment.key])?.needed_for(segment)?;
-            parts.first().map_or(Ok(Vec::new()), |part| part.read(self.client, &segment.key))
-        };
-        let linked = contents.link_to(previous.and_then(Result::ok).as_ref(), first_pages);
-        let link = if tolerate_damage(linked)?.unwrap_or(false) { point.link } else { Link::Gap };
-        Ok(Manifest {
-            point: Point { link, ..*point },
-            archive: 0,
-            is_raft: (!contents.side_files.is_empty()).then_some(true),
-            lineage: Lineage::default(),
-            tail: None,
-            contents,
-        })
+        let read = || self.client.read(&point.name(), |bytes| Manifest::decode(point, &bytes));
+        self.translated_manifest(point).unwrap_or_else(read)
     }
 
     /// Reads the manifests of `points` in parallel. Consecutive restore points with the same
@@ -262,7 +245,7 @@ impl<'a> Catalog<'a> {
     ) -> Result<()> {
         let is_same = |a: &Point, b: &Point| {
             let only_grows = a.id.timeline == b.id.timeline && a.end <= b.end;
-            !every && a.legacy.is_none() && a.file_set == b.file_set && only_grows
+            !every && a.is_exact() && a.file_set == b.file_set && only_grows
         };
         let mut pending: Vec<&[Point]> = points.chunk_by(is_same).collect();
         // Manifests can be large, so only a bounded number is in memory at a time.

@@ -98,8 +98,8 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
             point.time.saturating_sub(previous.until()) > LONGEST_INTERVAL && !Mutant::TrustClock.is_on()
         });
         let first_write = first_write.filter(|_| !is_too_long).filter(|first| {
-            // The start of a layout-1 archive is not known, and is not a reading of the clock.
-            let is_placeholder = previous.is_none() && point.legacy.is_some();
+            // An estimated start of the archive is not a reading of the clock.
+            let is_placeholder = previous.is_none() && !point.is_exact();
             takes_over || is_placeholder || !is_jump(same_timeline.map_or(*first, Point::until), point.time)
         });
         let mut start = first_write.unwrap_or(point.time);
@@ -108,7 +108,7 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
                 start = start.max(previous.until());
                 // The log was idle from the previous restore point until `start`. That is not known
                 // if `point.base` is above `previous.end`: restore points in between were lost.
-                if first_write.is_some() && point.base <= previous.end && point.legacy.is_none() {
+                if first_write.is_some() && point.base <= previous.end && point.is_exact() {
                     push(&mut stretch, previous.until().next(), start, previous, false);
                 }
             }

@@ -153,8 +153,8 @@ impl<'a> Plan<'a> {
         (self.target.latest.end, self.target.latest.until().to_time())
     }
 
-    /// Whether the archived log is a `RaftLog`. `None` for a restore point in the previous archive
-    /// format (layout 1) that does not show it.
+    /// Whether the archived log is a `RaftLog`. `None` if the release that saved the restore point
+    /// did not record that.
     #[must_use]
     pub fn is_raft(&self) -> Option<bool> {
         self.target.manifest.is_raft
@@ -249,7 +249,7 @@ impl<'a> Plan<'a> {
                 first_write: None,
                 time,
                 until_ms: time.to_millis(),
-                legacy: None,
+                translation: Default::default(),
                 ..source.point
             },
             lineage: Lineage { parent: Some(parent), ..Lineage::default() },

@@ -14,10 +14,6 @@ use crate::mutant::Mutant;
 use crate::restorable_times::{self, Span};
 use crate::time::{Millis, Seconds};
 
-/// Archivers of layout 1 (the previous archive format) read the clock before the log's state, so a
-/// restore point can contain blocks that are up to this many seconds newer than its time.
-const LEGACY_OVERSHOOT: Seconds = Seconds::MINUTE;
-
 /// The state of the log to restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Moment {
@@ -126,29 +122,19 @@ fn within<'a>(
     second: Seconds,
 ) -> Result<(&'a Point, Option<Cut>)> {
     let cut = |point: &Point| {
-        let previous = catalog.previous(point).filter(|p| point.legacy.is_some() && !p.is_fork_record());
-        let ceiling = previous.map_or(Seconds::ZERO, |previous| previous.time + LEGACY_OVERSHOOT);
+        let ceiling = catalog.ceiling_below(point).unwrap_or_default();
         Some(Cut::Time { second, base: point.base, ceiling })
     };
     if span.is_cut {
         return Ok((span.point, cut(span.point)));
     }
-    if let Some(next) = legacy_successor(catalog, span.point) {
+    if let Some(next) = catalog.completion_of(span.point) {
         let manifest = tolerate_damage(catalog.manifest(next))?;
         if manifest.is_ok_and(|manifest| manifest.point.link == Link::Complete) {
             return Ok((next, cut(next)));
         }
     }
     Ok((span.point, None))
-}
-
-/// The layout-1 restore point after `point`, if it has a later time. Layout 1 does not say whether
-/// the log was written again during the second in which `point` was saved. The successor would have
-/// those records, so that second is restored from it if its [`Link`] is complete.
-pub(crate) fn legacy_successor<'a>(catalog: &'a Catalog<'_>, point: &Point) -> Option<&'a Point> {
-    catalog
-        .next(point)
-        .filter(|next| next.legacy.is_some() && !next.is_fork_record() && next.time > point.time)
 }
 
 /// Walks back from `latest`, through parent timelines, to the restore point whose range

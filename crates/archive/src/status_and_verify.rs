@@ -17,7 +17,6 @@ use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::Mutant;
 use crate::restorable_times::{self, Span};
-use crate::restore_target::legacy_successor;
 use crate::store::{Client, Store};
 use crate::time::Seconds;
 
@@ -319,7 +318,7 @@ impl<'a> Survey<'a> {
                 // prefix of the last segment.
                 let spare = manifest.point.end.distance_from(point.end);
                 let has_own_files = others.unwrap_or(0) == 0 && lacking <= spare.unwrap_or(0);
-                let link = if point.legacy.is_some() { manifest.point.link } else { point.link };
+                let link = if point.is_exact() { point.link } else { manifest.point.link };
                 if let Some(health) = health.get_mut(catalog.position(point)) {
                     *health = Health { has_own_files, has_link_files, link };
                 }
@@ -342,7 +341,9 @@ impl<'a> Survey<'a> {
 
     fn ranges(&self, spans: &[Span<'_>]) -> Vec<RangeInclusive<SystemTime>> {
         let is_restorable = |span: &&Span<'_>| {
-            let successor = legacy_successor(&self.catalog, span.point)
+            let successor = self
+                .catalog
+                .completion_of(span.point)
                 .filter(|next| !span.is_cut && self.has(next, |health| health.link == Link::Complete));
             let needs_link = span.is_cut || successor.is_some();
             self.has(successor.unwrap_or(span.point), |health| {

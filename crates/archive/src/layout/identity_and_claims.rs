@@ -4,7 +4,7 @@ use super::envelope::{self, LAYOUT};
 use crate::error::Result;
 use crate::store::{Client, random};
 
-/// The prefix of all objects except parts (file data) and layout-1 manifests.
+/// The prefix of the identity, claims, promotions and manifests.
 pub(crate) const CATALOG: &str = "catalog/";
 
 /// The identity object. It sorts last in [`CATALOG`], so an empty or truncated listing lacks it.

@@ -1,5 +1,5 @@
-//! Reads the manifests of layout 1, the previous archive format, and presents them as the beginning
-//! of timeline 1.
+//! Reads the manifests of layout 1, the previous archive format, and presents them as epoch 0 of
+//! timeline 1. The rest of the crate sees only the properties that this file gives a [`Point`].
 //!
 //! Layout 1 had no timelines. A restored log first wrote a *fork record*: a manifest whose name
 //! gives the number of the manifest that it branched from.
@@ -12,11 +12,14 @@
 
 use seawall::Lsn;
 
+use super::archived_file_names::FileRef;
 use super::envelope;
 use super::identity_and_claims::MAX_NUMBER;
-use super::manifest::Contents;
+use super::manifest::{Contents, Lineage, Manifest};
+use super::parts::Parts;
 use super::restore_point::{Link, Point, PointId};
-use crate::error::Result;
+use crate::catalog::Catalog;
+use crate::error::{Result, tolerate_damage};
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -27,26 +30,35 @@ pub(crate) const PREFIX: &str = "moments/";
 /// listing of [`PREFIX`] that lacks it is known to be incomplete.
 pub(crate) const GUARD: &str = "moments/ffffffffffffffff-000000000000-9999999999999999999";
 
+/// Archivers of layout 1 read the clock before the log's state, so a restore point can contain
+/// blocks that are this much newer than its time.
+const OVERSHOOT: Seconds = Seconds::MINUTE;
+
+/// The stored form of a restore point that was translated from layout 1. The default is that of
+/// any other restore point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Translation(Option<Key>);
+
 /// The name of a layout-1 manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+struct Key {
     /// The earliest manifests had no number (0), and are ordered by time.
     number: u64,
     seconds: Seconds,
     end: Lsn,
     /// For a fork record, the number of the manifest that it is a prefix of.
-    pub(crate) restored_from: Option<u64>,
+    restored_from: Option<u64>,
 }
 
 impl Key {
-    pub(crate) fn name(self) -> String {
+    fn name(self) -> String {
         let Key { number, seconds, end, restored_from } = self;
         let number = if number == 0 { String::new() } else { format!("-{number}") };
         let from = restored_from.map(|from| format!("-{from}")).unwrap_or_default();
         format!("{PREFIX}{:016x}-{seconds:012}{number}{from}", end.get())
     }
 
-    pub(crate) fn parse(name: &str) -> Option<Key> {
+    fn parse(name: &str) -> Option<Key> {
         let mut fields = name.strip_prefix(PREFIX)?.split('-');
         let end = u64::from_str_radix(fields.next()?, 16).ok().filter(|end| *end < MAX_NUMBER)?;
         let mut number = || fields.next().and_then(|field| field.parse::<u64>().ok());
@@ -55,7 +67,7 @@ impl Key {
         (key.name() == name).then_some(key)
     }
 
-    pub(crate) fn read(self, client: Client<'_>) -> Result<Contents> {
+    fn read(self, client: Client<'_>) -> Result<Contents> {
         let name = self.name();
         client.read(&name, |bytes| envelope::decode(&name, &bytes, 1, Contents::parse))
     }
@@ -63,7 +75,8 @@ impl Key {
 
 /// Converts the names of manifests to restore points. A name does not show a gap, so each [`Link`]
 /// to a predecessor is assumed to be complete until the manifests are read.
-pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
+pub(crate) fn points(names: &[String]) -> Vec<Point> {
+    let mut keys: Vec<Key> = names.iter().filter_map(|name| Key::parse(name)).collect();
     keys.sort_unstable();
     let mut previous = None::<Key>;
     let convert = |key: Key| {
@@ -85,15 +98,84 @@ pub(crate) fn points(mut keys: Vec<Key>) -> Vec<Point> {
             until_ms: key.seconds.to_millis(),
             lease: Seconds::ZERO,
             file_set: 0,
-            legacy: Some(key),
+            translation: Translation(Some(key)),
         }
     };
     keys.into_iter().map(convert).collect()
 }
 
-/// The position among `earlier` of the manifest that `fork` branched from. `fork` is a fork record:
-/// the first manifest that a restored log wrote in layout 1.
-pub(crate) fn source_of(fork: Key, earlier: &[Point]) -> Option<usize> {
-    let from = fork.restored_from?;
-    earlier.iter().rposition(|point| point.id.run == from && (from != 0 || point.end >= fork.end))
+/// Whether [`points`] understands this name, or it is the [`GUARD`].
+pub(crate) fn is_known(name: &str) -> bool {
+    name == GUARD || Key::parse(name).is_some()
+}
+
+impl Translation {
+    pub(super) fn name(self) -> Option<String> {
+        self.0.map(Key::name)
+    }
+}
+
+impl Point {
+    /// Whether the restore point's name gives its [`Link`], its file set, the time of its first
+    /// write and the time for which the log was idle before. Otherwise these are estimates.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.translation.0.is_none()
+    }
+
+    /// Whether this restore point only records where a log was restored to. The log may never have
+    /// run from there, so it is not a candidate for any time or for the latest restore point.
+    pub(crate) fn is_fork_record(&self) -> bool {
+        self.translation.0.is_some_and(|key| key.restored_from.is_some())
+    }
+}
+
+impl Catalog<'_> {
+    /// The restore point that a fork record is a prefix of.
+    pub(crate) fn source_of(&self, fork: &Point) -> Option<&Point> {
+        let from = fork.translation.0?.restored_from?;
+        let earlier = self.points().get(..self.position(fork))?;
+        earlier.iter().rfind(|point| point.id.run == from && (from != 0 || point.end >= fork.end))
+    }
+
+    /// The restore point that may have more records of the second in which `point` was saved. That
+    /// second is restored from it if its [`Link`] is complete.
+    pub(crate) fn completion_of(&self, point: &Point) -> Option<&Point> {
+        let next = self.points().get(self.position(point) + 1)?;
+        (!next.is_exact() && !next.is_fork_record() && next.time > point.time).then_some(next)
+    }
+
+    /// The latest time at which a block below `point.base` may have been written, if such a block
+    /// can be newer than the previous restore point's time.
+    pub(crate) fn ceiling_below(&self, point: &Point) -> Option<Seconds> {
+        let previous =
+            self.previous(point).filter(|previous| !point.is_exact() && !previous.is_fork_record());
+        previous.map(|previous| previous.time + OVERSHOOT)
+    }
+
+    /// Reads the manifest of a restore point that is not [exact](Point::is_exact).
+    pub(crate) fn translated_manifest(&self, point: &Point) -> Option<Result<Manifest>> {
+        point.translation.0.map(|key| self.translate(point, key))
+    }
+
+    /// Layout 1 does not record the [`Link`], so it is derived from the previous manifest.
+    fn translate(&self, point: &Point, key: Key) -> Result<Manifest> {
+        let client = self.client();
+        let mut contents = key.read(client)?;
+        let previous = self.previous(point).and_then(|previous| previous.translation.0);
+        let previous = previous.map(|key| tolerate_damage(key.read(client))).transpose()?;
+        let first_pages = |segment: &FileRef| {
+            let parts = Parts::list(client, &[&segment.key])?.needed_for(segment)?;
+            parts.first().map_or(Ok(Vec::new()), |part| part.read(client, &segment.key))
+        };
+        let linked = contents.link_to(previous.and_then(Result::ok).as_ref(), first_pages);
+        let link = if tolerate_damage(linked)?.unwrap_or(false) { point.link } else { Link::Gap };
+        Ok(Manifest {
+            point: Point { link, ..*point },
+            archive: 0,
+            is_raft: (!contents.side_files.is_empty()).then_some(true),
+            lineage: Lineage::default(),
+            tail: None,
+            contents,
+        })
+    }
 }

@@ -73,9 +73,9 @@ pub(crate) struct Lineage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub(crate) point: Point,
-    /// The archive's identity; 0 in layout 1.
+    /// The archive's identity; 0 if it had none yet.
     pub(crate) archive: u128,
-    /// Whether the log is a `RaftLog`. Layout 1 did not record that.
+    /// Whether the log is a `RaftLog`, if that is known.
     pub(crate) is_raft: Option<bool>,
     pub(crate) lineage: Lineage,
     pub(crate) tail: Option<Tail>,
@@ -160,7 +160,7 @@ impl Contents {
         format!("superblock {hex}\n{}", self.encode_files())
     }
 
-    /// Parses the part of a manifest that both archive formats (layouts 1 and 2) share.
+    /// Parses the superblock and the file lists.
     pub(super) fn parse(lines: &mut Lines<'_>) -> Option<Contents> {
         let mut page = [0; PAGE];
         for (byte, digits) in page.iter_mut().zip(lines.take("superblock")?.as_bytes().chunks(2)) {

@@ -20,7 +20,7 @@ const LISTED_SINGLY: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Encoding {
-    /// The file's bytes, uncompressed. Only layout 1, the previous archive format, wrote these.
+    /// The file's bytes, uncompressed. Such parts are read, but no longer written.
     Raw,
     Compressed,
     /// Compressed, and the result of a merge. It is never merged again.

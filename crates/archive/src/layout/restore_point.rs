@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use seawall::Lsn;
 
 use super::identity_and_claims::MAX_NUMBER;
-use super::legacy;
+use super::legacy::Translation;
 use crate::time::{Millis, Seconds};
 
 pub(crate) const POINTS: &str = "catalog/points/";
@@ -17,7 +17,7 @@ pub(crate) const POINTS: &str = "catalog/points/";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PointId {
     pub(crate) timeline: u32,
-    /// The epoch of the writer's claim on the timeline; 0 in layout 1.
+    /// The epoch of the writer's claim on the timeline; 0 if it made none.
     pub(crate) epoch: u64,
     /// Counts the restore points that the writer has created in this epoch.
     pub(crate) run: u64,
@@ -56,7 +56,7 @@ pub(crate) struct Point {
     /// A checksum of the manifest's file lists. It is equal for manifests that differ only in the
     /// length of their last segment.
     pub(crate) file_set: u32,
-    pub(crate) legacy: Option<legacy::Key>,
+    pub(crate) translation: Translation,
 }
 
 impl Point {
@@ -75,16 +75,9 @@ impl Point {
         (self.end, self.time.to_time())
     }
 
-    /// Whether this restore point only records where a log was restored to, as the previous archive
-    /// format (layout 1) did. The log may never have run from there, so it is not a candidate for
-    /// any time or for the latest restore point.
-    pub(crate) fn is_fork_record(&self) -> bool {
-        self.legacy.is_some_and(|key| key.restored_from.is_some())
-    }
-
     pub(crate) fn name(&self) -> String {
-        if let Some(key) = self.legacy {
-            return key.name();
+        if let Some(name) = self.translation.name() {
+            return name;
         }
         let Point { id: PointId { timeline, epoch, run }, time, until_ms, lease, file_set, .. } = *self;
         let link = match self.link {
@@ -128,7 +121,7 @@ impl Point {
             until_ms: Millis::new(number(until_ms, 10)?),
             lease: Seconds::new(number(lease, 10)?),
             file_set: u32::from_str_radix(file_set, 16).ok()?,
-            legacy: None,
+            translation: Translation::default(),
         };
         let in_order =
             [point.first_write.unwrap_or_default(), point.time, point.until(), Seconds::LAST].is_sorted();

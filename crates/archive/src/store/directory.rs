@@ -65,8 +65,8 @@ impl Directory {
         directories.try_for_each(|directory| RealDisk::open(directory)?.sync())
     }
 
-    /// Removes abandoned staged files, and the empty directories that the previous archive format
-    /// (layout 1) left behind. Neither affects the archive, so errors are ignored.
+    /// Removes abandoned staged files, and the empty directories that earlier releases left
+    /// behind. Neither affects the archive, so errors are ignored.
     fn remove_leftovers(&self) {
         let entries = |name: &str| fs::read_dir(self.path.join(name)).into_iter().flatten().flatten();
         for entry in entries(STAGING) {

@@ -10,9 +10,7 @@ use super::pinned_data::Holds;
 use super::timeline_writer::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::envelope;
 use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};
-use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
 use crate::local_archiver_state::{Outage, Record, State, hash_location};
@@ -82,7 +80,7 @@ pub(super) fn attach(
     Ok(session)
 }
 
-/// Returns the archive's id. Creates the identity object and [`legacy::GUARD`] if they are missing.
+/// Returns the archive's id. Creates the sentinels if they are missing.
 fn establish_identity(
     catalog: &Catalog<'_>,
     wal: &Wal,
@@ -114,9 +112,7 @@ fn establish_identity(
             return Err(Error::store("write", IDENTITY)(why));
         }
     }
-    if !catalog.has_sentinels() && client.get(legacy::GUARD)?.is_none() {
-        client.put(legacy::GUARD, &envelope::encode(""))?;
-    }
+    catalog.create_guard()?;
     Ok(identity.archive)
 }
 
@@ -146,12 +142,13 @@ impl Candidates {
         record: Option<Record>,
         directory: u64,
     ) -> Result<Candidates> {
-        let has_legacy = catalog.points().first().is_some_and(|point| point.legacy.is_some());
-        let origin =
-            state.origin()?.filter(|origin| origin.archive == archive || (origin.archive == 0 && has_legacy));
-        // Layout 1 kept no [`Record`] in the log's directory, so the first log to continue such an
-        // archive inherits its timeline.
-        let inherits = has_legacy && origin.is_none() && catalog.points().iter().all(|p| p.legacy.is_some());
+        let begins_unclaimed = catalog.points().first().is_some_and(|point| point.id.epoch == 0);
+        let is_of_this_archive =
+            |origin: &Manifest| origin.archive == archive || (origin.archive == 0 && begins_unclaimed);
+        let origin = state.origin()?.filter(is_of_this_archive);
+        // No log has a [`Record`] of such an archive, so the first one to continue it inherits its
+        // timeline.
+        let inherits = begins_unclaimed && origin.is_none() && catalog.predates_claims();
         let Some((timeline, epoch)) = record.map(|r| (r.timeline, r.epoch)).or(inherits.then_some((1, 0)))
         else {
             return Ok(Candidates { own: None, last: None, origin, is_split: false });

@@ -165,15 +165,14 @@ fn own_timeline(catalog: &Catalog<'_>, wal: &Wal, pass: Pass) -> Result<Option<(
     if identity.log != wal.uuid().to_string() {
         return Err(Error::OtherLog { archived: identity.log, log: wal.uuid().to_string() });
     }
-    let is_legacy = catalog.points().iter().all(|point| point.legacy.is_some());
-    if !catalog.has_sentinels() && !is_legacy {
+    if !catalog.has_sentinels() && !catalog.predates_claims() {
         return Ok(None);
     }
     let state = State::of(&**wal.disk());
     let directory = state.directory_id()?;
     Ok(match state.record(identity.archive)?.filter(|record| record.directory == directory) {
         Some(record) => Some((record.timeline, Some(record))),
-        None if pass.is_explicit || (is_legacy && state.origin()?.is_none()) => {
+        None if pass.is_explicit || (catalog.predates_claims() && state.origin()?.is_none()) => {
             Some((Succession::of(catalog).current()?, None))
         }
         None => None,

@@ -187,7 +187,7 @@ impl Session {
             until_ms: now_ms,
             lease,
             file_set: contents.file_set(end),
-            legacy: None,
+            translation: Default::default(),
         };
         Manifest {
             point,
