@@ -119,11 +119,11 @@ pub use wal::{SegmentInfo, Wal};
 #[doc(hidden)]
 pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
-pub use wal::commit::{Placement, SubmitOptions, Submitter, Wait};
+pub use wal::commit::{Placement, RecentBatches, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
 pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby_of};
 #[doc(hidden)]
-pub use wal::restore_mark::SplitBlock;
+pub use wal::restore_mark::{SplitBlock, uncompressed_block};
 #[doc(hidden)]
 pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
 

@@ -379,7 +379,7 @@ impl Source for RaftLog {
     fn moment(&self) -> crate::Result<(Capture, Option<Box<dyn FilesBeside>>)> {
         let _kept = self.shared.snapshots().keep();
         let (capture, files) = self.capture()?;
-        let files = self.shared.snapshots().capture(&files, capture.end_lsn())?;
+        let files = self.shared.snapshots().capture(&files, capture.end_lsn());
         Ok((capture, Some(Box::new(files))))
     }
 }

@@ -30,10 +30,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::DATA_START;
 use crate::format::block::BlockHeader;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, Superblock};
+use crate::format::{DATA_START, PAGE};
 use crate::io::Opener;
 use crate::io::{
     Disk, File, Lock, copy_changed, create_in_place, make_directory, names, read_exact_at, sync_names,
@@ -43,7 +43,7 @@ use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
-use crate::wal::commit::{Batch, Flush, SubmitOptions};
+use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::recovery::{LOCK, RESTORED};
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
@@ -195,6 +195,16 @@ impl Wal {
         drop(held);
         Ok(Capture { opener: self.opener().clone(), superblock, segments: captured, end, side_files: None })
     }
+
+    /// The boundaries of the most recent batches.
+    ///
+    /// # Errors
+    /// [`Error::OtherProcess`].
+    #[doc(hidden)]
+    pub fn recent_batches(&self) -> Result<RecentBatches> {
+        self.opener().check()?;
+        Ok(self.log().pipeline.recent_batches())
+    }
 }
 
 impl Capture {
@@ -250,8 +260,8 @@ impl Capture {
                 let header = segment.read_block_header(at, end)?;
                 at = header.end(segment.generation.block_align);
                 let digest = BlockHeader::digest(&header.encode(&segment.identity));
-                let (lsn, time, has_records) = (header.lsn, header.time, header.records > 0);
-                visit(CapturedBlock { lsn, end: at, time, has_records, digest });
+                let BlockHeader { lsn, time, records, .. } = header;
+                visit(CapturedBlock { lsn, end: at, time, records, digest });
             }
         }
         Ok(())
@@ -389,8 +399,8 @@ pub struct CapturedBlock {
     pub end: Lsn,
     /// Its timestamp in seconds since 1970; 0 in format version 1.
     pub time: u32,
-    /// `false` for a marker block.
-    pub has_records: bool,
+    /// The number of its records; 0 for a marker block.
+    pub records: u32,
     /// The digest of this block's header, which the next block stores to chain the two.
     pub digest: u32,
 }
@@ -443,6 +453,37 @@ impl CapturedSegment<'_> {
         read_exact_at(&*self.segment.file, &mut bytes, from)
             .map_err(Error::at("read", &self.segment.path))?;
         clear(&mut bytes, from, &self.segment.gaps(begin, until)?);
+        Ok(bytes)
+    }
+
+    /// The length of the file with its footer. `None` if it has none, or if the capture lacks the
+    /// successor that a footer implies.
+    #[must_use]
+    pub fn len_with_footer(&self) -> Option<u64> {
+        let footer =
+            self.segment.footer().filter(|_| self.capture.end_in(self.segment) < self.capture.end)?;
+        Some(self.len() + footer.footer.total_len())
+    }
+
+    /// Reads a range of the file without verifying it. Unreadable pages between the header pages
+    /// and the footer read as zeros, so their records fail their checksums in the copy too.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn read_unverified(&self, range: Range<u64>) -> Result<Vec<u8>> {
+        let mut bytes = vec![0; in_memory(range.end.saturating_sub(range.start))];
+        for (at, page) in range.clone().step_by(PAGE).zip(bytes.chunks_mut(PAGE)) {
+            match read_exact_at(&*self.segment.file, page, at) {
+                Err(_) if at >= DATA_START && at + page.len() as u64 <= self.len() => page.fill(0),
+                read => read.map_err(Error::at("read", &self.segment.path))?,
+            }
+        }
+        // After a corrupt block header, the unwritten ranges cannot be found.
+        if range.end > DATA_START
+            && let Ok(gaps) = self.segment.gaps(self.segment.first_lsn(), self.capture.end_in(self.segment))
+        {
+            clear(&mut bytes, range.start, &gaps);
+        }
         Ok(bytes)
     }
 }

@@ -51,6 +51,13 @@ impl Wal {
     }
 }
 
+/// The bytes of a block of the segment `generation`, uncompressed. `None` if they are corrupt.
+#[doc(hidden)]
+#[must_use]
+pub fn uncompressed_block(generation: &Generation, header: &BlockHeader, block: Vec<u8>) -> Option<Vec<u8>> {
+    decompress_block(block, header, &generation.identity()).ok()
+}
+
 /// A new segment that holds the first records of a block, at their original LSNs.
 #[derive(Debug)]
 #[doc(hidden)]

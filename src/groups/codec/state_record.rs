@@ -39,6 +39,15 @@ pub(in crate::groups) fn decode_root(bytes: &[u8]) -> Result<Root, ContentProble
     Ok(Root { start, state: State::decode(cursor.rest())? })
 }
 
+impl State {
+    /// The state in the payload of a State record, if it is valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_record(payload: &[u8]) -> Option<State> {
+        decode_root(payload).ok().map(|root| root.state)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -32,20 +32,18 @@ impl fmt::Debug for Captured {
 impl SnapshotDir {
     /// Pins the files that groups reference at LSN `end`. The caller must hold a `SweepPause`,
     /// which prevents the removal of snapshot files, during the call.
-    pub(crate) fn capture(
-        self: &Arc<Self>,
-        referred: &[(u64, SnapshotRef)],
-        end: Lsn,
-    ) -> Result<Captured, Error> {
-        let listed = self.disk.list().map_err(Error::at("list", self.disk.path()))?;
-        let there: HashSet<String> = listed.into_iter().collect();
+    pub(crate) fn capture(self: &Arc<Self>, referred: &[(u64, SnapshotRef)], end: Lsn) -> Captured {
+        // The listing fails while the log runs on its standby. The archiver then finds out for itself
+        // which files it can read.
+        let there: Option<HashSet<String>> = self.disk.list().ok().map(HashSet::from_iter);
+        let may_exist = |name: &&String| there.as_ref().is_none_or(|there| there.contains(*name));
         let obsolete = self.obsolete.lock();
-        let earlier = obsolete.iter().map(|(name, _)| name).filter(|name| there.contains(*name)).cloned();
+        let earlier = obsolete.iter().map(|(name, _)| name).filter(may_exist).cloned();
         let earlier = earlier.collect();
         self.holders.fetch_add(1, Ordering::Acquire);
         drop(obsolete);
         let names = referred.iter().map(|(group, file)| self.identity(*group, *file).name()).collect();
-        Ok(Captured { directory: Arc::clone(self), names, earlier, end })
+        Captured { directory: Arc::clone(self), names, earlier, end }
     }
 }
 

@@ -140,6 +140,10 @@ impl Pipeline {
         if self.opener.is_here() { self.state.lock().staging().end() } else { self.durable() }
     }
 
+    pub(crate) fn recent_batches(&self) -> super::RecentBatches {
+        self.state.lock().staging().recent_batches().clone()
+    }
+
     /// Bytes submitted and not yet written.
     pub(crate) fn staged_bytes(&self) -> u64 {
         self.state.lock().staging().bytes()

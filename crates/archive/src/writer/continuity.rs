@@ -102,7 +102,7 @@ pub(super) fn link(
             if block.time == 0 { now.min(earliest.next()) } else { Seconds::new(block.time.into()) },
         );
         last_block = Some(block);
-        last_with_records = Some(block).filter(|block| block.has_records).or(last_with_records);
+        last_with_records = Some(block).filter(|block| block.records > 0).or(last_with_records);
     })?;
     let mut tail = before.and_then(|before| before.tail);
     if let Some(block) = last_with_records {
@@ -132,7 +132,7 @@ struct Timestamps {
 impl Timestamps {
     fn add(&mut self, block: &CapturedBlock, time: Seconds) {
         self.step_to(time);
-        self.first = self.first.or(block.has_records.then_some(time));
+        self.first = self.first.or((block.records > 0).then_some(time));
     }
 
     fn step_to(&mut self, time: Seconds) {

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::block::{BlockSeq, StagedBlock};
+use super::recent_batches::RecentBatches;
 use crate::format::block::BlockKind;
 use crate::format::partial_block::Trailer;
 use crate::lsn::{Lsn, SegmentId};
@@ -42,6 +43,7 @@ pub(crate) struct Staging {
     bytes: u64,
     /// Buffers of durable blocks, kept for reuse.
     buffers: Vec<Arc<Buffer>>,
+    recent_batches: RecentBatches,
 }
 
 /// Queries.
@@ -105,6 +107,10 @@ impl Staging {
         self.open.as_ref().is_some_and(|b| pool.may_use(b.segment().pool) && b.has_space(len, max_body))
     }
 
+    pub(crate) fn recent_batches(&self) -> &RecentBatches {
+        &self.recent_batches
+    }
+
     pub(crate) fn in_flight(&self) -> Option<&StagedBlock> {
         self.in_flight.as_ref()
     }
@@ -141,6 +147,7 @@ impl Staging {
             newest: BlockSeq::NONE,
             bytes: 0,
             buffers: Vec::new(),
+            recent_batches: RecentBatches::new(tip.end),
         }
     }
 
@@ -160,6 +167,9 @@ impl Staging {
         let first = open.append(batch)?;
         self.bytes += len;
         self.submitted = first.plus(len);
+        if batch.len() > 1 {
+            self.recent_batches.push(first..self.submitted);
+        }
         Some((open.seq(), Placement::new(Some(open.segment().id()), first, self.submitted)))
     }
 
