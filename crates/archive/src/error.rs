@@ -87,6 +87,29 @@ pub enum Error {
         after: SystemTime,
     },
 
+    /// The requested LSN lies inside an atomic batch.
+    #[error(
+        "that LSN lies inside a batch, whose records were written atomically: restore below LSN {before} or \
+         {after}, or split the batch with `Plan::force`"
+    )]
+    SplitsBatch {
+        /// The LSN of the batch's first record.
+        before: Lsn,
+        /// The end of the batch.
+        after: Lsn,
+    },
+
+    /// The requested state refers to Raft snapshots that the archive does not have.
+    #[error(
+        "{}, because it was replaced or became unreadable before it was archived. Choose another restore \
+         point, or restore without it with `Plan::force`",
+        describe_lacking(groups)
+    )]
+    MissingSnapshots {
+        /// The groups, ascending.
+        groups: Vec<u64>,
+    },
+
     /// Several copies of the log have archived here, and the archive cannot tell which is in
     /// production.
     #[error(
@@ -168,6 +191,16 @@ pub enum Error {
         /// The panic's message.
         message: String,
     },
+}
+
+fn describe_lacking(groups: &[u64]) -> String {
+    match groups {
+        [] => "a group would lack its snapshot".to_owned(),
+        [group] => format!("group {group} would lack its snapshot"),
+        [group, others @ ..] => {
+            format!("group {group} and {} more would each lack its snapshot", others.len())
+        }
+    }
 }
 
 /// The `what` of [`Error::Damaged`] for an object that does not exist.

@@ -41,6 +41,7 @@
 //! | An incomplete listing is never acted on. | `catalog.rs` |
 //! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `restorable_times.rs` |
 //! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/retention_clock.rs` |
+//! | A restore has the snapshots that its groups refer to, and splits no batch that it knows of. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
@@ -48,7 +49,9 @@
 
 mod catalog;
 mod current_timeline;
+mod download;
 mod error;
+mod group_scan;
 mod layout;
 mod local_archiver_state;
 #[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]

@@ -2,20 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use seawall::format::superblock::Superblock;
-use seawall::io::{Disk, File, write_all_at};
+use seawall::groups::Position;
+use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, Options, UnfinishedBackup};
 
 use crate::catalog::Catalog;
-use crate::error::{Error, Result, tolerate_damage};
+use crate::download::Download;
+use crate::error::{Error, Result};
+use crate::group_scan::{GroupScan, Scanned};
 use crate::layout::archived_file_names::FileRef;
+use crate::layout::batch_boundaries::{BatchBoundaries, Boundary};
 use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
-use crate::layout::parts::{Part, Parts};
+use crate::layout::parts::{Parts, incomplete};
 use crate::layout::restore_point::{Point, PointId};
 use crate::local_archiver_state;
 use crate::mutant::Mutant;
@@ -23,10 +27,6 @@ use crate::restore_target::{self, Cut, Moment, Target};
 use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
 use crate::truncate_restored_log::{self, Truncated};
-
-/// Parts are downloaded in parallel, in batches of at most this many parts and about this many
-/// bytes.
-const BATCH: (usize, u64) = (512, 128 << 20);
 
 /// The result of [`restore`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +38,11 @@ pub struct Restored {
     pub segments: usize,
     /// The size of the files that were downloaded, after decompression.
     pub bytes: u64,
+    /// Whether the log may end inside an atomic batch: [`Moment::Below`] cut a group commit whose
+    /// batches the archive does not know, or [`Plan::force`] allowed a split.
+    pub may_split_batch: bool,
+    /// The number of Raft groups that lack their snapshot. Only [`Plan::force`] allows any.
+    pub missing_snapshots: usize,
 }
 
 /// Lists the restore points of all timelines, each with the log's end and the time, in the order in
@@ -58,8 +63,8 @@ pub fn moments(store: &dyn Store) -> Result<Vec<(Lsn, SystemTime)>> {
 /// have caught up with what they had acknowledged. See [`Plan::for_node`] for a whole cluster.
 ///
 /// # Errors
-/// As [`Plan::new`]; [`Error::Log`] if the directory is not empty or cannot be written. After an
-/// error, the directory holds no log.
+/// As [`Plan::new`]; [`Error::SplitsBatch`]; [`Error::MissingSnapshots`]; [`Error::Log`] if the
+/// directory is not empty or cannot be written. After an error, the directory holds no log.
 pub fn restore(store: &dyn Store, dir: impl AsRef<Path>, moment: Moment) -> Result<Restored> {
     Plan::new(store, moment)?.restore(dir, |_| {})
 }
@@ -71,6 +76,7 @@ pub struct Plan<'a> {
     target: Target,
     /// The node to restore for, if the whole cluster is being restored.
     node: Option<u64>,
+    is_forced: bool,
     segments: Vec<FileRef>,
     side_files: Vec<FileRef>,
     parts: Parts,
@@ -119,7 +125,7 @@ impl<'a> Plan<'a> {
         let mut parts = Parts::list(client, &files.clone().map(|file| &*file.key).collect::<Vec<_>>())?;
         parts.relist_incomplete(client, files.clone())?;
         files.into_iter().try_for_each(|file| parts.needed_for(file).map(drop))?;
-        Ok(Plan { client, moment, target, node: None, segments, side_files, parts })
+        Ok(Plan { client, moment, target, node: None, is_forced: false, segments, side_files, parts })
     }
 
     /// Restores the log for node `id` of a cluster whose nodes are *all* restored from this plan.
@@ -130,6 +136,14 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn for_node(mut self, id: u64) -> Self {
         self.node = Some(id);
+        self
+    }
+
+    /// Restores even a state that is not consistent, instead of failing with
+    /// [`Error::SplitsBatch`] or [`Error::MissingSnapshots`]. [`Restored`] says what is wrong.
+    #[must_use]
+    pub fn force(mut self) -> Self {
+        self.is_forced = true;
         self
     }
 
@@ -215,7 +229,13 @@ impl<'a> Plan<'a> {
             owner: self.node.or(archived.owner),
             ..archived
         };
-        let restored = Restored { end: superblock.durable, segments: ids().count(), bytes: total };
+        let restored = Restored {
+            end: superblock.durable,
+            segments: ids().count(),
+            bytes: total,
+            may_split_batch: self.check_batches(&log)?,
+            missing_snapshots: self.check_snapshots(&*disk, &log)?,
+        };
         // Mark the log as restored, which keeps its Raft members from voting until they have caught
         // up. Every kind of log is marked, so safety does not depend on knowing the kind.
         if self.node.is_none() && !Mutant::SkipRestoredMark.is_on() {
@@ -267,69 +287,77 @@ impl<'a> Plan<'a> {
 
     /// Writes and syncs the files. `progress` gets the number of bytes so far.
     fn download(&self, files: &[(&FileRef, &dyn Disk)], progress: &mut dyn FnMut(u64)) -> Result<()> {
-        let mut queue = Vec::new();
-        for (file, _) in files {
-            queue.extend(self.parts.needed_for(file)?.into_iter().map(|part| (&*file.key, part)));
-        }
-        let mut downloads = Downloads { client: self.client, queue: &queue, ready: Vec::new().into_iter() };
+        let mut download = Download::of(self.client, &self.parts, files.iter().map(|(file, _)| *file))?;
         let mut done = 0;
         for (file, directory) in files {
             let output = Output::create(*directory, file)?;
-            let mut is_whole = true;
-            for part in self.parts.needed_for(file)? {
-                match downloads.next()? {
-                    Some(bytes) => output.write(&part, &bytes)?,
-                    None => is_whole = false,
-                }
-                progress(done + part.to.min(file.len));
-            }
-            if !is_whole {
-                // The archiver may have merged or repaired parts since they were listed.
-                for part in Parts::list(self.client, &[&file.key])?.needed_for(file)? {
-                    output.write(&part, &part.read(self.client, &file.key)?)?;
-                }
-            }
+            let mut reached = 0;
+            download.read(file, |offset, bytes| {
+                reached = file.len.min(offset + bytes.len() as u64).max(reached);
+                output.write(offset, bytes).inspect(|()| progress(done + reached))
+            })?;
             output.finish()?;
             done += file.len;
         }
         Ok(())
     }
-}
 
-/// Yields the contents of a queue of parts in order, reading ahead in parallel.
-struct Downloads<'a> {
-    client: Client<'a>,
-    queue: &'a [(&'a str, Part)],
-    ready: std::vec::IntoIter<Result<Vec<u8>>>,
-}
-
-impl Downloads<'_> {
-    /// Returns the contents of the next part in the queue, or `None` if that part is missing or
-    /// corrupt.
-    fn next(&mut self) -> Result<Option<Vec<u8>>> {
-        if self.ready.as_slice().is_empty() {
-            let mut bytes = 0;
-            let fits = |(_, part): &&(&str, Part)| {
-                bytes += part.len();
-                bytes - part.len() < BATCH.1
-            };
-            let (batch, rest) = self.queue.split_at(self.queue.iter().take(BATCH.0).take_while(fits).count());
-            self.ready = self.fetch(batch)?.into_iter();
-            self.queue = rest;
+    /// Refuses a log that ends inside a batch. Returns whether it may do so all the same.
+    fn check_batches(&self, log: &Truncated) -> Result<bool> {
+        let Some(end) = log.inside_block else { return Ok(false) };
+        let boundaries = BatchBoundaries::read(self.client, self.target.manifest.point.id)?;
+        match boundaries.map_or(Boundary::Unknown, |boundaries| boundaries.at(end)) {
+            Boundary::Inside(batch) if !self.is_forced => {
+                Err(Error::SplitsBatch { before: batch.start, after: batch.end })
+            }
+            boundary => Ok(boundary != Boundary::BetweenBatches),
         }
-        Ok(self.ready.next().and_then(Result::ok))
     }
 
-    fn fetch(&mut self, batch: &[(&str, Part)]) -> Result<Vec<Result<Vec<u8>>>> {
-        loop {
-            let client = self.client;
-            let fetched = client.map(batch, |(key, part)| tolerate_damage(part.read(client, key)));
-            // On a slow link, parallel requests starve each other until they all time out.
-            match client.slower() {
-                Some(slower) if fetched.is_err() && batch.len() > 1 => self.client = slower,
-                _ => return fetched,
+    /// Refuses a log whose Raft groups lack snapshots. Returns the number of such groups.
+    fn check_snapshots(&self, disk: &dyn Disk, log: &Truncated) -> Result<usize> {
+        if self.is_raft() != Some(true) {
+            return Ok(0);
+        }
+        let mut scan = GroupScan::default();
+        for segment in log.segments.iter().chain(&log.split) {
+            let path = disk.path_of(segment.name());
+            let file = disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
+            scan.add_segment(segment, None, |offset, bytes| {
+                read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path))
+            })?;
+        }
+        match scan.lacking_snapshots(&self.side_files) {
+            groups if groups.is_empty() || self.is_forced => Ok(groups.len()),
+            groups => Err(Error::MissingSnapshots { groups }),
+        }
+    }
+
+    /// The last entry of each group in the planned state. This downloads the segments, one at a
+    /// time, and needs no codec. A [`Moment::Below`] is rounded down to a whole block.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`]; [`Error::Store`].
+    #[doc(hidden)]
+    pub fn last_entries(&self) -> Result<BTreeMap<u64, Position>> {
+        let mut download = Download::of(self.client, &self.parts, self.segments.iter())?;
+        let mut scan = GroupScan::default();
+        for segment in &self.segments {
+            let mut contents = io::Cursor::new(Vec::new());
+            download.read(segment, |offset, bytes| {
+                contents.set_position(offset);
+                contents.write_all(bytes).map_err(Error::io("buffer", segment.name()))
+            })?;
+            let read = |offset: u64, bytes: &mut [u8]| {
+                let mut reader = io::Cursor::new(contents.get_ref());
+                reader.set_position(offset);
+                reader.read_exact(bytes).map_err(|_| incomplete(&segment.key))
+            };
+            if scan.add_segment(segment, self.target.cut, read)? == Scanned::UpToCut {
+                break;
             }
         }
+        Ok(scan.last_entries())
     }
 }
 
@@ -351,8 +379,8 @@ impl Output {
         Ok(Output { file: directory.create(name).map_err(Error::io("create", &path))?, path, len: file.len })
     }
 
-    fn write(&self, part: &Part, bytes: &[u8]) -> Result<()> {
-        write_all_at(&*self.file, bytes, part.from).map_err(Error::io("write", &self.path))
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        write_all_at(&*self.file, bytes, offset).map_err(Error::io("write", &self.path))
     }
 
     fn finish(self) -> Result<()> {

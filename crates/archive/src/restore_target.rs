@@ -4,6 +4,7 @@
 use std::time::SystemTime;
 
 use seawall::Lsn;
+use seawall::format::block::BlockHeader;
 
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
@@ -30,8 +31,9 @@ pub enum Moment {
     At(SystemTime),
     /// The records whose LSN is below this one, in the history of the current timeline.
     ///
-    /// The log does not record where batches end, so an LSN inside a batch splits it. Use the LSN
-    /// of a batch's first record, or the end of its ticket.
+    /// Use the LSN of a batch's first record, or the end of its ticket. An LSN inside a batch is
+    /// refused with [`Error::SplitsBatch`]. Where the archive does not know the batches,
+    /// [`Restored::may_split_batch`](crate::Restored::may_split_batch) says so.
     Below(Lsn),
 }
 
@@ -44,6 +46,17 @@ pub(crate) enum Cut {
     /// restore point, and none of them was written after the time `ceiling`. A later timestamp on
     /// one of them is therefore wrong, and is ignored.
     Time { second: Seconds, base: Lsn, ceiling: Seconds },
+}
+
+impl Cut {
+    /// Whether the block is not wholly before the cut.
+    pub(crate) fn excludes(self, block: &BlockHeader) -> bool {
+        let time = Seconds::new(block.time.into());
+        match self {
+            Cut::Lsn(lsn) => block.records_end() > lsn,
+            Cut::Time { second, base, ceiling } => time > second && (block.lsn >= base || time <= ceiling),
+        }
+    }
 }
 
 /// The restore point to read, and where to truncate its log.
@@ -145,7 +158,7 @@ fn below<'a>(catalog: &'a Catalog<'_>, latest: &'a Point, mut lsn: Lsn) -> Resul
     }
     let mut point = latest;
     loop {
-        if lsn == point.end {
+        if lsn == point.end && !catalog.defers_to_source(point)? {
             return Ok((point, None));
         }
         if lsn > point.base {

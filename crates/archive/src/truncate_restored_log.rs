@@ -25,6 +25,8 @@ pub(crate) struct Truncated {
     pub(crate) split: Option<FileRef>,
     /// The LSN after the last record in `split`.
     pub(crate) fork: Option<Lsn>,
+    /// `fork`, if records of the same block were dropped after it.
+    pub(crate) inside_block: Option<Lsn>,
     /// The end of the log; `None` if it is empty.
     pub(crate) end: Option<Lsn>,
 }
@@ -33,6 +35,7 @@ pub(crate) struct Truncated {
 /// opening the log expects.
 pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -> Result<Truncated> {
     let (mut segments, mut split) = (Vec::new(), None);
+    let mut inside_block = None;
     for file in downloaded {
         let segment = Segment::open(disk, file)?;
         let Some(block) = cut.map(|cut| segment.first_excluded(cut)).transpose()?.flatten() else {
@@ -44,7 +47,9 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
             && lsn > block.lsn.plus(BLOCK_HEADER as u64)
             && !Mutant::RoundToBlock.is_on()
         {
-            split = Some(segment.split(&block, lsn)?);
+            let kept = segment.split(&block, lsn)?;
+            inside_block = Some(kept.records_end).filter(|end| *end < block.records_end());
+            split = Some(kept);
         }
         break;
     }
@@ -61,7 +66,7 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
     if end.is_none() && cut.is_some() {
         return Err(Error::NoMoment);
     }
-    Ok(Truncated { segments, split, fork, end })
+    Ok(Truncated { segments, split, fork, inside_block, end })
 }
 
 fn write_split(disk: &dyn Disk, split: &SplitBlock) -> Result<FileRef> {
@@ -115,16 +120,11 @@ impl<'a> Segment<'a> {
             let mut bytes = [0; BLOCK_HEADER];
             read_exact_at(&*self.file, &mut bytes, self.offset(at)).map_err(Error::io("read", &self.path))?;
             let block = BlockHeader::decode(&bytes, &identity, at).map_err(|_| self.broken())?;
-            let time = Seconds::new(block.time.into());
-            let is_excluded = match cut {
-                Cut::Lsn(lsn) => block.records_end() > lsn,
-                Cut::Time { second, base, ceiling } => time > second && (at >= base || time <= ceiling),
-            };
             at = block.end(self.generation.block_align);
             if at > end {
                 return Err(self.broken());
             }
-            if is_excluded {
+            if cut.excludes(&block) {
                 return Ok(Some(block));
             }
         }

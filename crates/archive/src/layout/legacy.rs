@@ -10,6 +10,8 @@
 //!         5 ── 6 ── 7       5 is a fork record: a prefix of 3
 //! ```
 
+use std::collections::BTreeSet;
+
 use seawall::Lsn;
 
 use super::archived_file_names::FileRef;
@@ -137,6 +139,18 @@ impl Catalog<'_> {
         earlier.iter().rfind(|point| point.id.run == from && (from != 0 || point.end >= fork.end))
     }
 
+    /// Whether the state of `point` is restored from [its source](Catalog::source_of). A fork record
+    /// was written after the restored log had run, and may lack what that log released meanwhile.
+    pub(crate) fn defers_to_source(&self, point: &Point) -> Result<bool> {
+        let Some(source) = self.source_of(point).filter(|source| source.end >= point.end) else {
+            return Ok(false);
+        };
+        let manifest = tolerate_damage(self.manifest(source))?;
+        let has_state =
+            |source: Point| source.end == point.end || (source.base < point.end && source.link != Link::Gap);
+        Ok(manifest.is_ok_and(|manifest| has_state(manifest.point)))
+    }
+
     /// The restore point that may have more records of the second in which `point` was saved. That
     /// second is restored from it if its [`Link`] is complete.
     pub(crate) fn completion_of(&self, point: &Point) -> Option<&Point> {
@@ -169,10 +183,18 @@ impl Catalog<'_> {
         };
         let linked = contents.link_to(previous.and_then(Result::ok).as_ref(), first_pages);
         let link = if tolerate_damage(linked)?.unwrap_or(false) { point.link } else { Link::Gap };
+        if point.is_fork_record() {
+            // Its `beside` lines have the snapshots of the archiver's first run after the restore.
+            // Those of the restored state are among the earlier ones, and win if a name was reused.
+            let files = std::mem::take(&mut contents.replaced).into_iter().chain(contents.side_files);
+            let mut names = BTreeSet::new();
+            contents.side_files = files.filter(|file| names.insert(file.name().to_owned())).collect();
+        }
+        let has_snapshots = !contents.side_files.is_empty() || !contents.replaced.is_empty();
         Ok(Manifest {
             point: Point { link, ..*point },
             archive: 0,
-            is_raft: (!contents.side_files.is_empty()).then_some(true),
+            is_raft: has_snapshots.then_some(true),
             lineage: Lineage::default(),
             tail: None,
             contents,

@@ -1,6 +1,7 @@
 //! The names and encodings of an archive's objects. `docs/FORMAT.md` specifies them.
 
 pub(crate) mod archived_file_names;
+pub(crate) mod batch_boundaries;
 pub(crate) mod compression;
 pub(crate) mod envelope;
 pub(crate) mod identity_and_claims;

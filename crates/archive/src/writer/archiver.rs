@@ -17,6 +17,7 @@ use super::upload::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
+use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
 use crate::local_archiver_state::State;
 use crate::mutant::Mutant;
@@ -220,6 +221,7 @@ impl Archiver {
             return Err(Error::LeavesOutSnapshots);
         }
         let (end, superblock, segments) = (capture.end_lsn(), capture.superblock(), segments_of(&capture));
+        let recent_batches = wal.recent_batches()?;
         let snapshots_since = self.holds.begin(capture, side_files);
 
         let session = match (catalog, &mut self.session) {
@@ -239,6 +241,8 @@ impl Archiver {
         let mut contents = captured.clone();
         let previous = session.previous();
         let linked = self.holds.with_capture(|c| link(c, &mut contents, previous, (now, snapshots_since)))?;
+        let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
+        let batches = BatchBoundaries::of(&recent_batches, base..end).filter(|_| linked.has_shared_block);
         let elapsed =
             previous.map_or(Seconds::ZERO, |previous| now.saturating_sub(previous.manifest.point.until()));
         let bytes = upload(&mut self.uploader, client, &self.holds, &captured, (elapsed, check_all))?;
@@ -247,7 +251,7 @@ impl Archiver {
             Some(interval) => (Seconds::from(interval).min(Seconds::new(1 << 30)) * 3).max(Seconds::MINUTE),
             None => (elapsed * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
-        session.commit(client, Draft { contents, linked, end, now_ms, lease, is_raft })?;
+        session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
         // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
             return Err(Error::ArchiveMissing {

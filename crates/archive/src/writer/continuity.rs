@@ -27,6 +27,8 @@ pub(super) struct Linked {
     pub(super) link: Link,
     pub(super) first_write: Option<Seconds>,
     pub(super) tail: Option<Tail>,
+    /// Whether a block has several records, so that an LSN can lie inside it.
+    pub(super) has_shared_block: bool,
 }
 
 pub(super) fn segments_of(capture: &Capture) -> Vec<FileRef> {
@@ -94,6 +96,7 @@ pub(super) fn link(
     let mut times =
         Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
     let (mut last_block, mut last_with_records) = (None, None);
+    let mut has_shared_block = false;
     capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
         // Format version 1 has no timestamps. All blocks since the previous restore point get the
         // same time, so a restore includes all of them or none.
@@ -101,6 +104,7 @@ pub(super) fn link(
             &block,
             if block.time == 0 { now.min(earliest.next()) } else { Seconds::new(block.time.into()) },
         );
+        has_shared_block |= block.records > 1;
         last_block = Some(block);
         last_with_records = Some(block).filter(|block| block.records > 0).or(last_with_records);
     })?;
@@ -115,7 +119,7 @@ pub(super) fn link(
     times.step_to(now);
     let is_timed = times.are_plausible && earliest <= now && link != Link::Gap;
     let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > Seconds::ZERO);
-    Ok(Linked { link, first_write, tail })
+    Ok(Linked { link, first_write, tail, has_shared_block })
 }
 
 /// Checks that the timestamps of the blocks since the previous restore point never decrease, and

@@ -7,6 +7,7 @@ use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
+use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::identity_and_claims::{Claim, Identity};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Point, PointId};
@@ -42,6 +43,7 @@ pub(super) struct Session {
 pub(super) struct Draft {
     pub(super) contents: Contents,
     pub(super) linked: Linked,
+    pub(super) batches: Option<BatchBoundaries>,
     pub(super) end: Lsn,
     pub(super) now_ms: Millis,
     pub(super) lease: Seconds,
@@ -145,7 +147,7 @@ impl Session {
 
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
     /// previous manifest with a later `until`.
-    pub(super) fn commit(&mut self, client: Client<'_>, draft: Draft) -> Result<()> {
+    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<()> {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
@@ -162,7 +164,12 @@ impl Session {
                 let point = Point { until_ms: draft.now_ms, lease: draft.lease, ..head.point };
                 (Manifest { point, ..head.clone() }, Some(head.point.name()))
             }
-            None => (self.next_manifest(draft), None),
+            None => {
+                let batches = draft.batches.take();
+                let manifest = self.next_manifest(draft);
+                batches.map_or(Ok(()), |batches| batches.write(client, manifest.point.id))?;
+                (manifest, None)
+            }
         };
         // If the put fails, the manifest may have arrived all the same.
         self.is_settled = false;
@@ -174,8 +181,15 @@ impl Session {
     }
 
     fn next_manifest(&mut self, draft: Draft) -> Manifest {
-        let Draft { contents, linked: Linked { link, first_write, tail }, end, now_ms, lease, is_raft } =
-            draft;
+        let Draft {
+            contents,
+            linked: Linked { link, first_write, tail, .. },
+            end,
+            now_ms,
+            lease,
+            is_raft,
+            ..
+        } = draft;
         self.id.run += 1;
         let point = Point {
             id: self.id,

@@ -94,6 +94,28 @@ fn a_raft_log_in_layout_1_is_marked() {
     assert_eq!(std::fs::read_dir(world.dir("member/snapshots")).unwrap().count(), 1);
 }
 
+/// Three groups had snapshots at index 1. The log was restored, and groups 1 and 2 replaced theirs
+/// before the next run of the archiver.
+#[test]
+fn a_fork_record_of_layout_1_is_restored_with_its_snapshots() {
+    for has_source in [true, false] {
+        let world = golden("layout-1/raft-restored");
+        let (fork, _) = seawall_archive::moments(&*world.store).unwrap()[2];
+        let is_of_first_log = |name: &&String| name.contains("-00170000000");
+        for name in world.objects("moments/").iter().filter(is_of_first_log).filter(|_| !has_source) {
+            world.store.remove(name).unwrap();
+        }
+        assert_eq!(world.objects("moments/").len(), if has_source { 4 } else { 2 });
+        seawall_archive::restore(&*world.store, world.dir("copy"), Moment::Below(fork)).unwrap();
+        let files = std::fs::read_dir(world.dir("copy/snapshots")).unwrap();
+        let names: Vec<String> = files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
+        for group in 1..=3 {
+            let snapshot = format!("{group:016x}-{:016x}-", 1);
+            assert!(names.iter().any(|name| name.starts_with(&snapshot)), "group {group}: {names:?}");
+        }
+    }
+}
+
 #[test]
 fn a_newer_layout_is_refused_as_newer() {
     let text = "seawall archive 3\nanything\n";

@@ -1,6 +1,7 @@
 //! Incidents that backup tools are known to have, one test each, on real directories.
 
 mod clocks;
+mod consistency;
 mod cost;
 mod expiry;
 mod golden;
@@ -8,4 +9,5 @@ mod limits;
 mod manifests;
 mod store;
 mod timelines;
+mod with_snapshots;
 mod world;

@@ -1,0 +1,224 @@
+//! [`GroupScan`]: the last entry and the snapshot of each group in archived segments.
+//!
+//! The scan works from the labels of records, which no codec encodes, so it needs neither the log's
+//! codec nor the Raft layer. `docs/FORMAT.md` specifies the labels.
+
+use std::collections::BTreeMap;
+
+use seawall::format::block::{BLOCK_HEADER, BlockHeader};
+use seawall::format::record::RecordHeader;
+use seawall::format::segment::Generation;
+use seawall::format::{DATA_START, PAGE, crc32};
+use seawall::groups::{Field, Position, State};
+use seawall::{Label, Lsn, uncompressed_block};
+
+use crate::error::{Error, Result};
+use crate::layout::archived_file_names::FileRef;
+use crate::restore_target::Cut;
+
+/// The field in which a Raft group refers to its snapshot file.
+const SNAPSHOT: Field = Field::ALL[8];
+/// The field that every openraft group has. Such a group uses [`SNAPSHOT`] for something else.
+const OPENRAFT: Field = Field::ALL[9];
+
+#[derive(Debug, Default)]
+pub(crate) struct GroupScan {
+    groups: BTreeMap<u64, Group>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    last_index: u64,
+    /// For each term, the lowest index that was seen with it.
+    terms: BTreeMap<u64, u64>,
+    snapshot: Option<Snapshot>,
+    is_openraft: bool,
+}
+
+/// A group's reference to a snapshot file.
+#[derive(Clone, Copy, Debug)]
+struct Snapshot {
+    at: Position,
+    evidence: Evidence,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Evidence {
+    /// The record could be read, and gives the file's serial number.
+    Serial(u64),
+    /// The record's payload is encoded.
+    Label,
+    /// The group was reset to this position by an encoded record. It refers to a file there unless
+    /// it makes its snapshots on demand.
+    Reset,
+}
+
+impl GroupScan {
+    /// Scans the next segment, up to `cut`. `read` fills a buffer from an offset of its file.
+    pub(crate) fn add_segment(
+        &mut self,
+        file: &FileRef,
+        cut: Option<Cut>,
+        read: impl Fn(u64, &mut [u8]) -> Result<()>,
+    ) -> Result<Scanned> {
+        let mut page = [0; PAGE];
+        read(0, &mut page)?;
+        let generation = Generation::decode(&page).ok().filter(|found| found.first_lsn == file.first_lsn());
+        let generation =
+            generation.ok_or_else(|| Error::damaged(&file.key, "not the beginning of a segment"))?;
+        let offset = |lsn: Lsn| DATA_START + lsn.distance_from(generation.first_lsn).unwrap_or(0);
+        let mut at = generation.first_lsn;
+        while at < file.end_lsn() {
+            let mut bytes = [0; BLOCK_HEADER];
+            read(offset(at), &mut bytes)?;
+            let header = BlockHeader::decode(&bytes, &generation.identity(), at).ok();
+            let Some(header) = header.filter(|header| header.end(generation.block_align) <= file.end_lsn())
+            else {
+                self.skip_corruption();
+                break;
+            };
+            if cut.is_some_and(|cut| cut.excludes(&header)) {
+                return Ok(Scanned::UpToCut);
+            }
+            let mut block = vec![0; usize::try_from(header.padded_len(generation.block_align)).unwrap_or(0)];
+            read(offset(at), &mut block)?;
+            if self.add_block(&generation, &header, block).is_none() {
+                self.skip_corruption();
+            }
+            at = header.end(generation.block_align);
+        }
+        Ok(Scanned::Whole)
+    }
+
+    /// Unreadable records may have replaced any group's snapshot.
+    fn skip_corruption(&mut self) {
+        self.groups.values_mut().for_each(|group| group.snapshot = None);
+    }
+
+    fn add_block(&mut self, generation: &Generation, header: &BlockHeader, block: Vec<u8>) -> Option<()> {
+        let block = uncompressed_block(generation, header, block)?;
+        let identity = generation.identity();
+        let mut at = BLOCK_HEADER;
+        for _ in 0..header.records {
+            let bytes = block.get(at..)?;
+            let record = RecordHeader::decode(bytes, &identity, header.lsn.plus(at as u64)).ok()?;
+            let stored = bytes.get(record.header_len()..)?.get(..record.payload_len as usize)?;
+            let plain = || {
+                Some(stored).filter(|stored| record.codec.is_none() && crc32(stored) == record.payload_crc)
+            };
+            record.label.into_iter().for_each(|label| self.add_record(label, plain));
+            at += usize::try_from(record.padded_len()).ok()?;
+        }
+        Some(())
+    }
+
+    /// `plain` returns the record's payload, unless it is encoded or corrupt.
+    fn add_record<'a>(&mut self, label: Label, plain: impl Fn() -> Option<&'a [u8]>) {
+        const ENTRY: u8 = 0x80;
+        const RELOCATED: u8 = 0xa0;
+        const FIELD: u8 = 0xc0;
+        const PURGED: u8 = 0xd0;
+        const TRUNCATED: u8 = 0xd1;
+        const STATE: u8 = 0xe0;
+        const CREATED: u8 = 0xe1;
+        const RESET: u8 = 0xe2;
+        const REMOVED: u8 = 0xe3;
+        let at = Position { index: label.sequence, term: label.extra };
+        let before = Position { index: at.index.saturating_sub(1), term: at.term };
+        if (CREATED..=REMOVED).contains(&label.kind) {
+            self.groups.remove(&label.stream);
+        }
+        if !(ENTRY..REMOVED).contains(&label.kind) {
+            return;
+        }
+        let group = self.groups.entry(label.stream).or_default();
+        match label.kind {
+            ENTRY..RELOCATED => {
+                group.truncate_from(at.index);
+                group.include(at);
+            }
+            RELOCATED..FIELD | PURGED => group.include(at),
+            TRUNCATED => group.truncate_from(at.index),
+            STATE | CREATED | RESET => {
+                group.include(before);
+                match plain().and_then(State::of_record) {
+                    Some(state) => group.set_state(&state),
+                    None if label.kind == RESET => group.snapshot = Snapshot::new(before, Evidence::Reset),
+                    None => {}
+                }
+            }
+            kind if kind == FIELD + SNAPSHOT.number() => group.snapshot = Snapshot::of_field(at, plain()),
+            kind => group.is_openraft |= kind == FIELD + OPENRAFT.number(),
+        }
+    }
+
+    /// Each group's last entry, or the last purged one if it has none.
+    pub(crate) fn last_entries(&self) -> BTreeMap<u64, Position> {
+        self.groups.iter().map(|(id, group)| (*id, group.last())).collect()
+    }
+
+    /// The groups that refer to a snapshot which is not among `files`.
+    pub(crate) fn lacking_snapshots(&self, files: &[FileRef]) -> Vec<u64> {
+        let names: std::collections::BTreeSet<&str> = files.iter().map(FileRef::name).collect();
+        let has = |prefix: &str| names.range(prefix..).next().is_some_and(|name| name.starts_with(prefix));
+        let lacks = |id: u64, Snapshot { at, evidence }: Snapshot| {
+            let group = format!("{id:016x}-");
+            let position = format!("{group}{:016x}-{:016x}-", at.index, at.term);
+            match evidence {
+                Evidence::Serial(serial) => !has(&format!("{position}{serial:016x}")),
+                // Without any snapshot file, these may not be the groups of a `RaftLog` at all.
+                Evidence::Label => !names.is_empty() && !has(&position),
+                Evidence::Reset => has(&group) && !has(&position),
+            }
+        };
+        let raft_groups = self.groups.iter().filter(|(_, group)| !group.is_openraft);
+        let lacking =
+            raft_groups.filter(|(id, group)| group.snapshot.is_some_and(|snapshot| lacks(**id, snapshot)));
+        lacking.map(|(id, _)| *id).collect()
+    }
+}
+
+/// How much of a segment was scanned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scanned {
+    Whole,
+    UpToCut,
+}
+
+impl Group {
+    fn include(&mut self, entry: Position) {
+        self.last_index = self.last_index.max(entry.index);
+        let first = self.terms.entry(entry.term).or_insert(entry.index);
+        *first = entry.index.min(*first);
+    }
+
+    fn truncate_from(&mut self, index: u64) {
+        if index <= self.last_index {
+            self.terms.retain(|_, first| *first < index);
+        }
+        self.last_index = index.saturating_sub(1);
+    }
+
+    fn last(&self) -> Position {
+        Position { index: self.last_index, term: self.terms.last_key_value().map_or(0, |(term, _)| *term) }
+    }
+
+    fn set_state(&mut self, state: &State) {
+        self.snapshot = state.get(SNAPSHOT).and_then(|(at, bytes)| Snapshot::of_field(at, Some(bytes)));
+        self.is_openraft = state.get(OPENRAFT).is_some();
+    }
+}
+
+impl Snapshot {
+    /// Position 0 means that the group has no snapshot.
+    fn new(at: Position, evidence: Evidence) -> Option<Snapshot> {
+        (at != Position::default()).then_some(Snapshot { at, evidence })
+    }
+
+    fn of_field(at: Position, plain: Option<&[u8]>) -> Option<Snapshot> {
+        match plain {
+            Some(bytes) => Snapshot::new(at, Evidence::Serial(u64::from_le_bytes(bytes.try_into().ok()?))),
+            None => Snapshot::new(at, Evidence::Label),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! A restore yields a consistent state, or says why it cannot.
+
+use seawall_archive::{Archiver, Moment, Plan, restore};
+
+use crate::with_snapshots::WithSnapshots;
+use crate::world::{World, at, seconds_in};
+
+#[test]
+fn a_state_whose_snapshot_was_never_archived_is_refused() {
+    let world = World::new();
+    let log = WithSnapshots::new(world.open("log"));
+    let mut archiver = Archiver::new(&log, world.store.clone());
+    for second in 1..=3 {
+        world.set_clock(second);
+        log.save_snapshot(7, second.unsigned_abs());
+        if second != 2 {
+            archiver.save().unwrap();
+        }
+    }
+    let refused = restore(&*world.store, world.dir("copy"), Moment::At(at(2))).unwrap_err();
+    assert!(refused.to_string().contains("group 7"), "{refused}");
+    assert!(!world.dir("copy/superblock").exists());
+    restore(&*world.store, world.dir("copy"), Moment::At(at(1))).unwrap();
+}
+
+#[test]
+fn a_batch_is_not_split() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.write(&wal, 0);
+    let submit = |seconds: &[i64]| {
+        let mut batch = wal.batch();
+        seconds.iter().for_each(|second| _ = batch.push(second.to_le_bytes()));
+        wal.submit(&batch).unwrap()
+    };
+    let tickets = [submit(&[1]), submit(&[2, 3, 4]), submit(&[5])];
+    tickets.into_iter().for_each(|ticket| _ = ticket.wait().unwrap());
+    let lsns: Vec<_> = wal.iter().map(|record| record.unwrap().lsn()).collect();
+    world.archiver(&wal).save().unwrap();
+    for inside in [lsns[3], lsns[4], lsns[2].plus(1)] {
+        let refused = world.restored(Moment::Below(inside)).unwrap_err().to_string();
+        assert!(refused.contains(&format!("LSN {} or {}", lsns[2], lsns[5])), "{refused}");
+    }
+    assert_eq!(world.restored(Moment::Below(lsns[2])).unwrap(), [0, 1]);
+    assert_eq!(world.restored(Moment::Below(lsns[4].plus(1))).unwrap(), [0, 1, 2, 3, 4]);
+    let restore = |name: &str, lsn| {
+        let plan = Plan::new(&*world.store, Moment::Below(lsn)).unwrap();
+        plan.force().restore(world.dir(name), |_| {}).unwrap()
+    };
+    assert!(!restore("whole", lsns[5]).may_split_batch);
+    assert!(restore("split", lsns[3]).may_split_batch);
+    assert_eq!(seconds_in(&world.open("split")), [0, 1, 2]);
+}
+
+#[test]
+fn a_restore_says_when_it_does_not_know_the_batches() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut batch = wal.batch();
+    (1..=2i64).for_each(|second| _ = batch.push(second.to_le_bytes()));
+    wal.commit(batch).unwrap();
+    let next_block = world.write(&wal, 3);
+    drop(wal);
+    // Only the process that wrote a batch knows where it ends.
+    let wal = world.open("log");
+    let inside = wal.iter().nth(1).unwrap().unwrap().lsn();
+    world.archiver(&wal).save().unwrap();
+    assert!(restore(&*world.store, world.dir("cut"), Moment::Below(inside)).unwrap().may_split_batch);
+    assert!(!restore(&*world.store, world.dir("whole"), Moment::Below(next_block)).unwrap().may_split_batch);
+}
