@@ -36,11 +36,11 @@
 //! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/archived_file_names.rs` |
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
-//! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/timeline_writer.rs` |
+//! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/session.rs` |
 //! | The current timeline changes only after its writer has stopped, or by promotion. | `current_timeline.rs` |
 //! | An incomplete listing is never acted on. | `catalog.rs` |
 //! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `restorable_times.rs` |
-//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/retention_clock.rs` |
+//! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/ages.rs` |
 //! | A restore has the snapshots that its groups refer to, and splits no batch that it knows of. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 

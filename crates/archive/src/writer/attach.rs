@@ -6,8 +6,8 @@ use std::io;
 use seawall::{Capture, Wal};
 
 use super::continuity::Previous;
-use super::pinned_data::Holds;
-use super::timeline_writer::Session;
+use super::holds::Holds;
+use super::session::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};

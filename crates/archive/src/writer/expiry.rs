@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use seawall::Wal;
 
-use super::retention_clock::Stopwatch;
-use super::upload::Uploader;
+use super::ages::Stopwatch;
+use super::uploader::Uploader;
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
@@ -193,7 +193,7 @@ fn expired<'a>(
     let points = points_of(catalog, timelines);
     let stopwatch = Stopwatch::new(
         &points,
-        if pass.is_explicit { super::retention_clock::EXPLICIT } else { super::retention_clock::AUTOMATIC },
+        if pass.is_explicit { super::ages::EXPLICIT } else { super::retention_clock::AUTOMATIC },
     );
     // The newest of the old restore points stays: it holds the state at the start of the retention
     // period.

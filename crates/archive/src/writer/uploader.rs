@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use seawall::format::{PAGE, crc32};
 use seawall::io::read_exact_at;
 
-use super::pinned_data::Holds;
+use super::holds::Holds;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Encoding, MAX_PART, Part, Parts};
