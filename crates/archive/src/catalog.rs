@@ -23,6 +23,14 @@ const ATTEMPTS: usize = 3;
 /// readable one, which gives the timeline's [`Lineage`].
 const MAX_SKIPPED: usize = 64;
 
+/// Which manifests [`Catalog::visit`] reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reading {
+    Every,
+    /// Consecutive restore points with the same [`Point::file_set`] share the manifest of the last.
+    OnePerFileSet,
+}
+
 pub(crate) struct Catalog<'a> {
     client: Client<'a>,
     /// `None` for an empty archive, and if the identity object is missing or corrupt.
@@ -234,18 +242,17 @@ impl<'a> Catalog<'a> {
         self.translated_manifest(point).unwrap_or_else(read)
     }
 
-    /// Reads the manifests of `points` in parallel. Consecutive restore points with the same
-    /// [`Point::file_set`] share one call to `visit`, which gets the manifest of the last of them.
-    /// With `every`, each restore point gets its own call, so all manifests are read.
+    /// Reads the manifests of `points` in parallel, and passes each to `visit` with the restore
+    /// points that it stands for.
     pub(crate) fn visit(
         &self,
         points: &[Point],
-        every: bool,
+        reading: Reading,
         mut visit: impl FnMut(&[Point], Result<Manifest>),
     ) -> Result<()> {
         let is_same = |a: &Point, b: &Point| {
             let only_grows = a.id.timeline == b.id.timeline && a.end <= b.end;
-            !every && a.is_exact() && a.file_set == b.file_set && only_grows
+            reading == Reading::OnePerFileSet && a.is_exact() && a.file_set == b.file_set && only_grows
         };
         let mut pending: Vec<&[Point]> = points.chunk_by(is_same).collect();
         // Manifests can be large, so only a bounded number is in memory at a time.

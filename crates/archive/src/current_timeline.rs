@@ -20,7 +20,8 @@
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::envelope;
-use crate::layout::identity_and_claims::Promotion;
+use crate::layout::identity_and_claims::{MAX_SESSION, Promotion};
+use crate::layout::manifest::Lineage;
 use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
@@ -43,43 +44,42 @@ impl Succession {
     pub(crate) fn of(catalog: &Catalog<'_>) -> Succession {
         let promotion = catalog.promotion().filter(|promotion| catalog.latest(promotion.timeline).is_some());
         let mut succession = Succession::default();
-        let (mut undecided, mut side) = (Vec::new(), Vec::new());
+        let mut undecided = Vec::new();
+        // Each side branch, with the timeline beside which it began.
+        let mut sides: Vec<(u32, u32)> = Vec::new();
         for timeline in catalog.timelines() {
             if let Some(promotion) = promotion.filter(|p| (p.timeline..=p.newest).contains(&timeline)) {
                 if timeline == promotion.timeline {
-                    (succession.rivals, undecided, side) = Default::default();
+                    (succession.rivals, undecided, sides) = Default::default();
                     succession.mainline.push(timeline);
                 }
                 continue;
             }
-            let current = succession.mainline.last().filter(|_| !Mutant::NewestTimelineWins.is_on());
-            let (Some(old), Some(new)) = (current.and_then(|t| catalog.latest(*t)), catalog.latest(timeline))
+            let Some(&current) = succession.mainline.last().filter(|_| !Mutant::NewestTimelineWins.is_on())
             else {
                 succession.mainline.push(timeline);
                 continue;
             };
-            let (seen, lineage) = (catalog.lineage(old.id.timeline), catalog.lineage(timeline));
-            let is_readable =
-                |point: &Point| catalog.head(point.id.timeline).is_some_and(|h| h.point.id == point.id);
-            if lineage.is_split || timeline <= seen.seen_on_return {
-                succession.rivals.push(timeline);
-            } else if timeline <= seen.seen_while_alive {
-                side.push(timeline);
-            } else if is_readable(old)
-                && catalog.head(timeline).is_some()
-                && (old.has_stopped() || new.until().saturating_sub(lineage.started) > old.lease)
-            {
-                succession.mainline.push(timeline);
-                side.append(&mut undecided);
-            } else {
-                undecided.push(timeline);
+            let mut candidates = [current].into_iter().chain(succession.rivals.iter().copied());
+            let witness = candidates.find(|other| began_beside(catalog, timeline, *other));
+            match witness {
+                _ if catalog.lineage(timeline).is_split => succession.rivals.push(timeline),
+                Some(witness) => sides.push((timeline, witness)),
+                None if timeline <= catalog.lineage(current).seen_on_return => {
+                    succession.rivals.push(timeline)
+                }
+                None if takes_over(catalog, timeline, current) => {
+                    succession.mainline.push(timeline);
+                    sides.extend(undecided.drain(..).map(|side| (side, timeline)));
+                }
+                None => undecided.push(timeline),
             }
         }
-        if let Some(current) = succession.mainline.last().and_then(|timeline| catalog.latest(*timeline)) {
-            let end = current.until() + current.lease.max(MIN_OUTLIVED);
-            side.retain(|timeline| catalog.latest(*timeline).is_some_and(|point| point.until() > end));
-        }
-        succession.rivals.extend(undecided.into_iter().chain(side));
+        let current = succession.mainline.last().copied().unwrap_or_default();
+        sides.retain(|(side, witness)| {
+            outlives(catalog, *side, *witness) && outlives(catalog, *side, current)
+        });
+        succession.rivals.extend(undecided.into_iter().chain(sides.into_iter().map(|(side, _)| side)));
         succession.rivals.sort_unstable();
         succession
     }
@@ -102,6 +102,47 @@ impl Succession {
         timelines.sort_unstable();
         Err(Error::Contested { timelines })
     }
+}
+
+/// Whether the writer of `other` held its lease when it discovered `timeline`.
+///
+/// Its two marks give only the highest timeline that it found in each way. A timeline below both
+/// was found alive if the lower mark says so, or if it has stopped and so is no candidate anyway.
+fn began_beside(catalog: &Catalog<'_>, timeline: u32, other: u32) -> bool {
+    let Lineage { seen_while_alive, seen_on_return, .. } = catalog.lineage(other);
+    if timeline > seen_while_alive || timeline == seen_on_return {
+        return false;
+    }
+    timeline > seen_on_return
+        || (seen_while_alive < seen_on_return && catalog.latest(seen_on_return).is_some())
+        || catalog.latest(timeline).is_some_and(Point::has_stopped)
+}
+
+/// Whether the writer of `old` had stopped, or was silent for a whole lease of `new`'s time.
+fn takes_over(catalog: &Catalog<'_>, new: u32, old: u32) -> bool {
+    let (Some(last_of_old), Some(last_of_new)) = (catalog.latest(old), catalog.latest(new)) else {
+        return false;
+    };
+    let has_run_for = last_of_new.until().saturating_sub(catalog.lineage(new).started);
+    catalog.head(old).is_some_and(|head| head.point.id == last_of_old.id)
+        && catalog.head(new).is_some()
+        && (last_of_old.has_stopped() || has_run_for > last_of_old.lease)
+}
+
+/// Whether `side` kept running after `other`, beside which it began, had ended. Their clocks may
+/// differ, so the dates count only as far as the order of their claims and `side`'s own clock allow.
+fn outlives(catalog: &Catalog<'_>, side: u32, other: u32) -> bool {
+    let (Some(last_of_side), Some(last_of_other)) = (catalog.latest(side), catalog.latest(other)) else {
+        return false;
+    };
+    // A clean stop does not record its time, which may be as late as the end of the lease before it.
+    let versions = catalog.superseded().iter().filter(|version| version.id == last_of_other.id);
+    let margin =
+        versions.chain([last_of_other]).map(|version| version.lease).fold(MIN_OUTLIVED, Seconds::max);
+    let by_dates = last_of_side.until().saturating_sub(last_of_other.until());
+    let has_run_for = last_of_side.until().saturating_sub(catalog.lineage(side).started);
+    let contradicts_claims = last_of_other.id.epoch > last_of_side.id.epoch && by_dates > MAX_SESSION;
+    by_dates > margin && has_run_for > margin && !contradicts_claims
 }
 
 /// Declares that `timeline` is the one in production: [`Moment::Latest`](crate::Moment::Latest)

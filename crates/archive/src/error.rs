@@ -31,7 +31,7 @@ pub enum Error {
         source: Arc<io::Error>,
     },
 
-    /// An object is missing or corrupt.
+    /// An object is missing or corrupt, or the store can read other objects but not this one.
     #[error(
         "the archive's object {name} is {what}; `seawall archive verify` shows what can still be restored"
     )]
@@ -59,7 +59,8 @@ pub enum Error {
         until: SystemTime,
     },
 
-    /// The log released records between two runs of the archiver, before they were archived.
+    /// The log released records between two runs of the archiver, before they were archived, or
+    /// some of them were corrupt by then.
     #[error(
         "the log released records before they were archived, so nothing between the restore points at LSN \
          {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps"
@@ -207,6 +208,8 @@ fn describe_lacking(groups: &[u64]) -> String {
 pub(crate) const MISSING: &str = "missing";
 /// The `what` of [`Error::Damaged`] for an object that fails its checksum.
 pub(crate) const CORRUPT: &str = "not what was saved";
+/// The `what` of [`Error::Damaged`] for an object that a working store cannot read.
+pub(crate) const UNREADABLE: &str = "unreadable";
 
 impl Error {
     pub(crate) fn store(op: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
@@ -220,6 +223,15 @@ impl Error {
 
     pub(crate) fn damaged(name: &str, what: &'static str) -> Error {
         Error::Damaged { name: name.to_owned(), what }
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Error::Damaged { what: UNREADABLE, .. })
+    }
+
+    /// Whether a part of the log's own files is corrupt or cannot be read.
+    pub(crate) fn is_defect_of_log(&self) -> bool {
+        matches!(self, Error::Log(seawall::Error::Corruption(_) | seawall::Error::Io { .. }))
     }
 
     pub(crate) fn is_missing(&self) -> bool {

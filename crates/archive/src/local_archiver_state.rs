@@ -92,10 +92,6 @@ impl<'a> State<'a> {
         Ok(records)
     }
 
-    pub(crate) fn record(self, archive: u128) -> Result<Option<Record>> {
-        Ok(self.records()?.into_iter().find(|record| record.archive == archive))
-    }
-
     /// Writes `record` to its file in the log's directory. These files have a fixed size below one
     /// sector, and are overwritten in place, so an update needs no free space.
     pub(crate) fn save(self, record: &Record) -> Result<()> {

@@ -38,6 +38,14 @@ pub enum Mutant {
     AgeByClock,
     /// Do not expire old restore points after a failed run of the archiver.
     ExpireOnlyAfterSuccess,
+    /// Take a long step of the clock for a wrong clock, however often it recurs.
+    DistrustRoutineSteps,
+    /// Take an object that cannot be read for a store that is down.
+    UnreadableIsOutage,
+    /// Retain the whole log for an archiver that has just started.
+    RetainWholeLog,
+    /// Do not mark a claim that the log's directory could not record.
+    HideUnrecordedClaim,
 }
 
 #[cfg(feature = "mutants")]

@@ -376,7 +376,11 @@ impl Output {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(e)),
             _ => {}
         }
-        Ok(Output { file: directory.create(name).map_err(Error::io("create", &path))?, path, len: file.len })
+        Ok(Output {
+            file: directory.create(name).map_err(Error::io("create", &path))?,
+            path,
+            len: file.stored_len(),
+        })
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> Result<()> {

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use seawall::{LogUuid, Lsn};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Reading};
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::archived_file_names::FileRef;
@@ -149,7 +149,7 @@ impl Report {
 pub fn status(store: &dyn Store) -> Result<Status> {
     let (survey, parts) = Survey::settled(Client::new(store), |catalog, parts| {
         let covered = parts.iter().map(|(key, _)| (key.to_owned(), parts.covered(key))).collect();
-        Survey::of(catalog, &covered, false, BTreeMap::new())
+        Survey::of(catalog, &covered, Reading::OnePerFileSet, BTreeMap::new())
     })?;
     let restorable = survey.restorable();
     let (Some(first), Some(last)) = (restorable.first(), restorable.last()) else {
@@ -187,30 +187,43 @@ pub fn status(store: &dyn Store) -> Result<Status> {
 pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<Report> {
     let mut intact = BTreeMap::new();
     let (survey, _) = Survey::settled(Client::new(store), |catalog, parts| {
-        let mut covered = BTreeMap::new();
-        let queue = needed_parts(&catalog, parts)?;
-        let (total, mut done) = (queue.iter().fold(0u64, |sum, (_, part)| sum.saturating_add(part.len())), 0);
-        let (client, mut problems) = (catalog.client(), BTreeMap::new());
-        for (key, part) in &queue {
-            covered.insert((*key).to_owned(), part.to);
-        }
-        for batch in queue.chunks(64) {
-            let check = |(key, part): &(&str, Part)| match intact.contains_key(&part.name(key)) {
-                true => Ok(Ok(())),
-                false => tolerate_damage(part.read(client, key).map(drop)),
-            };
-            for ((key, part), result) in batch.iter().zip(client.map(batch, check)?) {
-                done = part.len().saturating_add(done);
-                if let Err(e) = result {
-                    problems.insert((*key).to_owned() + "/" + &part.from.to_string(), e);
-                    covered.entry((*key).to_owned()).and_modify(|len| *len = part.from.min(*len));
-                } else {
-                    intact.insert(part.name(key), part.len());
-                }
+        let needed = needed_lengths(&catalog)?;
+        let mut usable = parts.clone();
+        let mut damaged = Vec::new();
+        let mut read = Progress { done: 0, total: 0 };
+        // Each round finds the parts that stand in for the damaged ones of the round before.
+        loop {
+            let queue = unread_parts(&usable, &needed, &intact);
+            if queue.is_empty() {
+                break;
             }
-            progress(Progress { done, total });
+            read.total = queue.iter().fold(read.total, |sum, (_, part)| sum.saturating_add(part.len()));
+            for batch in queue.chunks(64) {
+                let client = catalog.client();
+                let results =
+                    client.map(batch, |(key, part)| tolerate_damage(part.read(client, key).map(drop)))?;
+                for ((key, part), result) in batch.iter().copied().zip(results) {
+                    read.done = read.done.saturating_add(part.len());
+                    match result {
+                        Ok(()) => drop(intact.insert(part.name(key), part.len())),
+                        Err(e) => {
+                            usable.remove(key, part);
+                            damaged.push((key, part, e));
+                        }
+                    }
+                }
+                progress(read);
+            }
         }
-        Survey::of(catalog, &covered, true, problems)
+        let covered: BTreeMap<String, u64> =
+            needed.keys().map(|key| (key.clone(), usable.covered(key))).collect();
+        // A damaged part that has been replaced is no problem. It stays if it cannot be deleted.
+        damaged.retain(|(key, part, _)| {
+            covered.get(*key).copied() < needed.get(*key).map(|len| part.to.min(*len))
+        });
+        let problems =
+            damaged.into_iter().map(|(key, part, e)| (format!("{key}/{}", part.from), e)).collect();
+        Survey::of(catalog, &covered, Reading::Every, problems)
     })?;
     let points = survey.catalog.points().iter().zip(&survey.health);
     Ok(Report {
@@ -224,19 +237,33 @@ pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<R
     })
 }
 
-/// The parts that some restore would read, in order within each file.
-fn needed_parts<'a>(catalog: &Catalog<'_>, parts: &'a Parts) -> Result<Vec<(&'a str, Part)>> {
+/// The length of each file that some restore would read.
+fn needed_lengths(catalog: &Catalog<'_>) -> Result<BTreeMap<String, u64>> {
     let mut needed: BTreeMap<String, u64> = BTreeMap::new();
-    catalog.visit(catalog.points(), false, |_, manifest| {
+    catalog.visit(catalog.points(), Reading::OnePerFileSet, |_, manifest| {
         for file in manifest.iter().flat_map(|manifest| manifest.contents.all()) {
             let len = needed.entry(file.key.clone()).or_default();
-            *len = file.len.max(*len);
+            *len = file.stored_len().max(*len);
         }
     })?;
-    let files = parts.iter().filter_map(|(key, _)| Some((key, *needed.get(key)?)));
-    let chain =
-        |(key, len)| parts.chain(key).into_iter().filter(move |p| p.from < len).map(move |p| (key, p));
-    Ok(files.flat_map(chain).collect())
+    Ok(needed)
+}
+
+/// The parts that a restore would read, except those that are known to be `intact`.
+fn unread_parts<'a>(
+    parts: &Parts,
+    needed: &'a BTreeMap<String, u64>,
+    intact: &BTreeMap<String, u64>,
+) -> Vec<(&'a str, Part)> {
+    let mut unread = Vec::new();
+    for (key, len) in needed {
+        let chain = parts
+            .chain(key)
+            .into_iter()
+            .filter(|part| part.from < *len && !intact.contains_key(&part.name(key)));
+        unread.extend(chain.map(|part| (key.as_str(), part)));
+    }
+    unread
 }
 
 /// The condition of one restore point.
@@ -286,18 +313,18 @@ impl<'a> Survey<'a> {
     fn of(
         catalog: Catalog<'a>,
         covered: &BTreeMap<String, u64>,
-        read_every_manifest: bool,
+        reading: Reading,
         mut problems: BTreeMap<String, Error>,
     ) -> Result<Survey<'a>> {
         let lost = Health { has_own_files: false, has_link_files: false, link: Link::Gap };
         let mut health = vec![lost; catalog.points().len()];
-        catalog.visit(catalog.points(), read_every_manifest, |points, manifest| {
+        catalog.visit(catalog.points(), reading, |points, manifest| {
             let manifest = match manifest {
                 Ok(manifest) => manifest,
                 Err(e) => return problems.extend(points.first().map(|point| (point.name(), e))),
             };
             let mut shortfall = |file: &FileRef| {
-                let lacking = file.len.saturating_sub(covered.get(&file.key).copied().unwrap_or(0));
+                let lacking = file.stored_len().saturating_sub(covered.get(&file.key).copied().unwrap_or(0));
                 let prefix = format!("{}/", file.key);
                 if lacking == 0 || Mutant::StatusIgnoresParts.is_on() {
                     return 0;

@@ -40,6 +40,20 @@ impl FileRef {
         FileRef { key: format!("{SEGMENTS}{name}.{salt:016x}"), len }
     }
 
+    /// The copy of a corrupt segment, whose file is `len_with_footer` long. It has a key of its own,
+    /// because an intact copy of the segment has other bytes.
+    pub(crate) fn salvaged(&self, len_with_footer: u64) -> FileRef {
+        FileRef { key: format!("{}-{len_with_footer}", self.key), len: self.len }
+    }
+
+    /// The number of bytes to store and to restore. For a [salvaged](FileRef::salvaged) segment
+    /// that includes the footer, without which the log would not open.
+    pub(crate) fn stored_len(&self) -> u64 {
+        let suffix = self.key.rsplit_once('.').and_then(|(_, suffix)| suffix.split_once('-'));
+        let with_footer = suffix.and_then(|(_, len)| len.parse().ok()).filter(|len| *len < 1 << 48);
+        with_footer.unwrap_or(0).max(self.len)
+    }
+
     pub(crate) fn side_file(directory: &str, name: &str, checksum: u32, len: u64) -> FileRef {
         FileRef { key: format!("{SIDE_FILES}{directory}/{name}.{checksum:08x}"), len }
     }

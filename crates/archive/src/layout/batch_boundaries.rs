@@ -43,6 +43,13 @@ impl BatchBoundaries {
         format!("{BATCHES}{:04}-{:06}-{:08}", point.timeline, point.epoch, point.run)
     }
 
+    /// The restore point that an object belongs to.
+    pub(crate) fn point_of(name: &str) -> Option<PointId> {
+        let mut fields = name.strip_prefix(BATCHES)?.split('-');
+        let timeline = fields.next()?.parse().ok()?;
+        Some(PointId { timeline, epoch: fields.next()?.parse().ok()?, run: fields.next()?.parse().ok()? })
+    }
+
     pub(crate) fn write(&self, client: Client<'_>, point: PointId) -> Result<()> {
         client.put(&BatchBoundaries::name(point), &self.encode())
     }

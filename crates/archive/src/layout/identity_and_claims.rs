@@ -3,6 +3,7 @@
 use super::envelope::{self, LAYOUT};
 use crate::error::Result;
 use crate::store::{Client, random};
+use crate::time::Seconds;
 
 /// The prefix of the identity, claims, promotions and manifests.
 pub(crate) const CATALOG: &str = "catalog/";
@@ -16,6 +17,11 @@ const PROMOTIONS: &str = "catalog/promotions/";
 /// Epochs, run numbers and LSNs in names stay below this, so that arithmetic on them cannot
 /// overflow.
 pub(crate) const MAX_NUMBER: u64 = 1 << 63;
+
+/// An archiver uses a [`Claim`] for this long, and then starts a new session. The first run of a
+/// session always writes a new restore point, so a longer step of the clock is never recorded as
+/// time in which the log was idle.
+pub(crate) const MAX_SESSION: Seconds = Seconds::HOUR;
 
 /// Says which archive this is, and of which log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +58,12 @@ pub(crate) struct Claim {
     pub(crate) timeline: u32,
     /// The highest timeline allocated so far.
     pub(crate) newest: u32,
+    /// The log could not record this claim in its directory, and will not know it after a restart.
+    pub(crate) is_unrecorded: bool,
 }
+
+/// The upper half of the nonce of an unrecorded claim.
+const UNRECORDED: u64 = 0xffff_ffff << 32;
 
 impl Claim {
     pub(crate) fn name(epoch: u64) -> String {
@@ -65,7 +76,8 @@ impl Claim {
 
     /// Stores this claim under `epoch`. Returns `false` if another archiver already has that epoch.
     pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
-        let body = format!("timeline {}\nnewest {}\nnonce {:016x}\n", self.timeline, self.newest, random());
+        let nonce = if self.is_unrecorded { random() | UNRECORDED } else { random() >> 1 };
+        let body = format!("timeline {}\nnewest {}\nnonce {nonce:016x}\n", self.timeline, self.newest);
         client.put_if_absent(&Claim::name(epoch), &envelope::encode(&body))
     }
 
@@ -73,8 +85,11 @@ impl Claim {
         let name = Claim::name(epoch);
         client.read(&name, |bytes| {
             envelope::decode(&name, &bytes, LAYOUT, |lines| {
-                let claim = Claim { timeline: lines.number("timeline")?, newest: lines.number("newest")? };
-                lines.hex("nonce").map(|_| claim)
+                Some(Claim {
+                    timeline: lines.number("timeline")?,
+                    newest: lines.number("newest")?,
+                    is_unrecorded: lines.hex("nonce")? >= UNRECORDED.into(),
+                })
             })
         })
     }

@@ -15,9 +15,6 @@ use crate::store::Client;
 /// The most bytes of a file that one compressed part holds.
 pub(crate) const MAX_PART: u64 = 8 << 20;
 
-/// With more files than this, one listing of their common prefix is cheaper than one listing each.
-const LISTED_SINGLY: usize = 32;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Encoding {
     /// The file's bytes, uncompressed. Such parts are read, but no longer written.
@@ -94,7 +91,7 @@ impl Part {
 }
 
 /// The known parts of some files, by key.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Parts(BTreeMap<String, Vec<Part>>);
 
 impl Parts {
@@ -104,20 +101,24 @@ impl Parts {
     }
 
     /// Lists the parts of these files. Each of them gets an entry, even if it has no parts.
+    ///
+    /// This makes one request for each file. A listing of their common prefix would grow with the
+    /// archive's age instead.
     pub(crate) fn list(client: Client<'_>, keys: &[&str]) -> Result<Parts> {
-        let mut prefixes = Vec::new();
-        for common in [SEGMENTS, SIDE_FILES] {
-            let files = keys.iter().filter(|key| key.starts_with(common));
-            if files.clone().count() > LISTED_SINGLY {
-                prefixes.push(common.to_owned());
-            } else {
-                prefixes.extend(files.map(|key| format!("{key}/")));
-            }
-        }
+        let prefixes: Vec<String> = keys.iter().map(|key| format!("{key}/")).collect();
         let mut listed = Parts::list_below(client, &prefixes)?;
         let entry = |key: &&str| listed.0.remove_entry(*key).unwrap_or(((*key).to_owned(), Vec::new()));
         let unique: std::collections::BTreeSet<&str> = keys.iter().copied().collect();
         Ok(Parts(unique.iter().map(entry).collect()))
+    }
+
+    /// Whether the store has all of these files.
+    pub(crate) fn cover<'a>(
+        client: Client<'_>,
+        mut files: impl Iterator<Item = &'a FileRef> + Clone,
+    ) -> Result<bool> {
+        let parts = Parts::list(client, &files.clone().map(|file| &*file.key).collect::<Vec<_>>())?;
+        Ok(files.all(|file| parts.covers(file)))
     }
 
     fn list_below(client: Client<'_>, prefixes: &[String]) -> Result<Parts> {
@@ -187,14 +188,14 @@ impl Parts {
     }
 
     pub(crate) fn covers(&self, file: &FileRef) -> bool {
-        self.covered(&file.key) >= file.len
+        self.covered(&file.key) >= file.stored_len()
     }
 
     /// The parts to read for `file`.
     pub(crate) fn needed_for(&self, file: &FileRef) -> Result<Vec<Part>> {
         let mut parts = self.chain(&file.key);
-        parts.retain(|part| part.from < file.len);
-        let is_complete = parts.last().map_or(0, |part| part.to) >= file.len;
+        parts.retain(|part| part.from < file.stored_len());
+        let is_complete = parts.last().map_or(0, |part| part.to) >= file.stored_len();
         if is_complete { Ok(parts) } else { Err(incomplete(&file.key)) }
     }
 }

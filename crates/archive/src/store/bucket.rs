@@ -78,9 +78,16 @@ fn to_io_error(e: object_store::Error) -> io::Error {
         Error::NotFound { .. } => io::ErrorKind::NotFound,
         Error::AlreadyExists { .. } | Error::Precondition { .. } => io::ErrorKind::AlreadyExists,
         Error::NotImplemented { .. } | Error::NotSupported { .. } => io::ErrorKind::Unsupported,
+        // A large object on a slow link must not look like one that the store cannot read.
+        _ if has_timed_out(&e) => io::ErrorKind::TimedOut,
         _ => io::ErrorKind::Other,
     };
     io::Error::new(kind, e)
+}
+
+/// The error types of the HTTP client exist only with its features, so this goes by the messages.
+fn has_timed_out(e: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(e), |e| e.source()).any(|e| e.to_string().contains("timed out"))
 }
 
 impl Store for Bucket {

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "object-store")]
 mod bucket;
+mod cancellable;
 mod directory;
 mod retrying_client;
 
@@ -9,6 +10,7 @@ use std::io;
 
 #[cfg(feature = "object-store")]
 pub use bucket::Bucket;
+pub(crate) use cancellable::{Cancellable, Deadline};
 pub use directory::Directory;
 pub(crate) use retrying_client::Client;
 
@@ -19,7 +21,7 @@ pub(crate) use retrying_client::Client;
 /// an error of that call.
 pub trait Store: Send + Sync {
     /// Stores an object atomically. The object is durable when this returns. An existing object of
-    /// this name was written with the same bytes.
+    /// this name was written with the same bytes, and is replaced.
     ///
     /// # Errors
     /// Any error; the call is retried later. [`io::ErrorKind::TimedOut`] makes the archiver retry
@@ -29,7 +31,8 @@ pub trait Store: Send + Sync {
     /// Reads an object.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`]; any other error.
+    /// [`io::ErrorKind::NotFound`]; any other error. If it persists while other objects can be
+    /// read, and is not a timeout or a connection error, the object counts as damaged.
     fn get(&self, name: &str) -> io::Result<Vec<u8>>;
 
     /// Lists the names that begin with `prefix`, in any order. The archive's prefixes end in `/`.

@@ -7,11 +7,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use super::Store;
-use crate::error::{Error, MISSING, Result, panic_message};
+use crate::error::{Error, MISSING, Result, UNREADABLE, panic_message};
+use crate::layout::SENTINELS;
 use crate::mutant::Mutant;
 
 /// Attempts to read an object before it counts as corrupt: bytes may be garbled in transit.
 const ATTEMPTS: usize = 3;
+
+/// The name of an object that never exists.
+const ABSENT: &str = "catalog/absent";
 
 #[derive(Clone, Copy)]
 pub(crate) struct Client<'a> {
@@ -23,6 +27,21 @@ pub(crate) struct Client<'a> {
 fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call))
         .unwrap_or_else(|panic| Err(io::Error::other(format!("it panicked: {}", panic_message(&*panic)))))
+}
+
+/// Whether an error is about the connection, and so says nothing about the object.
+fn is_transient(e: &io::Error) -> bool {
+    use io::ErrorKind::*;
+    matches!(
+        e.kind(),
+        TimedOut
+            | Interrupted
+            | WouldBlock
+            | ConnectionReset
+            | ConnectionAborted
+            | ConnectionRefused
+            | BrokenPipe
+    )
 }
 
 impl<'a> Client<'a> {
@@ -64,10 +83,11 @@ impl<'a> Client<'a> {
         guarded(|| self.store.remove(name)).map_err(Error::store("remove", name))
     }
 
-    /// Removes an object that has been replaced. Errors are ignored: the object only costs space
-    /// until expiry, and credentials without the right to delete must still be able to archive.
-    pub(crate) fn discard(self, name: &str) {
-        drop(self.remove(name));
+    /// Removes an object that has been replaced, and returns whether it is gone. A failure is no
+    /// error: the object only costs space until expiry, and credentials without the right to delete
+    /// must still be able to archive.
+    pub(crate) fn discard(self, name: &str) -> bool {
+        self.remove(name).is_ok()
     }
 
     pub(crate) fn get(self, name: &str) -> Result<Option<Vec<u8>>> {
@@ -86,7 +106,27 @@ impl<'a> Client<'a> {
                 result = attempt();
             }
         }
-        result
+        match result {
+            Err(Error::Store { source, .. }) if !is_transient(&source) && self.reads_other_than(name) => {
+                // The store may have been down for the earlier attempts.
+                attempt().map_err(|e| match e {
+                    Error::Store { .. } if self.reads_other_than(name) => Error::damaged(name, UNREADABLE),
+                    e => e,
+                })
+            }
+            result => result,
+        }
+    }
+
+    /// Whether the store works: it finds that an object is absent, and reads a sentinel unless the
+    /// archive has none.
+    fn reads_other_than(self, name: &str) -> bool {
+        if Mutant::UnreadableIsOutage.is_on() || !self.get(ABSENT).is_ok_and(|found| found.is_none()) {
+            return false;
+        }
+        let others: Vec<_> =
+            SENTINELS.iter().filter(|other| **other != name).map(|other| self.get(other)).collect();
+        others.iter().any(|read| matches!(read, Ok(Some(_)))) || others.iter().all(Result::is_ok)
     }
 
     /// Applies `read` to all items in parallel, keeping their order. Stops at the first error.

@@ -6,12 +6,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::{Lsn, Source, Wal};
+use seawall::{Lsn, RecentBatches, Source};
 
 use super::attach::{Expectation, attach};
-use super::continuity::{link, segments_of};
-use super::expiry::{Expiry, Pass};
+use super::continuity::{Linked, Previous, link, segments_of};
+use super::expiry::{Expiry, Pass, Trigger};
 use super::holds::Holds;
+use super::inventory::{Depth, Survey};
+use super::log_records::{LogRecords, store_id};
 use super::session::{Draft, Session};
 use super::uploader::Uploader;
 use crate::catalog::Catalog;
@@ -19,10 +21,14 @@ use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
-use crate::local_archiver_state::State;
+use crate::layout::parts::Parts;
+use crate::layout::restore_point::Link;
 use crate::mutant::Mutant;
-use crate::store::{Client, Store};
+use crate::store::{Cancellable, Client, Deadline, Store};
 use crate::time::{Millis, Seconds};
+
+/// How long an archiver that is stopping waits for the store.
+pub(super) const STOP_DEADLINE: Deadline = Deadline::PerCall(Duration::from_secs(60));
 
 /// The minimum and maximum lease when the application calls [`Archiver::save`] itself.
 /// The lease is how long the archiver counts as alive after a run.
@@ -38,6 +44,9 @@ const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 pub struct Archiver {
     log: Arc<dyn Source>,
     store: Arc<dyn Store>,
+    /// Identifies `store` among the stores of the log's archivers.
+    store_id: u64,
+    records: Arc<LogRecords>,
     holds: Holds,
     /// The archiver's claim on a timeline, and its last manifest there. `None` until the first run,
     /// and after the store has changed unexpectedly.
@@ -48,6 +57,8 @@ pub struct Archiver {
     retention: Option<Duration>,
     /// The interval of [`Archiver::every`].
     interval: Option<Duration>,
+    /// Whether the log's directory had a snapshot directory when it could last be read.
+    has_snapshot_directory: Option<bool>,
     last_run_succeeded: bool,
 }
 
@@ -63,15 +74,21 @@ pub struct Saved {
     pub timeline: u32,
 }
 
-/// Whether the log's directory has a snapshot directory, and whether that has snapshots.
-fn look_for_snapshots(wal: &Wal) -> Result<(bool, bool)> {
-    match wal.disk().open_dir("snapshots").and_then(|directory| directory.list()) {
-        Ok(names) => Ok((true, names.iter().any(|name| name.ends_with(".snap")))),
-        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            Ok((false, false))
-        }
-        Err(e) => Err(Error::io("list", wal.disk().path().join("snapshots"))(e)),
-    }
+/// The state of the log that one run archives, apart from the files that [`Holds`] pins.
+struct Captured {
+    contents: Contents,
+    end: Lsn,
+    now_ms: Millis,
+    recent_batches: RecentBatches,
+    has_side_files: bool,
+    /// The LSN since which replaced snapshots have been retained.
+    snapshots_since: Option<Lsn>,
+}
+
+/// Completes a check: the first problem of the whole archive is an error.
+pub(super) fn verify_after(saved: Saved, store: &dyn Store) -> Result<Saved> {
+    let report = crate::status_and_verify::verify(store, |_| {})?;
+    report.problems.into_iter().next().map_or(Ok(saved), Err)
 }
 
 impl fmt::Debug for Archiver {
@@ -86,12 +103,15 @@ impl Archiver {
     /// first contacted by [`Archiver::save`], so the log can be used while the store is
     /// unavailable.
     ///
-    /// `log` is a [`Wal`], or a `RaftLog`, whose snapshots are archived with it.
+    /// `log` is a [`Wal`](seawall::Wal), or a `RaftLog`, whose snapshots are archived with it.
     #[must_use]
     pub fn new<L: Source + Clone + 'static>(log: &L, store: Arc<dyn Store>) -> Archiver {
         let log: Arc<dyn Source> = Arc::new(log.clone());
         Archiver {
             holds: Holds::during_runs(Arc::clone(&log)),
+            records: LogRecords::of(log.wal()),
+            store_id: store_id(&store),
+            has_snapshot_directory: None,
             log,
             store,
             session: None,
@@ -108,7 +128,7 @@ impl Archiver {
     /// releases them, so that the archive has no gaps.
     ///
     /// If the store fails or hangs and more than `most_bytes` accumulate, they are released anyway:
-    /// the archive must not fill the log's disk.
+    /// the archive must not fill the log's disk. The limit holds across restarts.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -122,7 +142,7 @@ impl Archiver {
     ///
     /// Expiry is part of [`Archiver::save`], and also follows a failed run, so a full store
     /// recovers. A step of the clock between two runs does not count toward the age if it is longer
-    /// than both an hour and four times the usual interval, because the clock may be wrong.
+    /// than an hour and far longer than all but two others, because the clock may be wrong.
     #[must_use]
     pub fn keep_for(mut self, age: Duration) -> Archiver {
         self.retention = Some(age);
@@ -140,8 +160,12 @@ impl Archiver {
         self
     }
 
-    pub(super) fn set_interval(&mut self, interval: Duration) {
+    /// Prepares for runs at this interval, and returns the handle that can abandon them.
+    pub(super) fn move_to_background(&mut self, interval: Duration) -> Arc<Cancellable> {
         self.interval = Some(interval);
+        let store = Arc::new(Cancellable::new(Arc::clone(&self.store)));
+        self.store = Arc::clone(&store) as _;
+        store
     }
 
     /// Archives everything that is durable, as a new restore point. If the log is unchanged,
@@ -153,9 +177,11 @@ impl Archiver {
     /// # Errors
     /// [`Error::Store`]; [`Error::ArchiveMissing`]; [`Error::OtherLog`]; [`Error::Fenced`];
     /// [`Error::NewerLayout`]; [`Error::TooSlow`]; [`Error::LeavesOutSnapshots`]; [`Error::Log`] if
-    /// the log has failed or one of its records is corrupt.
+    /// the log has failed or one of its files is corrupt. If that is a sealed segment or a Raft
+    /// snapshot, the restore point has been saved: with the segment as it is, which is reported
+    /// once, or without the snapshot, which is reported until the snapshot is replaced.
     pub fn save(&mut self) -> Result<Saved> {
-        self.run_and_expire(false)
+        self.run_and_expire(Depth::Sample)
     }
 
     /// Like [`Archiver::save`], but checks the whole archive instead of a sample, and repairs all
@@ -165,9 +191,7 @@ impl Archiver {
     /// [`Error::Damaged`] if an older restore point needs an object that cannot be repaired; the
     /// new restore point has been saved then. Otherwise as [`Archiver::save`].
     pub fn check(&mut self) -> Result<Saved> {
-        let saved = self.run_and_expire(true)?;
-        let report = crate::status_and_verify::verify(&*self.store, |_| {})?;
-        report.problems.into_iter().next().map_or(Ok(saved), Err)
+        verify_after(self.run_and_expire(Depth::Everything)?, &*self.store)
     }
 
     /// Expires restore points that are older than `age`, except the newest of them, along with the
@@ -179,111 +203,208 @@ impl Archiver {
     /// # Errors
     /// [`Error::Store`]: the next call removes the rest. [`Error::OtherLog`]; [`Error::Contested`].
     pub fn forget_older_than(&mut self, age: Duration) -> Result<usize> {
-        self.expire(age, true, true)
+        self.expire(age, Trigger::Request)
     }
 
-    fn expire(&mut self, age: Duration, is_explicit: bool, always_sweep: bool) -> Result<usize> {
-        let pass =
-            Pass { age, is_explicit, always_sweep, epoch: self.session.as_ref().map(|s| s.id().epoch) };
-        self.expiry.run(Client::new(&*self.store), self.log.wal(), &mut self.uploader, pass)
-    }
-
-    fn run_and_expire(&mut self, check_all: bool) -> Result<Saved> {
-        self.last_run_succeeded = false;
-        let result = self.run(check_all).inspect_err(|_| self.holds.failed());
-        self.last_run_succeeded = result.is_ok();
-        let Some(age) = self.retention else { return result };
-        let is_due = match &result {
-            Ok(_) => self.expiry.is_due(self.log.wal().now().into(), age),
-            Err(e) => {
-                matches!(e, Error::Store { op: "write", .. }) && !Mutant::ExpireOnlyAfterSuccess.is_on()
-            }
+    fn expire(&mut self, age: Duration, trigger: Trigger) -> Result<usize> {
+        let pass = Pass {
+            client: Client::new(&*self.store),
+            wal: self.log.wal(),
+            records: &self.records,
+            age: age.into(),
+            trigger,
+            claim: self.session.as_ref().map(|session| session.id().epoch),
         };
-        let expired = if is_due { self.expire(age, false, result.is_err()) } else { Ok(0) };
-        result.and_then(|saved| expired.map(|_| saved))
+        self.expiry.run(pass, self.uploader.inventory())
     }
 
-    fn run(&mut self, check_all: bool) -> Result<Saved> {
-        let (store, log) = (Arc::clone(&self.store), Arc::clone(&self.log));
-        let (client, wal) = (Client::new(&*store), log.wal());
-        let is_attached =
-            self.session.as_mut().map_or(Ok(false), |s| s.is_valid(client, wal.now().into()))?;
+    pub(super) fn run_and_expire(&mut self, depth: Depth) -> Result<Saved> {
+        self.last_run_succeeded = false;
+        let result = self.run(depth).inspect_err(|_| self.holds.failed());
+        self.last_run_succeeded = result.is_ok();
+        let expired = match (self.retention, &result) {
+            (Some(age), Ok(_)) if self.expiry.is_due(self.log.wal().now().into(), age.into()) => {
+                self.expire(age, Trigger::Schedule)
+            }
+            (Some(age), Err(Error::Store { op: "write", .. })) if !Mutant::ExpireOnlyAfterSuccess.is_on() => {
+                self.expire(age, Trigger::FailedWrite)
+            }
+            _ => Ok(0),
+        };
+        let saved = result?;
+        self.uploader.take_defect().map_or(expired, Err).map(|_| saved)
+    }
+
+    fn run(&mut self, depth: Depth) -> Result<Saved> {
+        let store = Arc::clone(&self.store);
+        let client = Client::new(&*store);
+        let now = self.log.wal().now().into();
+        let is_attached = self.session.as_mut().map_or(Ok(false), |session| session.is_valid(client, now))?;
+        let (mut session, captured) = match self.session.take().filter(|_| is_attached) {
+            Some(session) => (session, self.capture()),
+            None => self.attach(client).map(|(session, captured)| (session, Ok(captured)))?,
+        };
+        let saved = captured.and_then(|captured| self.commit(client, &mut session, captured, depth));
+        self.session = Some(session);
+        saved
+    }
+
+    fn attach(&mut self, client: Client<'_>) -> Result<(Session, Captured)> {
+        let records = Arc::clone(&self.records);
+        let _attaching = records.begin_attaching(self.store_id)?;
         // List the archive before capturing the log's state, so that no listed restore point of
         // this log is newer than that state.
-        let catalog = (!is_attached).then(|| Catalog::load(client)).transpose()?;
+        let catalog = Catalog::load(client)?;
+        let captured = self.capture()?;
+        let now = captured.now_ms.to_seconds();
+        let session = attach(&catalog, self.log.wal(), &records, &self.holds, self.expectation, now)?;
+        self.expectation = Expectation { archive: Some(session.archive()), may_start_anew: false };
+        let archived =
+            catalog.head(session.id().timeline).into_iter().flat_map(|head| head.contents.current());
+        self.uploader.begin_session(session.id().epoch, archived);
+        Ok((session, captured))
+    }
 
-        let (capture, side_files) = log.moment()?;
+    fn capture(&mut self) -> Result<Captured> {
+        let (capture, side_files) = self.log.moment()?;
         // Read the clock after capturing the log's state, so that no block in it is newer.
-        let now_ms = Millis::from(wal.precise_time());
-        let (now, has_side_files) = (now_ms.to_seconds(), side_files.is_some());
-        let (is_raft, has_snapshots) = if has_side_files { (true, false) } else { look_for_snapshots(wal)? };
-        if has_snapshots {
-            return Err(Error::LeavesOutSnapshots);
+        let now_ms = Millis::from(self.log.wal().precise_time());
+        let has_side_files = side_files.is_some();
+        if !has_side_files {
+            self.look_for_snapshots()?;
         }
-        let (end, superblock, segments) = (capture.end_lsn(), capture.superblock(), segments_of(&capture));
-        let recent_batches = wal.recent_batches()?;
-        let snapshots_since = self.holds.begin(capture, side_files);
+        Ok(Captured {
+            contents: Contents {
+                superblock: capture.superblock(),
+                segments: segments_of(&capture),
+                side_files: Vec::new(),
+                replaced: Vec::new(),
+                released: Vec::new(),
+            },
+            end: capture.end_lsn(),
+            now_ms,
+            recent_batches: self.log.wal().recent_batches()?,
+            has_side_files,
+            snapshots_since: self.holds.begin(capture, side_files),
+        })
+    }
 
-        let session = match (catalog, &mut self.session) {
-            (None, Some(session)) => session,
-            (catalog, slot) => {
-                *slot = None;
-                let catalog = catalog.map_or_else(|| Catalog::load(client), Ok)?;
-                let session = attach(&catalog, wal, &self.holds, self.expectation, now)?;
-                self.expectation = Expectation { archive: Some(session.archive()), may_start_anew: false };
-                self.uploader.reset(session.id().epoch);
-                slot.insert(session)
-            }
-        };
-        let (side_files, replaced) =
-            if has_side_files { self.uploader.side_files(&self.holds)? } else { Default::default() };
-        let captured = Contents { superblock, segments, side_files, replaced, released: Vec::new() };
-        let mut contents = captured.clone();
+    /// Refuses the `Wal` of a `RaftLog` that has snapshots. They are on the primary disk, so this is
+    /// skipped while that disk fails.
+    fn look_for_snapshots(&mut self) -> Result<()> {
+        let wal = self.log.wal();
+        if wal.health().on_standby.is_some() {
+            return Ok(());
+        }
+        self.has_snapshot_directory =
+            match wal.disk().open_dir("snapshots").and_then(|directory| directory.list()) {
+                Ok(names) if names.iter().any(|name| name.ends_with(".snap")) => {
+                    return Err(Error::LeavesOutSnapshots);
+                }
+                Ok(_) => Some(true),
+                Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                    Some(false)
+                }
+                Err(_) if self.has_snapshot_directory.is_some() => return Ok(()),
+                Err(e) => return Err(Error::io("list", wal.disk().path().join("snapshots"))(e)),
+            };
+        Ok(())
+    }
+
+    /// Uploads the captured state, and commits it as a restore point.
+    fn commit(
+        &mut self,
+        client: Client<'_>,
+        session: &mut Session,
+        mut captured: Captured,
+        depth: Depth,
+    ) -> Result<Saved> {
         let previous = session.previous();
-        let linked = self.holds.with_capture(|c| link(c, &mut contents, previous, (now, snapshots_since)))?;
+        let linked = self.upload(client, previous, &mut captured, depth);
+        let bytes = self.uploader.take_stored();
+        let linked = linked?;
+        let Captured { contents, end, now_ms, recent_batches, has_side_files, .. } = captured;
         let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
         let batches = BatchBoundaries::of(&recent_batches, base..end).filter(|_| linked.has_shared_block);
-        let elapsed =
-            previous.map_or(Seconds::ZERO, |previous| now.saturating_sub(previous.manifest.point.until()));
-        let bytes = upload(&mut self.uploader, client, &self.holds, &captured, (elapsed, check_all))?;
-
         let lease = match self.interval {
             Some(interval) => (Seconds::from(interval).min(Seconds::new(1 << 30)) * 3).max(Seconds::MINUTE),
-            None => (elapsed * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
+            None => (elapsed(previous, now_ms) * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
+        let is_raft = has_side_files || self.has_snapshot_directory == Some(true);
         session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
         // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
-            return Err(Error::ArchiveMissing {
-                record: State::of(&**wal.disk()).path_of(session.archive()),
-            });
+            return Err(Error::ArchiveMissing { record: self.records.path_of(session.archive()) });
         }
         self.holds.succeeded(end)?;
         Ok(Saved { end, bytes, timeline: session.id().timeline })
     }
+
+    /// Checks the store's copies of the captured files, uploads what is missing or damaged, and
+    /// completes `captured.contents`.
+    fn upload(
+        &mut self,
+        client: Client<'_>,
+        previous: Option<&Previous>,
+        captured: &mut Captured,
+        depth: Depth,
+    ) -> Result<Linked> {
+        let Archiver { uploader, holds, .. } = self;
+        let (current, replaced) = match captured.has_side_files {
+            true => holds.with_side_files(|files| Ok((files.names().to_vec(), files.earlier().to_vec())))?,
+            false => Default::default(),
+        };
+        let archived = previous.map_or(&[][..], |previous| &previous.manifest.contents.side_files);
+        let contents = &mut captured.contents;
+        let side_files = uploader.describe(holds, &current, archived)?;
+        let earlier = uploader.describe(holds, &replaced, archived)?;
+        uploader.remember(side_files.iter().chain(&earlier));
+        let segments: Vec<FileRef> =
+            contents.segments.iter().map(|file| uploader.archived_as(file)).collect();
+        let survey = Survey {
+            files: &segments.iter().chain(&side_files).chain(&earlier).collect::<Vec<_>>(),
+            segments: segments.len(),
+            depth,
+            elapsed: elapsed(previous, captured.now_ms),
+            has_changed: previous.is_none_or(|previous| previous.manifest.point.end != captured.end),
+        };
+        uploader.inventory().survey(client, survey)?;
+        contents.side_files = uploader.side_files(client, holds, side_files)?;
+        contents.replaced = uploader.side_files(client, holds, earlier)?;
+        let lacks_snapshots =
+            contents.side_files.len() + contents.replaced.len() < current.len() + replaced.len();
+
+        let now = captured.now_ms.to_seconds();
+        let mut linked =
+            holds.with_capture(|log| link(log, contents, previous, now, captured.snapshots_since))?;
+        if lacks_snapshots && linked.link == Link::Complete {
+            linked.link = Link::Unproven;
+        }
+        // The restore point that a log was restored from may have expired since, with its files.
+        if previous.is_some_and(Previous::is_origin) && !Parts::cover(client, contents.earlier())? {
+            contents.released.clear();
+            contents.replaced.clear();
+            linked.make_gap();
+        }
+        let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
+        for file in &mut contents.segments {
+            let copy = uploader.segment(client, holds, file)?;
+            holds.release_segment();
+            // A log that is cut in a corrupt segment or at its end has no footer for it, and does
+            // not open.
+            if copy != *file && file.end_lsn() >= base {
+                linked.make_gap();
+            }
+            *file = copy;
+        }
+        Ok(linked)
+    }
 }
 
-/// Checks the store's copies of the files in `captured`, and uploads what is missing or corrupt.
-/// Returns the number of bytes stored.
-fn upload(
-    uploader: &mut Uploader,
-    client: Client<'_>,
-    holds: &Holds,
-    captured: &Contents,
-    (elapsed, check_all): (Seconds, bool),
-) -> Result<u64> {
-    let live: Vec<&FileRef> = captured.all().collect();
-    uploader.list(client, &live, captured.segments.len(), check_all)?;
-    uploader.scrub(client, elapsed, check_all)?;
-    let mut bytes = 0;
-    for file in captured.side_files.iter().chain(&captured.replaced) {
-        bytes += uploader.side_file(client, holds, file)?;
-    }
-    for file in &captured.segments {
-        bytes += uploader.segment(client, holds, file)?;
-        holds.release_segment();
-    }
-    Ok(bytes)
+/// The time since the last run.
+fn elapsed(previous: Option<&Previous>, now: Millis) -> Seconds {
+    previous
+        .map_or(Seconds::ZERO, |previous| now.to_seconds().saturating_sub(previous.manifest.point.until()))
 }
 
 impl Drop for Archiver {
@@ -292,9 +413,11 @@ impl Drop for Archiver {
             && !std::thread::panicking()
             && self.log.wal().opener().is_here()
         {
+            let store = Cancellable::new(Arc::clone(&self.store));
+            store.set_deadline(STOP_DEADLINE);
             // Record that this archiver has stopped. If that fails, it counts as alive until its
             // lease runs out, as after a crash.
-            drop(session.release(Client::new(&*self.store)));
+            drop(session.release(Client::new(&store)));
         }
     }
 }

@@ -7,14 +7,16 @@ use seawall::{Capture, Wal};
 
 use super::continuity::Previous;
 use super::holds::Holds;
+use super::log_records::{Files, LogRecords};
 use super::session::Session;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
-use crate::local_archiver_state::{Outage, Record, State, hash_location};
+use crate::local_archiver_state::{Outage, Record, hash_location};
 use crate::mutant::Mutant;
+use crate::store::Client;
 use crate::time::Seconds;
 
 /// The archiver's expectations of the store, from its own earlier runs and its configuration.
@@ -34,6 +36,20 @@ struct Candidates {
     /// copied from.
     last: Option<Manifest>,
     origin: Option<Manifest>,
+    /// Another copy of the log has written to the timeline that this directory recorded.
+    is_split: bool,
+    /// That timeline continues under an unrecorded claim. It is this log's if the log continues its
+    /// last restore point, and another copy's otherwise.
+    is_unrecorded: bool,
+}
+
+/// How the log continues its archive.
+struct Choice {
+    /// The timeline to continue, if any.
+    own: Option<u32>,
+    previous: Option<Previous>,
+    /// Where the log branched off, in case its timeline has no restore point yet.
+    parent: Option<Parent>,
     is_split: bool,
 }
 
@@ -42,26 +58,26 @@ struct Candidates {
 pub(super) fn attach(
     catalog: &Catalog<'_>,
     wal: &Wal,
+    records: &LogRecords,
     holds: &Holds,
     expectation: Expectation,
     now: Seconds,
 ) -> Result<Session> {
-    let (client, state) = (catalog.client(), State::of(&**wal.disk()));
-    let (location, directory) = (hash_location(client.location().as_deref()), state.directory_id()?);
-    let archive = establish_identity(catalog, wal, expectation, location)?;
-    let record = state.record(archive)?;
-    let candidates = Candidates::find(catalog, state, archive, record, directory)?;
-    let is_split = candidates.is_split;
-    let (own, previous, parent) = holds.with_capture(|capture| candidates.choose(capture))?;
+    let client = catalog.client();
+    let location = hash_location(client.location().as_deref());
+    let archive = establish_identity(catalog, wal, records, expectation, location)?;
+    let files = records.files()?;
+    let record = files.record(archive);
+    let candidates = Candidates::find(catalog, &files, archive)?;
+    let Choice { own, previous, parent, is_split } =
+        holds.with_capture(|capture| candidates.choose(capture))?;
 
     let (last_epoch, newest) = last_claim(catalog, record)?;
     let timeline = own.unwrap_or(newest.saturating_add(1));
-    let epoch = last_epoch + 1;
-    if !(Claim { timeline, newest: newest.max(timeline) }).create(client, epoch)? {
-        return Err(Error::Fenced { timeline });
-    }
     let outage = record.map_or_else(Outage::default, |record| record.outage);
-    state.save(&Record { archive, location, directory, timeline, epoch, outage })?;
+    let record =
+        Record { archive, location, directory: files.directory, timeline, epoch: last_epoch + 1, outage };
+    let epoch = claim(client, records, record, newest.max(timeline))?;
 
     let head = catalog.head(timeline);
     let lineage =
@@ -74,40 +90,61 @@ pub(super) fn attach(
     session.observe(newest, is_alive);
     // A restored or copied log has records from before its own timeline began. The log that was in
     // production at those times may have held more.
-    if state.origin()?.is_some() || catalog.timelines().iter().any(|other| *other != timeline) {
+    if files.origin.is_some() || catalog.timelines().iter().any(|other| *other != timeline) {
         session.distrust_unlinked_times();
     }
     Ok(session)
+}
+
+/// Claims the timeline of `record`, and records that. Returns the epoch of the claim.
+fn claim(client: Client<'_>, records: &LogRecords, mut record: Record, newest: u32) -> Result<u64> {
+    let mut claim = Claim { timeline: record.timeline, newest, is_unrecorded: false };
+    let create = |claim: Claim, epoch: u64| match claim.create(client, epoch)? {
+        true => Ok(()),
+        false => Err(Error::Fenced { timeline: claim.timeline }),
+    };
+    create(claim, record.epoch)?;
+    // After a restart, an epoch that the log has not recorded would look like that of another copy.
+    // So while the log's disk fails, a second claim says whose it is.
+    if !records.persist(&record) && !Mutant::HideUnrecordedClaim.is_on() {
+        claim.is_unrecorded = true;
+        record.epoch += 1;
+        create(claim, record.epoch)?;
+    }
+    records.remember(record);
+    Ok(record.epoch)
 }
 
 /// Returns the archive's id. Creates the sentinels if they are missing.
 fn establish_identity(
     catalog: &Catalog<'_>,
     wal: &Wal,
+    records: &LogRecords,
     expected: Expectation,
     location: u64,
 ) -> Result<u128> {
-    let (client, state, log) = (catalog.client(), State::of(&**wal.disk()), wal.uuid().to_string());
+    let client = catalog.client();
+    let log = wal.uuid().to_string();
     let found = catalog.identity();
     if let Some(Identity { log: archived, .. }) = found.clone().filter(|found| found.log != log) {
         return Err(Error::OtherLog { archived, log });
     }
-    let here = state.records()?.into_iter().find(|record| location != 0 && record.location == location);
+    let here =
+        records.files()?.records.into_iter().find(|record| location != 0 && record.location == location);
     let known = expected.archive.or(here.map(|record| record.archive));
     let is_empty = found.is_none() && catalog.points().is_empty() && catalog.claims().is_empty();
     let identity = match (found.filter(|found| found.archive != 0), known) {
         (Some(found), _) => found,
         (None, Some(archive)) if !is_empty => Identity { archive, log },
         (None, Some(archive)) if !expected.may_start_anew && !Mutant::SkipIdentity.is_on() => {
-            return Err(Error::ArchiveMissing { record: state.path_of(archive) });
+            return Err(Error::ArchiveMissing { record: records.path_of(archive) });
         }
         (None, _) => Identity::new(log),
     };
     if catalog.stored_identity().is_none() {
         if tolerate_damage(Identity::read(client))?.is_err_and(|e| !e.is_missing()) {
-            client.remove(IDENTITY)?;
-        }
-        if !client.put_if_absent(IDENTITY, &identity.encode())? {
+            client.put(IDENTITY, &identity.encode())?;
+        } else if !client.put_if_absent(IDENTITY, &identity.encode())? {
             let why = io::Error::other("another archiver is creating an archive here");
             return Err(Error::store("write", IDENTITY)(why));
         }
@@ -127,6 +164,8 @@ fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32
     loop {
         match tolerate_damage(Claim::read(catalog.client(), probe))? {
             Err(e) if e.is_missing() && probe > epoch => return Ok((epoch, newest)),
+            // The probing would never end in a store that cannot read any claim.
+            Err(e) if e.is_unreadable() && probe > epoch => return Err(e),
             claim => newest = claim.map_or(newest, |claim| claim.newest.max(newest)),
         }
         epoch = probe;
@@ -135,40 +174,45 @@ fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32
 }
 
 impl Candidates {
-    fn find(
-        catalog: &Catalog<'_>,
-        state: State<'_>,
-        archive: u128,
-        record: Option<Record>,
-        directory: u64,
-    ) -> Result<Candidates> {
+    fn find(catalog: &Catalog<'_>, files: &Files, archive: u128) -> Result<Candidates> {
+        let record = files.record(archive);
         let begins_unclaimed = catalog.points().first().is_some_and(|point| point.id.epoch == 0);
         let is_of_this_archive =
             |origin: &Manifest| origin.archive == archive || (origin.archive == 0 && begins_unclaimed);
-        let origin = state.origin()?.filter(is_of_this_archive);
+        let origin = files.origin.as_deref().cloned().filter(is_of_this_archive);
         // No log has a [`Record`] of such an archive, so the first one to continue it inherits its
         // timeline.
         let inherits = begins_unclaimed && origin.is_none() && catalog.predates_claims();
         let Some((timeline, epoch)) = record.map(|r| (r.timeline, r.epoch)).or(inherits.then_some((1, 0)))
         else {
-            return Ok(Candidates { own: None, last: None, origin, is_split: false });
+            return Ok(Candidates { own: None, last: None, origin, is_split: false, is_unrecorded: false });
         };
-        let is_copy = record.is_some_and(|record| record.directory != directory);
-        let has_intruder = catalog.latest(timeline).is_some_and(|latest| latest.id.epoch > epoch);
+        let is_copy = record.is_some_and(|record| record.directory != files.directory);
+        let later_epoch =
+            catalog.latest(timeline).map(|latest| latest.id.epoch).filter(|later| *later > epoch);
+        let claim =
+            later_epoch.map(|later| tolerate_damage(Claim::read(catalog.client(), later))).transpose()?;
+        let is_unrecorded =
+            !is_copy && claim.is_some_and(|claim| claim.is_ok_and(|claim| claim.is_unrecorded));
+        let has_intruder = later_epoch.is_some() && !is_unrecorded;
         if Mutant::SkipFence.is_on() {
-            return Ok(Candidates { own: Some(timeline), last: None, origin, is_split: false });
+            return Ok(Candidates {
+                own: Some(timeline),
+                last: None,
+                origin,
+                is_split: false,
+                is_unrecorded: false,
+            });
         }
         let last = match catalog.timeline(timeline).iter().rfind(|point| point.id.epoch <= epoch) {
             Some(point) if has_intruder => tolerate_damage(catalog.manifest(point))?.ok(),
             _ => catalog.head(timeline).filter(|_| !has_intruder).cloned(),
         };
         let own = (!is_copy && !has_intruder).then_some(timeline);
-        Ok(Candidates { own, last, origin, is_split: has_intruder && !is_copy })
+        Ok(Candidates { own, last, origin, is_split: has_intruder && !is_copy, is_unrecorded })
     }
 
-    /// Returns the timeline to continue, if any; the previous restore point; and the point at which
-    /// the log branched off, in case its timeline has no restore point yet.
-    fn choose(self, capture: &Capture) -> Result<(Option<u32>, Option<Previous>, Option<Parent>)> {
+    fn choose(self, capture: &Capture) -> Result<Choice> {
         let own = self.own;
         let has_last = self.last.is_some();
         let continued = |manifest: Option<Manifest>| {
@@ -177,10 +221,16 @@ impl Candidates {
         if let Some(previous) = continued(self.last)? {
             let parent =
                 Parent { point: previous.manifest.point.id, fork: previous.base, end: previous.base };
-            return Ok((own, Some(previous), Some(parent)));
+            return Ok(Choice {
+                own,
+                previous: Some(previous),
+                parent: Some(parent),
+                is_split: self.is_split,
+            });
         }
         let origin = continued(self.origin)?;
         let parent = origin.as_ref().and_then(|origin| origin.manifest.lineage.parent);
-        Ok((own.filter(|_| !has_last), origin, parent))
+        let is_split = self.is_split || (self.is_unrecorded && has_last);
+        Ok(Choice { own: own.filter(|_| !has_last), previous: origin, parent, is_split })
     }
 }

@@ -1,6 +1,7 @@
 //! Relates a [`Capture`], the state of the log that a run archives, to the previous restore point:
 //! whether the log continues it, and which states between the two can be restored.
 
+use seawall::format::DATA_START;
 use seawall::{Capture, CapturedBlock, Lsn};
 
 use crate::error::Result;
@@ -31,6 +32,14 @@ pub(super) struct Linked {
     pub(super) has_shared_block: bool,
 }
 
+impl Linked {
+    /// Rules out restores to the states between the two restore points.
+    pub(super) fn make_gap(&mut self) {
+        self.link = Link::Gap;
+        self.first_write = None;
+    }
+}
+
 pub(super) fn segments_of(capture: &Capture) -> Vec<FileRef> {
     capture
         .segments()
@@ -39,10 +48,15 @@ pub(super) fn segments_of(capture: &Capture) -> Vec<FileRef> {
 }
 
 fn first_pages(capture: &Capture) -> Result<Vec<u8>> {
-    capture.segments().next().map_or(Ok(Vec::new()), |segment| Ok(segment.read(0, 1)?))
+    capture.segments().next().map_or(Ok(Vec::new()), |segment| Ok(segment.read_unverified(0..DATA_START)?))
 }
 
 impl Previous {
+    /// Whether this is the state that the log was restored to, and not a manifest in the store.
+    pub(super) fn is_origin(&self) -> bool {
+        self.manifest.point.id.run == 0
+    }
+
     /// Returns `None` if the log has diverged from the restore point: it was restored, rolled back
     /// or repaired.
     pub(super) fn if_continued(manifest: Manifest, capture: &Capture) -> Result<Option<Previous>> {
@@ -61,11 +75,18 @@ fn base_of(manifest: &Manifest, capture: &Capture) -> Result<Option<Lsn>> {
     if tail.start >= first {
         // Compare by content: crash recovery copies the last blocks to a new segment, and may drop
         // trailing marker blocks, which have no records.
-        return Ok((capture.fingerprint(tail.start)? == Some(tail.fingerprint)).then_some(tail.end));
+        // A block that has become corrupt is no sign that the log has diverged.
+        let is_same = match capture.fingerprint(tail.start) {
+            Err(seawall::Error::Corruption(_)) => true,
+            fingerprint => fingerprint? == Some(tail.fingerprint),
+        };
+        return Ok(is_same.then_some(tail.end));
     }
     // The restore point's last records were released, so only the predecessor in the oldest
     // segment's header can tell whether the log continues from them.
     Ok(match predecessor_in(&first_pages(capture)?) {
+        // Crash recovery has copied the last block to another segment, which changed its digest.
+        Some(before) if before.end == end && Some(before.id) != last.segment_id() => Some(end),
         Some(before) if before.end == end => (before.digest == tail.last_digest).then_some(end),
         Some(before) if before.end < tail.end => None,
         Some(before) if before.end < end => Some(tail.end),
@@ -80,14 +101,15 @@ pub(super) fn link(
     capture: &Capture,
     contents: &mut Contents,
     previous: Option<&Previous>,
-    (now, snapshots_since): (Seconds, Option<Lsn>),
+    now: Seconds,
+    snapshots_since: Option<Lsn>,
 ) -> Result<Linked> {
     let before = previous.map(|previous| &previous.manifest);
     let has_same_snapshots = contents.replaced.is_empty()
         && contents.side_files == before.map_or(&[][..], |before| &before.contents.side_files);
     let has_all_snapshots =
         has_same_snapshots || before.is_some_and(|b| Some(b.point.end) == snapshots_since);
-    let link = match contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))? {
+    let mut link = match contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))? {
         false if !Mutant::IgnoreGaps.is_on() => Link::Gap,
         _ if has_all_snapshots => Link::Complete,
         _ => Link::Unproven,
@@ -97,7 +119,7 @@ pub(super) fn link(
         Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
     let (mut last_block, mut last_with_records) = (None, None);
     let mut has_shared_block = false;
-    capture.for_each_block(previous.map_or(Lsn::ZERO, |previous| previous.base), |block| {
+    let mut visit = |block: CapturedBlock| {
         // Format version 1 has no timestamps. All blocks since the previous restore point get the
         // same time, so a restore includes all of them or none.
         times.add(
@@ -107,12 +129,28 @@ pub(super) fn link(
         has_shared_block |= block.records > 1;
         last_block = Some(block);
         last_with_records = Some(block).filter(|block| block.records > 0).or(last_with_records);
-    })?;
+    };
+    let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
+    // A block header that cannot be read hides the times of the blocks after it. Whether the archive
+    // has that block intact is the uploader's concern.
+    if capture.for_each_block(base, &mut visit).is_err() {
+        link = Link::Gap;
+        let newest = contents.segments.last().map_or(base, FileRef::first_lsn);
+        capture.for_each_block(newest.max(base), &mut visit)?;
+    }
     let mut tail = before.and_then(|before| before.tail);
     if let Some(block) = last_with_records {
         let (start, end) = (block.lsn, block.end);
-        tail =
-            capture.fingerprint(start)?.map(|fingerprint| Tail { start, end, fingerprint, last_digest: 0 });
+        let fingerprint = match capture.fingerprint(start) {
+            Err(seawall::Error::Corruption(_)) => None,
+            fingerprint => fingerprint?,
+        };
+        tail = fingerprint.map(|fingerprint| Tail { start, end, fingerprint, last_digest: 0 });
+    }
+    if let (None, Some(tail)) = (last_block, tail) {
+        // No block is new, but crash recovery may have rewritten the last one. If it is unreadable,
+        // the old digest is the best there is.
+        drop(capture.for_each_block(tail.start, |block| last_block = Some(block)));
     }
     let tail =
         tail.map(|tail| Tail { last_digest: last_block.map_or(tail.last_digest, |b| b.digest), ..tail });

@@ -1,24 +1,30 @@
-//! Removes old restore points, and the objects that only they needed.
+//! [`Expiry`]: removes old restore points, and the objects that only they needed.
 //!
-//! Manifests are removed before parts, so a listed restore point never lacks its data. An archiver
-//! expires other timelines only while its own is current beyond doubt.
+//! A restore point goes by its own age (see [`Ages`]), whichever timeline is current. Manifests are
+//! removed before parts, so a listed restore point never lacks its data. An archiver expires
+//! another timeline only while its own is current beyond doubt, and only once that timeline's
+//! archiver has ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use seawall::Wal;
+use seawall::format::segment;
 
-use super::ages::Stopwatch;
-use super::uploader::Uploader;
+use super::ages::Ages;
+use super::file_users::{FileUsers, FirstRetained, is_retained};
+use super::inventory::Inventory;
+use super::log_records::{Files, LogRecords};
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::archived_file_names::{SEGMENTS, file_name};
+use crate::layout::batch_boundaries::{BATCHES, BatchBoundaries};
 use crate::layout::identity_and_claims::Claim;
 use crate::layout::parts::Parts;
-use crate::layout::restore_point::{Point, PointId};
-use crate::local_archiver_state::{Outage, Record, State};
-use crate::restorable_times::points_of;
+use crate::layout::restore_point::Point;
+use crate::local_archiver_state::{Outage, Record};
+use crate::restorable_times::LONGEST_INTERVAL;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -26,224 +32,281 @@ use crate::time::Seconds;
 /// run resumes it.
 const TIME_SLICE: Duration = Duration::from_secs(30);
 
+/// How often automatic expiry lists the whole archive, to find objects that no manifest names.
+const SCAN_INTERVAL: Seconds = Seconds::DAY;
+
+/// The reason for a pass of expiry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    Schedule,
+    /// The store refused a write, perhaps because it is full.
+    FailedWrite,
+    /// `Archiver::forget_older_than`.
+    Request,
+}
+
 /// The parameters of one pass of expiry over the archive.
 #[derive(Clone, Copy)]
-pub(super) struct Pass {
-    pub(super) age: Duration,
-    pub(super) is_explicit: bool,
-    /// Look for unneeded parts even if no restore point has expired.
-    pub(super) always_sweep: bool,
+pub(super) struct Pass<'a> {
+    pub(super) client: Client<'a>,
+    pub(super) wal: &'a Wal,
+    pub(super) records: &'a LogRecords,
+    pub(super) age: Seconds,
+    pub(super) trigger: Trigger,
     /// The epoch of the archiver's current [`Claim`], if it has one.
-    pub(super) epoch: Option<u64>,
+    pub(super) claim: Option<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct Expiry {
-    /// For each file, the last restore point of each timeline that names it.
-    users: BTreeMap<String, BTreeMap<u32, PointId>>,
-    /// For each timeline, the last restore point that `users` reflects.
-    indexed: BTreeMap<u32, PointId>,
-    /// The clock's reading at the last pass that finished.
+    users: FileUsers,
+    /// The clock's readings at the last pass that finished, and at the last one that listed the
+    /// whole archive.
     finished_at: Option<Seconds>,
+    scanned_at: Option<Seconds>,
     is_unfinished: bool,
+}
+
+/// What a pass has decided.
+struct Selection<'a> {
+    own: u32,
+    /// The restore points to remove, in the order of removal.
+    expired: Vec<&'a Point>,
+    retained: FirstRetained,
+    /// The other timelines whose archivers have stopped, or let their leases run out.
+    ended: BTreeSet<u32>,
 }
 
 impl Expiry {
     /// Automatic expiry runs with the first run of a process, and then sixteen times per retention
     /// period, but at least hourly.
-    pub(super) fn is_due(&self, now: Seconds, age: Duration) -> bool {
-        let pause = (Seconds::from(age) / 16).min(Seconds::HOUR);
+    pub(super) fn is_due(&self, now: Seconds, age: Seconds) -> bool {
+        let pause = (age / 16).min(Seconds::HOUR);
         self.is_unfinished || self.finished_at.is_none_or(|then| now.abs_diff(then) >= pause)
     }
 
     /// Returns the number of expired restore points.
-    pub(super) fn run(
-        &mut self,
-        client: Client<'_>,
-        wal: &Wal,
-        uploader: &mut Uploader,
-        pass: Pass,
-    ) -> Result<usize> {
-        let (catalog, now) = (Catalog::load(client)?, Seconds::from(wal.now()));
-        let Some((own, record)) = own_timeline(&catalog, wal, pass)? else { return Ok(0) };
+    pub(super) fn run(&mut self, pass: Pass<'_>, inventory: &mut Inventory) -> Result<usize> {
+        let catalog = Catalog::load(pass.client)?;
+        let now = Seconds::from(pass.wal.now());
+        let files = pass.records.files()?;
+        let Some((own, record)) = own_timeline(&catalog, &files, pass)? else { return Ok(0) };
         let mut outage = record.map_or_else(Outage::default, |record| record.outage);
-        let expired = expired(&catalog, own, pass, &mut outage, now);
+        let trusted = if pass.trigger == Trigger::Request { LONGEST_INTERVAL } else { Seconds::HOUR };
+        // A restored or copied log that has not archived yet runs on another machine's clock.
+        let is_original = record.is_some() || (files.origin.is_none() && files.records.is_empty());
+        let ages = Ages::measure(&catalog, own, trusted, is_original.then_some(&mut outage), now);
         if let Some(record) =
             record.filter(|record| outage.elapsed > Seconds::ZERO && record.outage != outage)
         {
-            State::of(&**wal.disk()).save(&Record { outage, ..record })?;
+            // If the log's disk refuses this, a restart loses some of the outage, which only delays
+            // expiry.
+            pass.records.persist(&Record { outage, ..record });
+            pass.records.remember(Record { outage, ..record });
         }
-        if !expired.is_empty() || pass.always_sweep || self.is_unfinished {
+        let selection = Selection::of(&catalog, &ages, own, pass.age);
+        if !selection.expired.is_empty() || pass.trigger != Trigger::Schedule || self.is_unfinished {
             self.is_unfinished = true;
-            if !self.index(&catalog)? {
+            if !self.users.update(&catalog)? {
                 return Ok(0);
             }
-            let ids: BTreeSet<String> = expired.iter().map(|point| point.name()).collect();
-            let retained: Vec<&Point> =
-                catalog.points().iter().filter(|p| !ids.contains(&p.name())).collect();
-            let mut remover =
-                Remover { client, deadline: (!pass.is_explicit).then(|| Instant::now() + TIME_SLICE) };
-            let is_replaced = |old: &&Point| {
-                catalog.latest(old.id.timeline).is_none_or(|p| p.id != old.id || ids.contains(&p.name()))
-            };
-            let manifests = catalog.superseded().iter().filter(is_replaced).chain(expired.iter().copied());
-            let first_epoch = retained.iter().map(|point| point.id.epoch).filter(|epoch| *epoch > 0).min();
-            let claims = catalog.claims().iter().filter(|epoch| Some(**epoch) < first_epoch);
-            let is_done = remover.remove(manifests.map(Point::name))?
-                && self.sweep(
-                    &catalog,
-                    &retained,
-                    &Orphans::new(&catalog, wal, own, pass)?,
-                    uploader,
-                    &mut remover,
-                )?
-                && remover.remove(claims.map(|epoch| Claim::name(*epoch)))?;
-            self.is_unfinished = !is_done;
+            self.is_unfinished = !self.remove(&catalog, &selection, pass, inventory)?;
         }
         self.finished_at = Some(now);
-        Ok(expired.len())
+        Ok(selection.expired.len())
     }
 
-    /// Reads the manifests that are new since the last pass. Returns `false` if one has been
-    /// replaced by its writer in the meantime, which leaves its files unknown.
-    fn index(&mut self, catalog: &Catalog<'_>) -> Result<bool> {
-        for timeline in catalog.timelines() {
-            let points = catalog.timeline(timeline);
-            let new = points.partition_point(|point| Some(&point.id) < self.indexed.get(&timeline));
-            let mut all_exist = true;
-            catalog.visit(points.split_at(new).1, false, |_, manifest| match manifest {
-                Ok(manifest) => {
-                    for file in manifest.contents.all() {
-                        let last =
-                            self.users.entry(file.key.clone()).or_default().entry(timeline).or_default();
-                        *last = manifest.point.id.max(*last);
-                    }
-                }
-                Err(e) => all_exist &= !e.is_missing(),
-            })?;
-            if !all_exist {
-                return Ok(false);
-            }
-            self.indexed.extend(points.last().map(|last| (timeline, last.id)));
-        }
-        Ok(true)
-    }
-
-    /// Removes the files that no retained restore point names.
-    fn sweep(
+    /// Returns `false` if the time slice ran out.
+    fn remove(
         &mut self,
         catalog: &Catalog<'_>,
-        retained: &[&Point],
-        orphans: &Orphans,
-        uploader: &mut Uploader,
-        remover: &mut Remover<'_>,
+        selection: &Selection<'_>,
+        pass: Pass<'_>,
+        inventory: &mut Inventory,
     ) -> Result<bool> {
-        let first: BTreeMap<u32, PointId> = retained.iter().rev().map(|p| (p.id.timeline, p.id)).collect();
-        let is_needed = |users: &BTreeMap<u32, PointId>| {
-            users.iter().any(|(timeline, last)| first.get(timeline).is_some_and(|first| last >= first))
+        let deadline = (pass.trigger != Trigger::Request).then(|| Instant::now() + TIME_SLICE);
+        let remover = Remover { client: pass.client, deadline };
+        let is_replaced = |old: &&Point| {
+            !is_retained(&selection.retained, &old.id)
+                || catalog.latest(old.id.timeline).is_none_or(|p| p.id != old.id)
         };
-        for (key, parts) in Parts::list_all(catalog.client())?.iter() {
-            let is_garbage = match self.users.get(key) {
-                Some(users) => !is_needed(users),
-                None => orphans.contains(key) && !uploader.is_live(key),
-            };
-            if is_garbage {
-                uploader.forget(key);
-                if !remover.remove(parts.iter().map(|part| part.name(key)))? {
+        let manifests =
+            catalog.superseded().iter().filter(is_replaced).chain(selection.expired.iter().copied());
+        if !remover.remove(manifests.map(Point::name))? {
+            return Ok(false);
+        }
+        for keys in self.users.unneeded(&selection.retained).chunks(64) {
+            let parts = Parts::list(pass.client, &keys.iter().map(String::as_str).collect::<Vec<_>>())?;
+            for key in keys {
+                inventory.forget(key);
+                if !remover.remove(parts.of(key).iter().map(|part| part.name(key)))? {
                     return Ok(false);
                 }
+                self.users.forget(key);
             }
         }
-        self.users.retain(|_, users| is_needed(users));
-        Ok(true)
+        let now = Seconds::from(pass.wal.now());
+        if pass.trigger != Trigger::Schedule
+            || self.scanned_at.is_none_or(|then| now.abs_diff(then) >= SCAN_INTERVAL)
+        {
+            if !self.remove_orphans(catalog, selection, pass, inventory, &remover)? {
+                return Ok(false);
+            }
+            self.scanned_at = Some(now);
+        }
+        let running = selection.retained.values().filter(|first| !selection.ended.contains(&first.timeline));
+        let first_epoch = running.map(|first| first.epoch).min();
+        // A log that returns may need its last claim to recognize its timeline.
+        let last_points = selection.retained.keys().filter_map(|timeline| catalog.latest(*timeline));
+        let last_epochs: BTreeSet<u64> = last_points.map(|last| last.id.epoch).collect();
+        let claims = catalog
+            .claims()
+            .iter()
+            .filter(|epoch| Some(**epoch) < first_epoch && !last_epochs.contains(epoch));
+        remover.remove(claims.map(|epoch| Claim::name(*epoch)))
+    }
+
+    /// Removes the objects that no restore point names. A failed run or an interrupted expiry
+    /// leaves such objects.
+    fn remove_orphans(
+        &self,
+        catalog: &Catalog<'_>,
+        selection: &Selection<'_>,
+        pass: Pass<'_>,
+        inventory: &Inventory,
+        remover: &Remover<'_>,
+    ) -> Result<bool> {
+        let orphans = Orphans::new(catalog, selection, pass)?;
+        let is_stale = |name: &String| {
+            BatchBoundaries::point_of(name).is_some_and(|id| match selection.retained.get(&id.timeline) {
+                Some(first) => id < *first,
+                None => Some(id.epoch) < selection.retained.get(&selection.own).map(|first| first.epoch),
+            })
+        };
+        let batches = pass.client.list(BATCHES)?.into_iter().filter(is_stale);
+        let parts = Parts::list_all(pass.client)?;
+        let is_orphan = |key: &str| {
+            orphans.may_contain(key)
+                && !inventory.is_live(key)
+                && self.users.is_unnamed(key, &selection.retained)
+        };
+        let files = parts.iter().filter(|(key, _)| is_orphan(key));
+        remover.remove(files.flat_map(|(key, parts)| parts.iter().map(|part| part.name(key))).chain(batches))
     }
 }
 
 /// The timeline on whose behalf this log may expire restore points, if any.
-fn own_timeline(catalog: &Catalog<'_>, wal: &Wal, pass: Pass) -> Result<Option<(u32, Option<Record>)>> {
+fn own_timeline(
+    catalog: &Catalog<'_>,
+    files: &Files,
+    pass: Pass<'_>,
+) -> Result<Option<(u32, Option<Record>)>> {
     let Some(identity) = catalog.identity() else { return Ok(None) };
-    if identity.log != wal.uuid().to_string() {
-        return Err(Error::OtherLog { archived: identity.log, log: wal.uuid().to_string() });
+    let log = pass.wal.uuid().to_string();
+    if identity.log != log {
+        return Err(Error::OtherLog { archived: identity.log, log });
     }
     if !catalog.has_sentinels() && !catalog.predates_claims() {
         return Ok(None);
     }
-    let state = State::of(&**wal.disk());
-    let directory = state.directory_id()?;
-    Ok(match state.record(identity.archive)?.filter(|record| record.directory == directory) {
+    Ok(match files.record(identity.archive).filter(|record| record.directory == files.directory) {
         Some(record) => Some((record.timeline, Some(record))),
-        None if pass.is_explicit || (catalog.predates_claims() && state.origin()?.is_none()) => {
+        None if pass.trigger == Trigger::Request || (catalog.predates_claims() && files.origin.is_none()) => {
             Some((Succession::of(catalog).current()?, None))
         }
         None => None,
     })
 }
 
-/// The restore points to remove, in the order of removal.
-fn expired<'a>(
-    catalog: &'a Catalog<'_>,
-    own: u32,
-    pass: Pass,
-    outage: &mut Outage,
-    now: Seconds,
-) -> Vec<&'a Point> {
-    let succession = Succession::of(catalog);
-    let is_current = succession.current().is_ok_and(|current| current == own);
-    let timelines = if is_current { succession.mainline() } else { &[own][..] };
-    let points = points_of(catalog, timelines);
-    let stopwatch = Stopwatch::new(
-        &points,
-        if pass.is_explicit { super::ages::EXPLICIT } else { super::retention_clock::AUTOMATIC },
-    );
-    // The newest of the old restore points stays: it holds the state at the start of the retention
-    // period.
-    let newest = stopwatch.newest_expired(&points, outage, now, pass.age.into());
-    let Some(first_kept) = newest.and_then(|at| points.get(at)) else { return Vec::new() };
-    let sides =
-        catalog.timelines().into_iter().filter(|timeline| is_current && !timelines.contains(timeline));
-    let (old_sides, live_sides): (Vec<u32>, Vec<u32>) =
-        sides.partition(|side| catalog.latest(*side).is_some_and(|latest| latest.until() < first_kept.time));
-    // A timeline is known to be a side branch only from the latest manifest of the timeline that
-    // saw it begin. Keep the latest manifests while any side branch remains.
-    let is_evidence =
-        |point: &Point| !live_sides.is_empty() && catalog.latest(point.id.timeline) == Some(point);
-    let earlier = catalog.points().iter().take(catalog.position(first_kept));
-    let earlier = earlier.filter(|point| timelines.contains(&point.id.timeline) && !is_evidence(point));
-    old_sides.iter().flat_map(|side| catalog.timeline(*side)).chain(earlier).collect()
+impl<'a> Selection<'a> {
+    fn of(catalog: &'a Catalog<'_>, ages: &Ages<'a>, own: u32, age: Seconds) -> Selection<'a> {
+        let has_ended = |timeline: &u32| {
+            let last = catalog.latest(*timeline).filter(|_| *timeline != own);
+            last.is_some_and(|last| last.has_stopped() || ages.is_silent_for(*timeline, last.lease))
+        };
+        let ended: BTreeSet<u32> = catalog.timelines().into_iter().filter(has_ended).collect();
+        let succession = Succession::of(catalog);
+        let is_current = succession.current().is_ok_and(|current| current == own);
+        let mainline = succession.mainline();
+        let sides = catalog.timelines().into_iter().filter(|timeline| !mainline.contains(timeline));
+        let mut expired = Vec::new();
+        let mut retained = FirstRetained::new();
+        for timeline in sides.chain(mainline.iter().copied()) {
+            let may_expire = timeline == own || (is_current && ended.contains(&timeline));
+            let kept = if timeline == own && is_current { ages.with_evidence(own, age) } else { age };
+            // The newest old restore point stays: it holds the state at the start of the retention
+            // period.
+            let newest_old = ages.newest_older_than(timeline, kept).filter(|_| may_expire);
+            // The roles of the side branches and of the earlier timelines are known only from the
+            // latest manifests of the mainline.
+            let is_needed = mainline.contains(&timeline)
+                && (!retained.is_empty()
+                    || !mainline
+                        .iter()
+                        .any(|later| *later > timeline && ages.newest_older_than(*later, age).is_some()));
+            let is_over = timeline != own
+                && newest_old == catalog.latest(timeline)
+                && ages.is_silent_for(timeline, age);
+            let points = catalog.timeline(timeline);
+            let count = match is_over && !is_needed {
+                true => points.len(),
+                false => points.iter().position(|point| Some(point) == newest_old).unwrap_or(0),
+            };
+            expired.extend(points.iter().take(count));
+            retained.extend(points.get(count).map(|first| (timeline, first.id)));
+        }
+        Selection { own, expired, retained, ended }
+    }
 }
 
-/// Recognizes files that no manifest names and that no running archiver is about to name. A failed
-/// run or an interrupted expiry leaves such files.
-struct Orphans {
-    /// Segments with an earlier file name than this are orphans if no manifest names them.
-    first_segment: Option<String>,
-    includes_snapshots: bool,
+/// The files that no running archiver is about to name in a manifest.
+enum Orphans {
+    /// Another timeline's archiver may be uploading any file.
+    None,
+    /// Another archiver of this log may be uploading snapshots, and segments from this one on.
+    SegmentsBefore(String),
+    /// A new timeline that has no restore point yet may be uploading segments from this one on.
+    SnapshotsAndSegmentsBefore(String),
+    /// All but the log's own segments.
+    AllExcept(BTreeSet<String>),
 }
 
 impl Orphans {
-    fn new(catalog: &Catalog<'_>, wal: &Wal, own: u32, pass: Pass) -> Result<Orphans> {
-        let last_claim = catalog.claims().last().copied();
-        let claim =
-            last_claim.map(|epoch| tolerate_damage(Claim::read(catalog.client(), epoch))).transpose()?;
-        let is_stopped =
-            |timeline: &u32| *timeline == own || catalog.latest(*timeline).is_some_and(Point::has_stopped);
-        let is_alone = catalog.has_sentinels()
-            && catalog.timelines().iter().all(is_stopped)
-            && claim.is_some_and(|claim| claim.is_ok_and(|claim| claim.timeline == own));
-        let is_writer = is_alone && pass.epoch.is_some() && pass.epoch == last_claim;
-        // Another archiver of this log may be uploading anything newer than the latest restore
-        // point.
-        let archived = catalog.head(own).and_then(|head| head.contents.segments.first());
-        let oldest =
-            wal.segments().first().map(|info| seawall::format::segment::file_name(info.id, info.first_lsn));
-        let first_segment = if is_writer { oldest } else { archived.map(|file| file.name().to_owned()) };
-        Ok(Orphans { first_segment: first_segment.filter(|_| is_alone), includes_snapshots: is_writer })
+    fn new(catalog: &Catalog<'_>, selection: &Selection<'_>, pass: Pass<'_>) -> Result<Orphans> {
+        let read_claim = |epoch: Option<u64>| -> Result<Option<Claim>> {
+            let claim = epoch.map(|epoch| tolerate_damage(Claim::read(pass.client, epoch))).transpose()?;
+            Ok(claim.and_then(Result::ok))
+        };
+        let Selection { own, retained, ended, .. } = selection;
+        let last_epoch = catalog.claims().last().copied();
+        let is_alone =
+            catalog.has_sentinels() && retained.keys().all(|other| other == own || ended.contains(other));
+        let Some(last_claim) = read_claim(last_epoch)?.filter(|claim| is_alone && claim.timeline == *own)
+        else {
+            return Ok(Orphans::None);
+        };
+        if pass.claim != last_epoch {
+            let oldest = catalog.head(*own).and_then(|head| head.contents.segments.first());
+            return Ok(
+                oldest.map_or(Orphans::None, |oldest| Orphans::SegmentsBefore(oldest.name().to_owned()))
+            );
+        }
+        let segments = pass.wal.segments();
+        let mut names = segments.iter().map(|info| segment::file_name(info.id, info.first_lsn));
+        let first_claim = read_claim(retained.get(own).map(|first| first.epoch))?;
+        Ok(match first_claim.is_some_and(|first| first.newest == last_claim.newest) {
+            true => Orphans::AllExcept(names.collect()),
+            false => Orphans::SnapshotsAndSegmentsBefore(names.next().unwrap_or_default()),
+        })
     }
 
-    fn contains(&self, key: &str) -> bool {
-        match key.starts_with(SEGMENTS) {
-            true => self.first_segment.as_deref().is_some_and(|first| file_name(key) < first),
-            false => self.includes_snapshots,
+    fn may_contain(&self, key: &str) -> bool {
+        let is_segment = key.starts_with(SEGMENTS);
+        match self {
+            Orphans::None => false,
+            Orphans::SegmentsBefore(first) => is_segment && file_name(key) < first.as_str(),
+            Orphans::SnapshotsAndSegmentsBefore(first) => !is_segment || file_name(key) < first.as_str(),
+            Orphans::AllExcept(own) => !own.contains(file_name(key)),
         }
     }
 }
@@ -255,7 +318,7 @@ struct Remover<'a> {
 
 impl Remover<'_> {
     /// Removes the named objects. Returns `false` if it stopped because the deadline had passed.
-    fn remove(&mut self, names: impl Iterator<Item = String>) -> Result<bool> {
+    fn remove(&self, names: impl Iterator<Item = String>) -> Result<bool> {
         for name in names {
             self.client.remove(&name)?;
             if self.deadline.is_some_and(|deadline| deadline < Instant::now()) {

@@ -9,9 +9,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use seawall::format::segment::parse_file_name;
-use seawall::{Capture, FilesBeside, Hold, Lsn, Source};
+use seawall::{Capture, CapturedSegment, FilesBeside, Hold, Lsn, Source, Wal};
 
 use crate::error::{Error, Result};
+use crate::mutant::Mutant;
 
 /// How often the watchdog thread checks that the data retained for the archiver is within its size
 /// limit.
@@ -52,6 +53,11 @@ struct Watchdog {
     thread: Option<JoinHandle<()>>,
 }
 
+/// The LSN that lies `limit` bytes before the end of the log.
+fn limit_behind(wal: &Wal, limit: u64) -> Lsn {
+    Lsn::new(wal.next_lsn().get().saturating_sub(limit))
+}
+
 impl Holds {
     /// Retains data only while a run is archiving it.
     pub(super) fn during_runs(log: Arc<dyn Source>) -> Holds {
@@ -63,7 +69,11 @@ impl Holds {
         if limit == 0 {
             return Ok(Holds::during_runs(log));
         }
-        let backlog = Some((log.wal().hold(log.wal().first_lsn())?, log.wal().next_lsn()));
+        // How much of the log is archived is not known before the first run. Whatever lies further
+        // back than the limit is archived already, or is beyond the limit.
+        let wal = log.wal();
+        let first = if Mutant::RetainWholeLog.is_on() { Lsn::ZERO } else { limit_behind(wal, limit) };
+        let backlog = Some((wal.hold(first.max(wal.first_lsn()))?, wal.next_lsn()));
         let shared = Arc::new(Shared { log, limit, held: Mutex::new(Held { backlog, ..Held::default() }) });
         let watchdog = Some(Watchdog::start(Arc::clone(&shared)));
         Ok(Holds { shared, watchdog })
@@ -85,10 +95,13 @@ impl Holds {
         }
     }
 
-    /// Reads from the oldest segment that the current run of the archiver still retains.
-    pub(super) fn read_segment(&self, from: u64, about: u64) -> Result<Vec<u8>> {
+    /// Calls `read` on the oldest segment that the current run of the archiver still retains.
+    pub(super) fn with_segment<T>(
+        &self,
+        read: impl FnOnce(CapturedSegment<'_>) -> seawall::Result<T>,
+    ) -> Result<T> {
         self.with_capture(|capture| match capture.segments().next() {
-            Some(segment) => Ok(segment.read(from, about)?),
+            Some(segment) => Ok(read(segment)?),
             None => Err(self.shared.too_slow()),
         })
     }
@@ -148,6 +161,9 @@ impl Shared {
         let backlog = held.backlog.as_ref().and_then(|(_, from)| wal.next_lsn().distance_from(*from));
         if backlog.unwrap_or(0) + snapshots > self.limit {
             (held.backlog, held.snapshots) = (None, None);
+        }
+        if let Some((hold, _)) = held.backlog.as_ref().filter(|_| !Mutant::RetainWholeLog.is_on()) {
+            hold.advance(limit_behind(wal, self.limit));
         }
         // Bytes that the log has released, and that only the current run keeps on disk.
         let pinned = held.capture.as_ref().and_then(|(capture, side_files)| {

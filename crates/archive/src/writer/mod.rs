@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  one run:  check the archive ── capture the log ── check and upload parts ── commit a manifest
-//!             (session)     (holds)           (upload)          (timeline_writer)
+//!            (session, attach)        (holds)         (inventory, uploader)        (session)
 //! ```
 //!
 //! Parts (the objects with file data) go first and the manifest last, so a restore point appears
@@ -13,7 +13,10 @@ mod archiver;
 mod attach;
 mod continuity;
 mod expiry;
+mod file_users;
 mod holds;
+mod inventory;
+mod log_records;
 mod running;
 mod session;
 mod uploader;

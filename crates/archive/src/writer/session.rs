@@ -8,17 +8,12 @@ use seawall::Lsn;
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::batch_boundaries::BatchBoundaries;
-use crate::layout::identity_and_claims::{Claim, Identity};
+use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
-
-/// After this long the archiver starts a new [`Session`], which lists the catalog and all
-/// live files. The first run of a session always writes a new restore point, so a longer step of
-/// the clock is never recorded as time in which the log was idle.
-const MAX_SESSION: Seconds = Seconds::HOUR;
 
 pub(super) struct Session {
     archive: u128,
@@ -112,7 +107,9 @@ impl Session {
     /// Whether the store still holds this archive.
     pub(super) fn has_identity(&self, client: Client<'_>) -> Result<bool> {
         let found = tolerate_damage(Identity::read(client))?;
-        Ok(found.is_ok_and(|identity| identity.archive == self.archive) || Mutant::SkipIdentity.is_on())
+        // An unreadable identity shows that the volume is mounted. `attach` has tried to replace it.
+        let is_there = found.map_or_else(|e| e.is_unreadable(), |identity| identity.archive == self.archive);
+        Ok(is_there || Mutant::SkipIdentity.is_on())
     }
 
     /// Whether the session can be used for another run.
@@ -151,7 +148,12 @@ impl Session {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
-        self.stale.drain(..).for_each(|name| client.discard(&name));
+        // Without the right to delete they pile up, so one refusal ends the attempt.
+        for name in self.stale.drain(..) {
+            if !client.discard(&name) {
+                break;
+            }
+        }
         let unchanged = self.own_head().filter(|head| {
             self.is_settled
                 && (head.point.end, head.lineage) == (draft.end, self.lineage)
@@ -217,7 +219,23 @@ impl Session {
     /// can take over without waiting for it.
     pub(super) fn release(&self, client: Client<'_>) -> Result<()> {
         let Some(head) = self.own_head().filter(|_| self.is_settled) else { return Ok(()) };
-        if self.has_identity(client)? {
+        // Expiry may have removed the restore point and its files since the last run.
+        if client.get(&head.point.name())?.is_none() {
+            return Ok(());
+        }
+        // A timeline that began since the last run may be a trial restore. It must not become current
+        // just because this archiver stops afterwards.
+        let mut newest = self.lineage.seen_while_alive.max(self.lineage.seen_on_return);
+        for epoch in self.last_claim + 1.. {
+            match Claim::read(client, epoch) {
+                Err(e) if e.is_missing() => break,
+                claim => newest = claim?.newest,
+            }
+        }
+        let Lineage { seen_while_alive, seen_on_return, .. } = head.lineage;
+        if newest <= self.id.timeline.max(seen_while_alive).max(seen_on_return)
+            && self.has_identity(client)?
+        {
             let released = Manifest { point: Point { lease: Seconds::ZERO, ..head.point }, ..head.clone() };
             client.put(&released.point.name(), &released.encode())?;
         }

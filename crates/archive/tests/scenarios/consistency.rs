@@ -1,6 +1,7 @@
 //! A restore yields a consistent state, or says why it cannot.
 
-use seawall_archive::{Archiver, Moment, Plan, restore};
+use seawall::Source as _;
+use seawall_archive::{Archiver, Moment, Plan, moments, restore};
 
 use crate::with_snapshots::WithSnapshots;
 use crate::world::{World, at, seconds_in};
@@ -21,6 +22,24 @@ fn a_state_whose_snapshot_was_never_archived_is_refused() {
     assert!(refused.to_string().contains("group 7"), "{refused}");
     assert!(!world.dir("copy/superblock").exists());
     restore(&*world.store, world.dir("copy"), Moment::At(at(1))).unwrap();
+}
+
+#[test]
+fn a_lost_snapshot_of_one_group_does_not_stop_the_others() {
+    let world = World::new();
+    let log = WithSnapshots::new(world.open("log"));
+    (1..=3).for_each(|group| log.save_snapshot(group, 5));
+    log.lose_snapshot(2);
+    let mut archiver = Archiver::new(&log, world.store.clone());
+    archiver.save().unwrap_err();
+    assert_eq!(moments(&*world.store).unwrap().len(), 1);
+    restore(&*world.store, world.dir("refused"), Moment::Latest).unwrap_err();
+    let forced =
+        Plan::new(&*world.store, Moment::Latest).unwrap().force().restore(world.dir("forced"), |_| {});
+    assert_eq!(forced.unwrap().missing_snapshots, 1);
+    log.save_snapshot(2, 6);
+    assert_eq!(archiver.save().unwrap().end, log.wal().durable_lsn());
+    restore(&*world.store, world.dir("copy"), Moment::Latest).unwrap();
 }
 
 #[test]

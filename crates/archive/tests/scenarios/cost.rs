@@ -3,11 +3,13 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
+use std::time::Duration;
 
 use seawall::io::sim::{Rng, SimDisk};
 use seawall::{Compression, Wal};
-use seawall_archive::{Moment, restore, status};
+use seawall_archive::{Archiver, Moment, restore, status};
 
+use crate::with_snapshots::WithSnapshots;
 use crate::world::{World, noise};
 
 fn open(world: &World, compression: Compression) -> Wal {
@@ -89,4 +91,40 @@ fn a_slow_link_makes_progress() {
         let copy = world.restore_and_open("copy", Moment::Latest);
         assert!(copy.iter().next().unwrap().unwrap().payload() == record);
     }
+}
+
+#[test]
+fn a_quiet_log_is_rarely_listed() {
+    let world = World::new();
+    let wal = world.options().open_on(Arc::new(SimDisk::new())).unwrap();
+    (0..150).for_each(|_| _ = world.write(&wal, 0));
+    assert!(wal.segments().len() >= 10);
+    let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(7 * 86_400));
+    archiver.save().unwrap();
+    let lists = count(&world, "list");
+    for minute in 1..=1440 {
+        world.set_clock(60 * minute);
+        archiver.save().unwrap();
+    }
+    println!("{} LIST requests in a quiet day", lists().0);
+    assert!(lists().0 <= 1000, "{}", lists().0);
+}
+
+#[test]
+fn a_run_lists_only_its_own_snapshots() {
+    let world = World::new();
+    let log = WithSnapshots::new(open(&world, Compression::Never));
+    let mut archiver = Archiver::new(&log, world.store.clone());
+    world.store.set(|op, name, _| {
+        assert!(op != "list" || !["files/", "files/snapshots/"].contains(&name), "all snapshots are listed");
+        Ok(None)
+    });
+    for index in 1..4 {
+        (0..40).for_each(|group| log.save_snapshot(group, index));
+        archiver.save().unwrap();
+    }
+    restore(&*world.store, world.dir("copy"), Moment::Latest).unwrap();
+    let lists = count(&world, "list");
+    Archiver::new(&log, world.store.clone()).save().unwrap();
+    assert!(lists().0 <= 20, "{} LIST requests after a restart", lists().0);
 }

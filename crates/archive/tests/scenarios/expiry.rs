@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use seawall_archive::{Moment, moments, verify};
+use seawall_archive::{Moment, moments, promote, verify};
 
 use crate::world::{World, at, seconds_in};
 
@@ -104,4 +104,114 @@ fn but_a_trial_restore_expires_only_its_own() {
     world.run(&trial, &mut world.archiver(&trial).keep_for(Duration::from_secs(1)), 10..20);
     assert_eq!(first(&world), at(1));
     assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
+}
+
+const DAY: i64 = 86_400;
+const WEEK: Duration = Duration::from_secs(7 * 86_400);
+
+#[test]
+fn but_not_recent_ones_after_a_mistaken_promotion() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut production = world.archiver(&wal).keep_for(WEEK);
+    world.run(&wal, &mut production, [1]);
+    let trial = world.restore_and_open("trial", Moment::Latest);
+    let mut tester = world.archiver(&trial).keep_for(WEEK);
+    for half_days in 1..=16 {
+        world.run(&trial, &mut tester, [half_days * DAY / 2]);
+        world.run(&wal, &mut production, [half_days * DAY / 2 + 1]);
+    }
+    promote(&*world.store, 2).unwrap();
+    world.run(&trial, &mut tester, [8 * DAY + 7200]);
+    promote(&*world.store, 1).unwrap();
+    for day in 2..=8 {
+        assert_eq!(world.as_of(day * DAY + 1).unwrap().last(), Some(&(day * DAY + 1)));
+    }
+}
+
+#[test]
+fn in_a_program_that_runs_briefly_once_a_day() {
+    let world = World::new();
+    let wal = world.open("log");
+    for day in 0..20 {
+        let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(3 * 86_400));
+        world.run(&wal, &mut archiver, (0..4).map(|run| day * DAY + 10 * run));
+    }
+    assert!((at(15 * DAY)..=at(16 * DAY)).contains(&first(&world)), "{:?}", first(&world));
+}
+
+#[test]
+fn of_a_trial_restore_once_it_has_ended() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut production = world.archiver(&wal).keep_for(Duration::from_secs(7200));
+    world.run(&wal, &mut production, [1]);
+    let trial = world.restore_and_open("trial", Moment::Latest);
+    let mut tester = world.archiver(&trial);
+    for second in (1..12).map(|n| n * 300) {
+        world.run(&trial, &mut tester, [second]);
+        world.run(&wal, &mut production, [second]);
+    }
+    drop(tester);
+    let timelines = || seawall_archive::status(&*world.store).unwrap().timelines.len();
+    world.run(&wal, &mut production, (12..35).map(|n| n * 300));
+    assert_eq!(timelines(), 2);
+    world.run(&wal, &mut production, (35..60).map(|n| n * 300));
+    assert_eq!(timelines(), 1);
+    assert!(first(&world) >= at(59 * 300 - 7200 - 900));
+}
+
+#[test]
+fn but_not_by_the_clock_of_a_restored_copy() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), 1..6);
+    world.set_clock(10 * DAY);
+    let copy = world.restore_and_open("copy", Moment::Latest);
+    assert_eq!(world.archiver(&copy).forget_older_than(WEEK).unwrap(), 0);
+}
+
+/// Production writes and releases enough that all its earlier files expire.
+fn expire_all_before(
+    world: &World,
+    wal: &seawall::Wal,
+    archiver: &mut seawall_archive::Archiver,
+    second: i64,
+) {
+    for second in second..second + 60 {
+        wal.release(world.write(wal, second)).unwrap();
+        archiver.save().unwrap();
+    }
+    archiver.forget_older_than(Duration::ZERO).unwrap();
+}
+
+#[test]
+fn and_a_restored_log_does_not_name_their_files() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut production = world.archiver(&wal);
+    world.run(&wal, &mut production, 1..30);
+    let copy = world.restore_and_open("copy", Moment::Latest);
+    expire_all_before(&world, &wal, &mut production, 100);
+    copy.release(world.write(&copy, 200)).unwrap();
+    world.archiver(&copy).save().unwrap();
+    assert_eq!(verify(&*world.store, |_| {}).unwrap().problems.len(), 0);
+}
+
+#[test]
+fn and_an_archiver_that_stops_does_not_bring_one_back() {
+    let world = World::new();
+    let old = world.open("old");
+    let mut dormant = world.archiver(&old);
+    world.run(&old, &mut dormant, [1]);
+    let new = world.restore_and_open("new", Moment::Latest);
+    world.run(&new, &mut world.archiver(&new), [2]);
+    world.run(&old, &mut dormant, [3]);
+    promote(&*world.store, 2).unwrap();
+    let mut production = world.archiver(&new);
+    world.run(&new, &mut production, [10, 1000, 2000]);
+    expire_all_before(&world, &new, &mut production, 2001);
+    assert_eq!(world.objects("catalog/points/0001"), [""; 0]);
+    drop(dormant);
+    assert_eq!(world.objects("catalog/points/0001"), [""; 0]);
 }

@@ -7,6 +7,7 @@ mod expiry;
 mod golden;
 mod limits;
 mod manifests;
+mod outages;
 mod store;
 mod timelines;
 mod with_snapshots;

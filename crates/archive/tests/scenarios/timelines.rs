@@ -112,3 +112,33 @@ fn a_log_can_be_restored_again_and_again() {
     assert_eq!(world.restored(Moment::Below(end)).unwrap().last(), Some(&21));
     assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
 }
+
+#[test]
+fn a_trial_restore_that_has_ended_stays_a_side_branch() {
+    let world = World::new();
+    let production = world.open("production");
+    let mut archiver = world.archiver(&production);
+    world.run(&production, &mut archiver, [1]);
+    let trial = world.restore_and_open("trial", Moment::Latest);
+    world.run(&trial, &mut world.archiver(&trial), [10]);
+    world.run(&production, &mut archiver, [20]);
+    drop(archiver);
+    let rival = world.restore_and_open("rival", Moment::Latest);
+    world.run(&rival, &mut world.archiver(&rival), [30]);
+    world.run(&production, &mut world.archiver(&production), [40]);
+    assert_eq!(roles(&world), [Role::Contested, Role::Side, Role::Contested]);
+}
+
+#[test]
+fn a_trial_restore_does_not_take_over_when_production_stops_before_its_next_run() {
+    let world = World::new();
+    let production = world.open("production");
+    let mut archiver = world.archiver(&production);
+    world.run(&production, &mut archiver, [1]);
+    let trial = world.restore_and_open("trial", Moment::Latest);
+    world.run(&trial, &mut world.archiver(&trial), [10]);
+    drop(archiver);
+    assert!(is_contested(&world));
+    world.run(&production, &mut world.archiver(&production), [20]);
+    assert_eq!(roles(&world), [Role::Current, Role::Side]);
+}

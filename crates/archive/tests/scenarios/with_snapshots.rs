@@ -37,6 +37,10 @@ impl WithSnapshots {
         self.wal.commit(batch).unwrap();
         self.names.lock().unwrap().insert(group, name);
     }
+
+    pub fn lose_snapshot(&self, group: u64) {
+        self.files.take(&self.names.lock().unwrap()[&group]).unwrap();
+    }
 }
 
 impl Source for WithSnapshots {
