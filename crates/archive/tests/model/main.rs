@@ -2,11 +2,21 @@
 //!
 //! The oracle: every second that `status` reports restores to exactly what the log held then, every
 //! other second is refused, and the data of a successful `save` can be restored.
+//! `operations` is a second search, over days, for retention, liveness and space.
 //!
 //! The long form is `SEAWALL_HISTORIES=100000 cargo test --release -p seawall-archive --test
-//! model`. `SEAWALL_SEED` sets the first seed.
+//! model`. `SEAWALL_SEED` sets the first seed, and `SEAWALL_TRACE` prints the actions.
+
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        if !$condition {
+            return Err(format!($($message)+));
+        }
+    };
+}
 
 mod node;
+mod operations;
 mod store;
 mod truth;
 mod world;
@@ -15,8 +25,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
+use operations::{Action, Operations};
 use seawall_archive::Mutant;
-use world::{Tally, Trouble, World};
+use world::{Outcome, Tally, Trouble, World};
 
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
@@ -24,12 +35,22 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[test]
 fn the_archive_never_reports_more_than_it_can_restore() {
+    search(21, |seed, tally| World::run(seed, None, tally));
+}
+
+#[test]
+fn nothing_recent_is_lost_and_archiving_and_expiry_resume() {
+    search(8, |seed, tally| Operations::run(seed, None, tally));
+}
+
+/// Runs `history` for each seed. All `kinds` of events must occur in the tally.
+fn search(kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome + Sync) {
     let (first, histories) = (setting("SEAWALL_SEED", 0), setting("SEAWALL_HISTORIES", 300));
     let (next, totals) = (AtomicU64::new(0), Mutex::new((Tally::new(), Vec::new())));
     let work = || {
         while let Some(n) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|n| *n < histories) {
             let mut own = Tally::new();
-            let outcome = World::run(first + n, None, &mut own);
+            let outcome = history(first + n, &mut own);
             let (tally, failures) = &mut *totals.lock().unwrap();
             own.into_iter().for_each(|(event, count)| *tally.entry(event).or_default() += count);
             failures.extend(outcome.inspect_err(|why| println!("{why}")).err());
@@ -43,7 +64,7 @@ fn the_archive_never_reports_more_than_it_can_restore() {
     let (tally, failures) = totals.into_inner().unwrap();
     assert!(failures.is_empty(), "{} histories fail", failures.len());
     println!("{histories} histories: {tally:#?}");
-    assert!(histories < 300 || tally.len() == 21, "some kinds of trouble never happened: {tally:#?}");
+    assert!(histories < 300 || tally.len() == kinds, "some kinds of trouble never happened: {tally:#?}");
 }
 
 /// Seeds from the long form. They reproduce these cases only while `World` draws the same numbers.
@@ -101,4 +122,36 @@ fn every_negative_control_is_detected() {
         println!("{mutant:?} is detected by seed {seed}");
     }
     assert_eq!(undetected, []);
+}
+
+/// The same for the safeguards that only the second search exercises.
+#[test]
+fn every_negative_control_of_the_operations_is_detected() {
+    use Action::*;
+    let controls: [(Mutant, &[Action], &str); 4] = [
+        (Mutant::DistrustRoutineSteps, &[], "still there after nine days"),
+        (Mutant::UnreadableIsOutage, &[ReadError], "although the store works"),
+        (Mutant::RetainWholeLog, &[StoreAway, Restart], "the archiver retains"),
+        (Mutant::HideUnrecordedClaim, &[FailOver, Hours, Restart], "moved from timeline"),
+    ];
+    for (mutant, actions, symptom) in controls {
+        let run = |seed: u64| Operations::run(seed, Some(actions), &mut Tally::new());
+        Mutant::select(Some(mutant));
+        let seed = (0..100).find(|seed| run(*seed).is_err_and(|why| why.contains(symptom)));
+        Mutant::select(None);
+        run(seed.unwrap_or_else(|| panic!("{mutant:?} is not detected"))).unwrap();
+    }
+}
+
+/// Seeds from the long form. They reproduce these cases only while `Operations` draws the same numbers.
+#[test]
+fn operations_that_once_failed_pass() {
+    let corrupt_block_header = [174, 290];
+    let clock_of_another_machine = [241, 622, 1370, 1_000_739];
+    let forked_timeline = [1_000_105, 1_000_729, 1_001_014, 1_005_359];
+    let late_stop = [1_001_558, 1_001_683, 1_001_929];
+    for seed in [&corrupt_block_header[..], &clock_of_another_machine, &forked_timeline, &late_stop].concat()
+    {
+        Operations::run(seed, None, &mut Tally::new()).unwrap();
+    }
 }

@@ -1,6 +1,6 @@
 //! An in-memory store that misbehaves on request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
@@ -27,6 +27,9 @@ pub struct Volume {
     pub fault: Option<(Fault, u64)>,
     /// Every call fails, as it does for a process that has been killed.
     pub is_down: bool,
+    pub denies_deletes: bool,
+    /// Reading these objects fails until they are removed, even if they are overwritten.
+    pub unreadable: BTreeSet<String>,
     pub capacity: Option<usize>,
     /// The manifests that were written and removed since the model last looked.
     pub written: Vec<String>,
@@ -87,6 +90,9 @@ impl Store for Unreliable {
 
     fn get(&self, name: &str) -> io::Result<Vec<u8>> {
         self.call(&[Fault::Error])?;
+        if self.volume().unreadable.contains(name) {
+            return Err(io::Error::from_raw_os_error(5));
+        }
         Ok(self.volume().objects.get(name).ok_or(io::ErrorKind::NotFound)?.1.clone())
     }
 
@@ -106,6 +112,10 @@ impl Store for Unreliable {
     fn remove(&self, name: &str) -> io::Result<()> {
         self.call(&[Fault::Error])?;
         let mut volume = self.volume();
+        if volume.denies_deletes {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        volume.unreadable.remove(name);
         volume.objects.remove(name);
         volume.removed.extend(name.strip_prefix(POINTS).map(str::to_owned));
         Ok(())

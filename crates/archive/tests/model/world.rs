@@ -20,14 +20,6 @@ const STEPS: usize = 20;
 /// A violation of the oracle.
 pub type Outcome<T = ()> = Result<T, String>;
 
-macro_rules! ensure {
-    ($condition:expr, $($message:tt)+) => {
-        if !$condition {
-            return Err(format!($($message)+));
-        }
-    };
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     StoreFault,
@@ -88,7 +80,7 @@ pub struct World<'a> {
 }
 
 /// The timeline, epoch and run in the name of a manifest.
-fn id_of(name: &str) -> String {
+pub fn id_of(name: &str) -> String {
     name.split('-').take(3).collect::<Vec<_>>().join("-")
 }
 
