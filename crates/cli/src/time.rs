@@ -1,7 +1,10 @@
 //! Formats and parses times and durations.
 
+use std::collections::BTreeSet;
+
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{self, AmbiguousOffset, Offset, TimeZone};
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
 /// Formats seconds since 1970 as a date and time in UTC.
@@ -12,39 +15,159 @@ pub(crate) fn utc(seconds: u64) -> String {
     }
 }
 
-/// Parses a time into seconds since 1970, rounding down. A time without an offset is in UTC.
-pub(crate) fn parse(text: &str) -> Result<u64, String> {
-    let seconds =
-        instant(text.trim(), Timestamp::now()).and_then(|time| u32::try_from(time.as_second()).ok());
-    seconds.map(u64::from).ok_or_else(|| {
-        "give a time in UTC (\"2026-12-21 03:00:00\"), with an offset (2026-12-21T04:00:00+01:00), in seconds \
-         since 1970 (@1797822000), or relative to now (\"10 minutes ago\")"
-            .to_owned()
-    })
+/// The forms in which `date`, git and systemd print a time, without the zone and the commas.
+const FORMATS: [&str; 9] = [
+    "%a %b %d %H:%M:%S %Y",
+    "%a %b %d %I:%M:%S %p %Y",
+    "%a %d %b %H:%M:%S %Y",
+    "%a %d %b %Y %H:%M:%S",
+    "%a %d %b %Y %I:%M:%S %p",
+    "%a %d %b %Y %H:%M",
+    "%a %Y-%m-%d %H:%M:%S%.f",
+    "%d %b %Y %H:%M:%S",
+    "%d %b %Y %H:%M",
+];
+
+/// The abbreviations that RFC 2822 defines for its format. Its parser reads any other as UTC.
+const MAIL_ZONES: [&str; 8] = ["EST", "EDT", "CST", "CDT", "MST", "MDT", "PST", "PDT"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum TimeError {
+    Unreadable,
+    UnknownZone(String),
+    /// The zone's name and the offsets that it can mean at that time.
+    AmbiguousZone(String, BTreeSet<Offset>),
 }
 
-fn instant(text: &str, now: Timestamp) -> Option<Timestamp> {
-    if let Some(seconds) = text.strip_prefix('@') {
-        return Timestamp::from_duration(format!("{seconds}s").parse().ok()?).ok();
-    }
-    if text.ends_with(" ago") {
-        return Some(now.to_zoned(TimeZone::UTC).checked_add(text.parse::<Span>().ok()?).ok()?.timestamp());
-    }
-    // Git, Go and PostgreSQL put a space before the offset; Go adds the zone's name.
-    let joined = match text.split_whitespace().collect::<Vec<_>>().as_slice() {
-        [date, time, offset] | [date, time, offset, _] if offset.starts_with(['+', '-']) => {
-            format!("{date} {time}{offset}")
+impl std::fmt::Display for TimeError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            TimeError::Unreadable => f.write_str(
+                "give a time in UTC (\"2026-12-21 03:00:00\"), with an offset (2026-12-21T04:00:00+01:00), in \
+                 seconds since 1970 (@1797822000), or relative to now (\"10 minutes ago\")",
+            ),
+            TimeError::UnknownZone(zone) => {
+                write!(f, "{zone} is not a time zone that has this date and time: give an offset such as +01:00")
+            }
+            TimeError::AmbiguousZone(zone, offsets) => {
+                let offsets: Vec<String> = offsets.iter().map(Offset::to_string).collect();
+                write!(f, "the time zone {zone} can mean {} at that time: give the offset", offsets.join(" or "))
+            }
         }
-        _ => text.to_owned(),
+    }
+}
+
+impl std::error::Error for TimeError {}
+
+/// Parses a time into seconds since 1970, rounding down. A time without a zone is in UTC.
+pub(crate) fn parse(text: &str) -> Result<u64, TimeError> {
+    let time = instant(text, &Timestamp::now().to_zoned(TimeZone::system()))?;
+    u32::try_from(time.as_second()).map(u64::from).map_err(|_| TimeError::Unreadable)
+}
+
+/// `now` is in this machine's zone, which decides the meaning of its own abbreviations.
+fn instant(text: &str, now: &jiff::Zoned) -> Result<Timestamp, TimeError> {
+    let text = text.trim().trim_matches(['"', '\'']).to_uppercase();
+    let mut words: Vec<&str> = text.split_whitespace().map(|word| word.trim_end_matches(',')).collect();
+    if let Some(time) = since_1970(&words) {
+        return Ok(time);
+    }
+    if words.last() == Some(&"AGO") {
+        let span: Span = words.join(" ").to_lowercase().parse().map_err(|_| TimeError::Unreadable)?;
+        let then = now.with_time_zone(TimeZone::UTC).checked_add(span);
+        return then.map(|then| then.timestamp()).map_err(|_| TimeError::Unreadable);
+    }
+    if words.iter().any(|word| word.starts_with(['+', '-']) || MAIL_ZONES.contains(word))
+        && let Ok(time) = jiff::fmt::rfc2822::parse(&text)
+    {
+        return Ok(time.timestamp());
+    }
+    // The zone follows the time of day. Go gives both an offset and a name, and the offset counts.
+    let after_time = words.iter().position(|word| word.contains(':')).map_or(1, |at| at + 1);
+    let is_zone =
+        |word: &&str| !word.starts_with(|c: char| c.is_ascii_digit()) && !["AM", "PM"].contains(word);
+    let (zones, rest): (Vec<&str>, Vec<&str>) =
+        words.split_off(after_time.min(words.len())).into_iter().partition(is_zone);
+    words.extend(rest);
+    let (civil, attached) = civil_time(&words.join(" ")).ok_or(TimeError::Unreadable)?;
+    let offset = match (attached, zones.as_slice()) {
+        (None, []) => Offset::UTC,
+        (Some(Zone::Offset(offset)), []) => offset,
+        (Some(Zone::Named(name)), []) => offset_of(&name, civil, now.time_zone())?,
+        (None, [zone]) => offset_of(zone, civil, now.time_zone())?,
+        (None, [offset, _]) if offset.starts_with(['+', '-']) => offset_of(offset, civil, now.time_zone())?,
+        _ => return Err(TimeError::Unreadable),
     };
-    let with_offset = joined.parse().ok().or_else(|| Some(jiff::fmt::rfc2822::parse(text).ok()?.timestamp()));
-    with_offset.or_else(|| {
-        // `DateTime` would silently ignore the name of a zone.
-        let plain = text.trim_end_matches("UTC").trim_end_matches('Z').trim_end();
-        let civil = plain.parse::<DateTime>().ok().filter(|_| !text.contains('['));
-        let civil = civil.or_else(|| DateTime::strptime("%a %b %e %H:%M:%S UTC %Y", text).ok())?;
-        TimeZone::UTC.to_timestamp(civil).ok()
-    })
+    offset.to_timestamp(civil).map_err(|_| TimeError::Unreadable)
+}
+
+/// Reads `@1797822000`, the bare number that `--json` prints, and git's raw form, whose offset does
+/// not change the instant.
+fn since_1970(words: &[&str]) -> Option<Timestamp> {
+    let number = match words {
+        [number] => number,
+        [number, offset] if offset.starts_with(['+', '-']) => number,
+        _ => return None,
+    };
+    // Eight digits are a date, and thirteen are milliseconds.
+    let digits = number.split('.').next().unwrap_or_default();
+    let is_bare = (9..=10).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
+    let seconds = number.strip_prefix('@').or(is_bare.then_some(number))?;
+    Timestamp::from_duration(format!("{seconds}s").parse().ok()?).ok()
+}
+
+/// A zone that is attached to the time of day.
+enum Zone {
+    Offset(Offset),
+    Named(String),
+}
+
+fn civil_time(text: &str) -> Option<(DateTime, Option<Zone>)> {
+    if let Some(civil) = FORMATS.iter().find_map(|format| DateTime::strptime(format, text).ok()) {
+        return Some((civil, None));
+    }
+    let (text, suffix) = text.strip_suffix("UTC").map_or((text, None), |text| (text, Some(Offset::UTC)));
+    let pieces = Pieces::parse(text).ok()?;
+    let name = pieces
+        .time_zone_annotation()
+        .map(|_| text.rsplit('[').next().unwrap_or_default().trim_end_matches(']'));
+    let offset = pieces.to_numeric_offset().or(suffix);
+    let zone = offset.map(Zone::Offset).or(name.map(|name| Zone::Named(name.to_owned())));
+    Some((pieces.date().to_datetime(pieces.time().unwrap_or_default()), zone))
+}
+
+/// The offset that `zone` means at the local time `civil`. It is a number, a name such as
+/// `Europe/Paris`, or an abbreviation that either `local` uses or all zones agree on.
+fn offset_of(zone: &str, civil: DateTime, local: &TimeZone) -> Result<Offset, TimeError> {
+    let candidates = |tz: &TimeZone| match tz.to_ambiguous_timestamp(civil).offset() {
+        AmbiguousOffset::Unambiguous { offset } => vec![offset],
+        AmbiguousOffset::Fold { before, after } => vec![before, after],
+        AmbiguousOffset::Gap { .. } => Vec::new(),
+    };
+    let abbreviated = |tz: &TimeZone| {
+        let is_named = |time| tz.to_offset_info(time).abbreviation().eq_ignore_ascii_case(zone);
+        let offsets =
+            candidates(tz).into_iter().filter(|offset| offset.to_timestamp(civil).is_ok_and(is_named));
+        offsets.collect::<BTreeSet<Offset>>()
+    };
+    let offsets = if ["UTC", "UT", "GMT", "Z"].contains(&zone) {
+        BTreeSet::from([Offset::UTC])
+    } else if zone.starts_with(['+', '-']) {
+        let text = format!("2000-01-01T00:00{zone}");
+        Pieces::parse(&text).ok().and_then(|pieces| pieces.to_numeric_offset()).into_iter().collect()
+    } else if zone.contains('/') {
+        TimeZone::get(zone).iter().flat_map(candidates).collect()
+    } else if abbreviated(local).is_empty() {
+        let zones = tz::db().available().filter_map(|name| TimeZone::get(name.as_str()).ok());
+        zones.flat_map(|tz| abbreviated(&tz)).collect()
+    } else {
+        abbreviated(local)
+    };
+    match offsets.first() {
+        None => Err(TimeError::UnknownZone(zone.to_owned())),
+        Some(offset) if offsets.len() == 1 => Ok(*offset),
+        Some(_) => Err(TimeError::AmbiguousZone(zone.to_owned(), offsets)),
+    }
 }
 
 /// Parses a duration such as `90s`, `10m` or `2 days` into seconds. A bare number is in seconds.
@@ -97,9 +220,56 @@ mod tests {
         }
         assert_eq!(parse("2024-12-31 23:59"), Ok(1_735_689_540));
         assert_eq!(parse("2024-12-31"), Ok(1_735_603_200));
-        let now = Timestamp::from_second(1_000_000).unwrap();
-        for (text, ago) in [("10 minutes ago", 600), ("1h 30m ago", 5400), ("2 days ago", 172_800)] {
-            assert_eq!(instant(text, now).unwrap().as_second(), 1_000_000 - ago, "{text}");
+        let now = Timestamp::from_second(1_000_000).unwrap().to_zoned(TimeZone::UTC);
+        for (text, ago) in [("10 minutes ago", 600), ("1h 30m ago", 5400), ("2 Days AGO", 172_800)] {
+            assert_eq!(instant(text, &now).unwrap().as_second(), 1_000_000 - ago, "{text}");
+        }
+    }
+
+    fn in_zone(local: &str, text: &str) -> Result<i64, TimeError> {
+        instant(text, &Timestamp::UNIX_EPOCH.in_tz(local).unwrap()).map(Timestamp::as_second)
+    }
+
+    #[test]
+    fn zones_are_understood_as_common_tools_print_them() {
+        for text in [
+            "Sat, 03 Oct 2026 15:55:15 CEST",
+            "Sat, 03 Oct 2026 14:55:15 BST",
+            "Sat, 03 Oct 2026 22:55:15 JST",
+            "Sat, 03 Oct 2026 08:55:15 CDT",
+            "3 Oct 2026 13:55:15 GMT",
+            "Sat Oct  3 15:55:15 CEST 2026",
+            "Sat Oct  3 03:55:15 PM CEST 2026",
+            "Sat 03 Oct 2026 03:55:15 PM CEST",
+            "Sat  3 Oct 17:55:15 +04 2026",
+            "Sat Oct 3 15:55:15 2026 +0200",
+            "Sat 2026-10-03 15:55:15 CEST",
+            "Sat 2026-10-03 13:55:15.123456 UTC",
+            "2026-10-03 15:55:15 Europe/Berlin",
+            "2026-10-03T15:55:15[Europe/Paris]",
+            "2026-10-03T13:55:15UTC",
+            "2026-10-03 19:25:15 +05:30",
+            "1791035715",
+            "1791035715 +0200",
+        ] {
+            for text in [text.to_owned(), text.to_lowercase(), text.to_uppercase()] {
+                assert_eq!(in_zone("UTC", &text), Ok(1_791_035_715), "{text}");
+            }
+        }
+        assert_eq!(in_zone("Asia/Kolkata", "Sat Oct  3 19:25:15 IST 2026"), Ok(1_791_035_715));
+    }
+
+    #[test]
+    fn other_zones_are_refused_by_name() {
+        for (text, said) in [
+            ("Sat, 03 Oct 2026 15:55:15 IST", "IST can mean +01 or +05:30"),
+            ("Sat, 03 Oct 2026 15:55:15 XYZ", "XYZ is not a time zone"),
+            ("2026-12-03 15:55:15 CEST", "CEST is not a time zone that has this date"),
+            ("2026-10-25 02:30:00 Europe/Berlin", "can mean +01 or +02"),
+            ("2026-03-29 02:30:00 Europe/Berlin", "EUROPE/BERLIN is not"),
+        ] {
+            let refused = in_zone("UTC", text).unwrap_err().to_string();
+            assert!(refused.contains(said), "{text}: {refused}");
         }
     }
 
@@ -112,8 +282,11 @@ mod tests {
             "2024-02-30",
             "2024-12-31 24:00",
             "1969-12-31",
-            "2024-12-31 23:59:59 CET",
-            "2024-12-31T23:59:59[Europe/Paris]",
+            "2024-12-31T23:59:59Z CET",
+            "Fri Oct 3 15:55:15 2026",
+            "Oct 03 15:55:15",
+            "1791035715000",
+            "03/10/2026 15:55",
             "@-5",
             "99999999999999999999-1-1",
         ] {

@@ -7,6 +7,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
+use reqwest::Url;
 use seawall_archive::Bucket;
 
 /// Opens `scheme://path`, where `path` is a bucket and an optional prefix.
@@ -15,34 +16,72 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
     if bucket.is_empty() {
         return Err("the URL names no bucket".to_owned());
     }
-    if endpoint.is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
-        return Err("--endpoint must begin with http:// or https://".to_owned());
+    if let Some(wrong) = bucket.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-".contains(*c)) {
+        return Err(format!("the name of a bucket cannot contain {wrong:?}"));
     }
+    check_environment(scheme)?;
     // Installing the TLS crypto provider fails only if one is installed already.
     #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but builds far faster than aws-lc")]
     drop(rustls::crypto::ring::default_provider().install_default());
     // A request may take as long as a slow link needs, provided that data keeps arriving.
-    let mut options = vec![(ClientConfigKey::Timeout, "1h"), (ClientConfigKey::ReadTimeout, "60s")];
-    if endpoint.is_some_and(|url| url.starts_with("http://")) {
-        options.push((ClientConfigKey::AllowHttp, "true"));
-    }
+    let options = [(ClientConfigKey::Timeout, "1h"), (ClientConfigKey::ReadTimeout, "60s")];
     let retry =
         RetryConfig { max_retries: 4, retry_timeout: Duration::from_secs(60), ..RetryConfig::default() };
     macro_rules! build {
-        ($builder:expr, $key:ident, $endpoint_key:ident) => {{
+        ($builder:expr, $key:ident, $endpoint_key:ident $(, $fallback_key:ident)?) => {{
             let builder =
                 options.iter().fold($builder, |b, (key, value)| b.with_config($key::Client(*key), *value));
             let builder =
                 endpoint.into_iter().fold(builder, |b, url| b.with_config($key::$endpoint_key, url));
+            let url = builder.get_config_value(&$key::$endpoint_key)
+                $(.or_else(|| builder.get_config_value(&$key::$fallback_key)))?;
+            let builder = match url.as_deref().map(parse_endpoint).transpose()? {
+                Some(url) if url.scheme() == "http" => builder.with_config($key::Client(ClientConfigKey::AllowHttp), "true"),
+                _ => builder,
+            };
             Arc::new(builder.with_retry(retry).build().map_err(|e| e.to_string())?)
         }};
     }
     let store: Arc<dyn ObjectStore> = match scheme {
-        "s3" => build!(AmazonS3Builder::from_env().with_bucket_name(bucket), AmazonS3ConfigKey, S3Endpoint),
+        "s3" => build!(
+            AmazonS3Builder::from_env().with_bucket_name(bucket),
+            AmazonS3ConfigKey,
+            S3Endpoint,
+            Endpoint
+        ),
         "gs" => {
             build!(GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket), GoogleConfigKey, BaseUrl)
         }
         _ => build!(MicrosoftAzureBuilder::from_env().with_container_name(bucket), AzureConfigKey, Endpoint),
     };
     Ok(Bucket::open(store, prefix.trim_matches('/')))
+}
+
+/// Checks the server's URL, from `--endpoint` or the environment. The client panics on an invalid one.
+fn parse_endpoint(text: &str) -> Result<Url, String> {
+    let refuse = |why: &dyn std::fmt::Display| format!("the endpoint {text:?} is not valid: {why}");
+    if !text.starts_with("http://") && !text.starts_with("https://") {
+        return Err(refuse(&"it must begin with http:// or https://"));
+    }
+    // `Url` would escape these, but the client uses the text as it is.
+    if let Some(wrong) = text.chars().find(|c| !c.is_ascii_graphic() || "\"<>\\^`{|}".contains(*c)) {
+        return Err(refuse(&format!("it contains {wrong:?}")));
+    }
+    Url::parse(text).map_err(|e| refuse(&e))
+}
+
+/// Refuses white space in the variables that become part of a URL or a header, where the client
+/// would panic. The value is not shown, because it may be a secret.
+fn check_environment(scheme: &str) -> Result<(), String> {
+    let names: &[&str] = match scheme {
+        "s3" => &["AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN"],
+        "az" => &["AZURE_STORAGE_ACCOUNT_NAME"],
+        _ => &[],
+    };
+    let is_invalid =
+        |name: &&&str| std::env::var(name).is_ok_and(|value| !value.bytes().all(|b| b.is_ascii_graphic()));
+    names
+        .iter()
+        .find(is_invalid)
+        .map_or(Ok(()), |name| Err(format!("{name} contains white space or is not ASCII")))
 }

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use seawall_archive::{Directory, Store};
+use seawall_archive::{Directory, Error, Store, moments};
 
+use super::print::point;
 use crate::failure::Failure;
 
 #[derive(clap::Args)]
@@ -20,6 +21,43 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    pub(super) fn new(archive: PathBuf, endpoint: Option<String>) -> Location {
+        Location { archive, endpoint }
+    }
+
+    /// Converts an error from this location's `store`. If the archive does not have the requested
+    /// time or LSN, the message says where it begins, or that there is no archive.
+    pub(super) fn failed(&self, store: &dyn Store, e: Error) -> Failure {
+        if !matches!(e, Error::NoMoment) {
+            return e.into();
+        }
+        match moments(store).map(|all| all.first().copied()) {
+            Ok(None) => Failure::Undone(self.why_empty(store)),
+            Ok(Some(first)) => Failure::Undone(format!(
+                "the archive begins at {}; `seawall archive status` shows what can be restored",
+                point(first)
+            )),
+            Err(e) => e.into(),
+        }
+    }
+
+    /// Explains why `store` has no restore point. An archiver's first request to write creates the
+    /// identity object, so a place without it has never been used.
+    pub(super) fn why_empty(&self, store: &dyn Store) -> String {
+        let archive = self.archive.display();
+        match store.get("catalog/version") {
+            Ok(_) => "nothing was saved in this archive yet".to_owned(),
+            Err(_) if self.archive.is_dir() => format!(
+                "there is no archive in {archive}: check the path, and that its volume is mounted. If both \
+                 are right, nothing was saved in this archive yet"
+            ),
+            Err(_) => format!(
+                "there is no archive at {archive}: check the bucket, and that the prefix is exactly the one \
+                 that the archiver was given"
+            ),
+        }
+    }
+
     /// Opens the store. A missing directory is not created.
     pub(super) fn open(&self) -> Result<Box<dyn Store>, Failure> {
         let refuse = |why: &str| Failure::Undone(format!("{}: {why}", self.archive.display()));

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "cloud")]
 mod cloud;
+mod compare;
 mod location;
 mod print;
 pub(crate) mod restore;
@@ -41,6 +42,13 @@ pub(crate) enum Command {
         #[command(flatten)]
         location: Location,
     },
+    /// Show the term and index of each group's last entry, and which archive reaches furthest
+    ///
+    /// Give the archives of all members of a cluster. This downloads their logs, but writes nothing
+    /// and needs no codec.
+    ///
+    /// Exit status: 0 all archives were compared; 1 some could not be read; 2 none could.
+    Compare(compare::Args),
     /// Restore the log as it was at a given second or LSN
     ///
     /// All groups and streams are restored to the same instant, and every byte is checked against
@@ -62,11 +70,16 @@ pub(crate) enum Command {
 
 pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
     match command {
-        Command::Status { location, max_age } => status::run(&*location.open()?, *max_age, as_json),
-        Command::Verify { location } => verify::run(&*location.open()?, as_json),
+        Command::Status { location, max_age } => status::run(location, *max_age, as_json),
+        Command::Verify { location } => verify::run(location, as_json),
+        Command::Compare(args) => compare::run(args, as_json),
         Command::Restore(args) => restore::run(args, as_json),
         Command::Promote { location, timeline } => {
-            seawall_archive::promote(&*location.open()?, *timeline)?;
+            let store = &*location.open()?;
+            if seawall_archive::moments(store)?.is_empty() {
+                return Err(Failure::Undone(location.why_empty(store)));
+            }
+            seawall_archive::promote(store, *timeline)?;
             if as_json {
                 say!("{:#}", json!({ "timeline": timeline }));
             } else {

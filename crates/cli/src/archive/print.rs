@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use seawall::Lsn;
-use seawall_archive::{Error, Progress, Role, Store, Timeline, moments};
+use seawall_archive::{Error, Progress, Role, Timeline};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -86,22 +86,6 @@ pub(super) fn coverage(ranges: &[RangeInclusive<SystemTime>], timelines: &[Timel
     }
 }
 
-/// Converts an archive error. If the requested time or LSN precedes the first restore point, the
-/// message says where the archive begins.
-pub(super) fn failed(store: &dyn Store, e: Error) -> Failure {
-    if !matches!(e, Error::NoMoment) {
-        return e.into();
-    }
-    match moments(store).map(|all| all.first().copied()) {
-        Ok(None) => Failure::Undone("nothing was saved in this archive yet".to_owned()),
-        Ok(Some(first)) => Failure::Undone(format!(
-            "the archive begins at {}; `seawall archive status` shows what can be restored",
-            point(first)
-        )),
-        Err(e) => e.into(),
-    }
-}
-
 /// Runs `work` with a progress bar, unless the output is JSON.
 pub(super) fn with_progress<T>(
     label: &'static str,
@@ -131,8 +115,8 @@ impl From<Error> for Failure {
                 point((end, until))
             ),
             Error::Gap { before, after } => format!(
-                "the archive has a gap there: the log released records before they were archived. The \
-                 nearest restore points are --below {before} and --below {after}"
+                "the archive has a gap there: the log released records before they were archived, or they were \
+                 corrupt. The nearest restore points are --below {before} and --below {after}"
             ),
             Error::NotCovered { before, after } => format!(
                 "the archive cannot tell what the log held at that time: no timeline covers it, or the clock \
@@ -140,6 +124,11 @@ impl From<Error> for Failure {
                 utc(before),
                 utc(after)
             ),
+            Error::SplitsBatch { before, after } => format!(
+                "that LSN lies inside a batch, whose records were written atomically. Nothing was restored: \
+                 use --below {before} or --below {after}, or split the batch with --force"
+            ),
+            e @ Error::MissingSnapshots { .. } => e.to_string().replace("`Plan::force`", "--force"),
             Error::Contested { timelines } => format!(
                 "timelines {timelines:?} may each be the one in production: restore with --timeline, or \
                  decide with `seawall archive promote`"

@@ -6,11 +6,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use indicatif::HumanBytes;
 use seawall::Lsn;
 use seawall::error::quoted;
-use seawall_archive::{Moment, Plan, Restored, Store, moments};
+use seawall_archive::{Error, Moment, Plan, Restored, moments};
 use serde_json::{Value, json};
 
 use super::location::Location;
-use super::print::{failed, point, point_json, with_progress};
+use super::print::{point, point_json, with_progress};
 use super::restored_member_check::{Replicas, prepare};
 use crate::exit_status::Health;
 use crate::failure::Failure;
@@ -45,10 +45,10 @@ struct Options {
     /// Restore the log as it was at the end of this second, instead of the latest restore point
     ///
     /// For example "2026-12-21 03:00:00" (UTC), 2026-12-21T04:00:00+01:00, @1797822000, or "10
-    /// minutes ago".
+    /// minutes ago". The output of `date`, git, systemd and --json works too.
     #[arg(long, value_name = "TIME", value_parser = time::parse, requires = "dir")]
     at: Option<u64>,
-    /// Restore the records below this LSN; give the first LSN of a batch, or the batch is split
+    /// Restore the records below this LSN; give the first LSN of a batch
     #[arg(long, value_name = "LSN", requires = "dir", conflicts_with = "at")]
     below: Option<u64>,
     /// Restore from this timeline instead of the current one
@@ -61,6 +61,9 @@ struct Options {
     /// them up to date. The guide's chapter on archives has the steps.
     #[arg(long, value_name = "NODE", requires = "dir")]
     whole_cluster: Option<u64>,
+    /// Restore even if --below splits a batch, or a Raft group lacks its snapshot
+    #[arg(long, requires = "dir")]
+    force: bool,
     /// Show the plan without writing anything
     #[arg(long, requires = "dir")]
     dry_run: bool,
@@ -73,14 +76,19 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 pub(crate) fn run_earlier(args: &EarlierArgs, as_json: bool) -> Result<Health, Failure> {
     match &args.dir {
         Some(dir) => restore(&args.location, dir, &args.options, as_json),
-        None => list(&*args.location.open()?, as_json),
+        None => list(&args.location, as_json),
     }
+}
+
+/// The state at the end of a second since 1970.
+pub(super) fn end_of(second: u64) -> Moment {
+    Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999))
 }
 
 fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) -> Result<Health, Failure> {
     let store = &*location.open()?;
     let moment = match (options.at, options.below) {
-        (Some(second), _) => Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999)),
+        (Some(second), _) => end_of(second),
         (_, Some(lsn)) => Moment::Below(Lsn::new(lsn)),
         _ => Moment::Latest,
     };
@@ -89,9 +97,12 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
     }
     let plan =
         options.timeline.map_or_else(|| Plan::new(store, moment), |n| Plan::on_timeline(store, n, moment));
-    let mut plan = plan.map_err(|e| failed(store, e))?;
+    let mut plan = plan.map_err(|e| location.failed(store, e))?;
     if let Some(node) = options.whole_cluster {
         plan = plan.for_node(node);
+    }
+    if options.force {
+        plan = plan.force();
     }
     if let Some(free) = free_space(dir).filter(|free| *free < plan.bytes()) {
         let (needed, free) = (HumanBytes(plan.bytes()), HumanBytes(free));
@@ -111,12 +122,15 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
     // The log is built under a temporary name, so nobody opens it before it has been checked.
     let new = NewLog::beside(dir, &location.permissions_template(), ".restoring")?;
     let restored = with_progress("restoring", as_json, |progress| plan.restore(new.at(), progress));
-    let restored = restored.map_err(|e| failed(store, e))?;
+    let restored = restored.map_err(|e| location.failed(store, e))?;
     let replicas = prepare(new.at(), plan.is_raft(), options.whole_cluster)?;
+    accept(restored, &replicas, options)?;
     new.place()?;
     let result = json!({
         "end_lsn": restored.end.get(), "segments": restored.segments, "bytes": restored.bytes, "done": true,
         "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
+        "may_split_batch": restored.may_split_batch,
+        "missing_snapshots": restored.missing_snapshots.max(replicas.lacking_snapshots.len()),
         "marked_restored": options.whole_cluster.is_none(),
     });
     match (document.as_object_mut(), result) {
@@ -124,12 +138,30 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
             fields.extend(result);
             say!("{document:#}");
         }
-        _ => print_result(dir, restored, replicas),
+        _ => print_result(dir, restored, &replicas),
     }
     Ok(Health::Good)
 }
 
-fn print_result(dir: &Path, restored: Restored, replicas: Replicas) {
+/// Warns of a state that may not be consistent. With the log's codec, opening the log can find a
+/// missing snapshot that the restore itself could not.
+fn accept(restored: Restored, replicas: &Replicas, options: &Options) -> Result<(), Failure> {
+    if !replicas.lacking_snapshots.is_empty() && !options.force {
+        return Err(Error::MissingSnapshots { groups: replicas.lacking_snapshots.clone() }.into());
+    }
+    let missing = restored.missing_snapshots.max(replicas.lacking_snapshots.len());
+    if missing > 0 {
+        warn(&format!("{missing} groups lack their snapshots; `seawall verify` names them"));
+    }
+    if restored.may_split_batch {
+        warn(
+            &"the log may end inside a batch. It is consistent only if --below was the first LSN of a batch",
+        );
+    }
+    Ok(())
+}
+
+fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
     let Restored { end, segments, bytes, .. } = restored;
     say!("{}: {segments} segments with {bytes} bytes, up to LSN {end}", dir.display());
     if replicas.waiting > 0 {
@@ -173,12 +205,13 @@ fn free_space(dir: &Path) -> Option<u64> {
     fs2::available_space(dir.ancestors().find(|above| above.is_dir())?).ok()
 }
 
-fn list(store: &dyn Store, as_json: bool) -> Result<Health, Failure> {
+fn list(location: &Location, as_json: bool) -> Result<Health, Failure> {
+    let store = &*location.open()?;
     let points = moments(store)?;
     if as_json {
         say!("{:#}", json!({ "moments": points.into_iter().map(point_json).collect::<Vec<_>>() }));
     } else if points.is_empty() {
-        say!("nothing was saved yet");
+        say!("{}", location.why_empty(store));
     } else {
         points.into_iter().for_each(|saved| say!("{}", point(saved)));
     }

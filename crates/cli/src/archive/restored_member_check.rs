@@ -15,12 +15,14 @@ use crate::open_log_view;
 use crate::space_usage::{Kind, kind};
 
 /// The outcome for the Raft groups of a restored log.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Replicas {
     /// The number of groups that do not vote until they have caught up.
     pub(super) waiting: usize,
     /// The number of groups that were removed because this node is not a member.
     pub(super) removed: usize,
+    /// The groups whose snapshot is missing or corrupt.
+    pub(super) lacking_snapshots: Vec<u64>,
     /// The log has groups that this build cannot read, so they were not counted.
     pub(super) are_unreadable: bool,
 }
@@ -63,23 +65,13 @@ fn prepare_groups(_: &Path, _: Option<u64>) -> Result<Replicas, Failure> {
 fn prepare_groups(dir: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
     let log = RaftOptions::new().wal(open_log_view::options()).allow_other_records(true).open(dir)?;
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
-    groups.iter().try_for_each(check_snapshot)?;
+    let lacking = groups.iter().filter(|group| group.snapshot_source().is_err());
+    let lacking_snapshots = lacking.map(GroupStorage::id).collect();
     let removed = cluster.map_or(Ok(0), |node| remove_foreign(&log, &groups, node))?;
     let is_waiting = |group: &&GroupStorage| cluster.is_none() && group.recovered().forgotten.is_some();
     let waiting = groups.iter().filter(is_waiting).count();
     log.close()?;
-    Ok(Replicas { waiting, removed, are_unreadable: false })
-}
-
-#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn check_snapshot(group: &GroupStorage) -> Result<(), Failure> {
-    group.snapshot_source().map(drop).map_err(|e| {
-        Failure::Undone(format!(
-            "group {} needs a snapshot that was replaced before it was archived. Choose a time from the \
-             ranges that `seawall archive status` shows: {e}",
-            group.id()
-        ))
-    })
+    Ok(Replicas { waiting, removed, lacking_snapshots, are_unreadable: false })
 }
 
 /// Removes the groups that this node is not a member of.

@@ -3,17 +3,19 @@
 use std::time::{Duration, SystemTime};
 
 use indicatif::{HumanBytes, HumanDuration};
-use seawall_archive::{Status, Store, status};
+use seawall_archive::{Status, status};
 use serde_json::json;
 
-use super::print::{self, failed, point, point_json, seconds, utc};
+use super::location::Location;
+use super::print::{self, point, point_json, seconds, utc};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::style;
 
-pub(super) fn run(store: &dyn Store, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
-    let status = status(store).map_err(|e| failed(store, e))?;
+pub(super) fn run(location: &Location, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
+    let store = &*location.open()?;
+    let status = status(store).map_err(|e| location.failed(store, e))?;
     let (now, until) = (seconds(SystemTime::now()), seconds(status.until));
     // A last run that is dated too far in the future also counts as stale: a clock is wrong, so the
     // run's real age is unknown.
@@ -54,6 +56,9 @@ fn print_text(status: &Status, age: &str) {
     let (stored, restored) = (HumanBytes(status.bytes), HumanBytes(status.last_bytes));
     say!("size      {stored} in {} parts; the last restore point expands to {restored}", status.objects);
     print::coverage(&status.ranges, &status.timelines);
+    if status.owner.is_some() || status.snapshots > 0 {
+        say!("Times and LSNs do not show which Raft member is furthest; `seawall archive compare` does.");
+    }
     if status.damaged > 0 {
         let (damaged, all) = (status.damaged, status.moments);
         let text = format!(

@@ -2,10 +2,11 @@
 
 use anstyle::AnsiColor;
 use indicatif::HumanBytes;
-use seawall_archive::{Error, Report, Store, verify};
+use seawall_archive::{Error, Report, verify};
 use serde_json::{Value, json};
 
-use super::print::{self, failed, point, point_json, with_progress};
+use super::location::Location;
+use super::print::{self, point, point_json, with_progress};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
@@ -14,9 +15,10 @@ use crate::style;
 /// Text output lists at most this many lost restore points.
 const SHOWN: usize = 10;
 
-pub(super) fn run(store: &dyn Store, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn run(location: &Location, as_json: bool) -> Result<Health, Failure> {
+    let store = &*location.open()?;
     let report = with_progress("verifying", as_json, |progress| verify(store, progress));
-    let report = report.map_err(|e| failed(store, e))?;
+    let report = report.map_err(|e| location.failed(store, e))?;
     if as_json {
         print_json(&report);
     } else {

@@ -32,7 +32,7 @@ fn status_shows_the_restorable_range() {
     }
     let (nothing, nowhere) = (TempDir::new().unwrap(), "/nowhere/at/all");
     for (dir, why) in [
-        (nothing.path().to_str().unwrap(), "nothing was saved in this archive yet"),
+        (nothing.path().to_str().unwrap(), "check the path, and that its volume is mounted"),
         (nowhere, "there is no such directory"),
     ] {
         for command in ["status", "verify", "restore"] {
@@ -169,5 +169,76 @@ fn a_missing_feature_is_named() {
     #[cfg(not(feature = "import-raft-engine"))]
     for rest in [&[][..], &["--help"], &["old", "new", "--dry-run"]] {
         expect(&[&["import-raft-engine"], rest].concat(), 2, "--features import-raft-engine");
+    }
+}
+
+#[test]
+fn a_time_is_restored_in_its_zone_or_refused() {
+    let (archive, above) = (archive(), TempDir::new().unwrap());
+    let new = above.path().join("new");
+    let restore =
+        ["archive", "restore", archive.path().to_str().unwrap(), new.to_str().unwrap(), "--dry-run", "--at"];
+    for time in ["Tue, 14 Nov 2023 23:40:00 CET", "wed nov 15 07:40:00 jst 2023", "1700001600"] {
+        expect(&[&restore[..], &[time]].concat(), 0, "restoring to 2023-11-14 22:40:00 UTC");
+    }
+    expect(&[&restore[..], &["Tue, 14 Nov 2023 22:40:00 XST"]].concat(), 2, "XST is not a time zone");
+}
+
+#[test]
+fn a_batch_is_split_only_by_force() {
+    let above = TempDir::new().unwrap();
+    let [archive, copy] = ["archive", "copy"].map(|name| above.path().join(name).display().to_string());
+    let wal = Wal::open(above.path().join("log")).unwrap();
+    wal.append(b"before").unwrap();
+    let mut batch = wal.batch();
+    batch.push(b"debit");
+    batch.push(b"credit");
+    let first = wal.commit(batch).unwrap();
+    let inside = wal.iter().last().unwrap().unwrap().lsn().to_string();
+    Archiver::new(&wal, Arc::new(Directory::open(&archive).unwrap())).save().unwrap();
+    let restore = ["archive", "restore", &archive, &copy, "--below", &inside];
+    expect(&restore, 2, &format!("use --below {first} or --below "));
+    assert!(!Path::new(&copy).exists());
+    expect(&[&restore[..], &["--force"]].concat(), 0, "may end inside a batch");
+}
+
+/// The server on loopback has no objects. Every command names it, and has dummy keys.
+#[cfg(feature = "cloud")]
+#[test]
+fn mistyped_buckets_and_endpoints_are_explained() {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let head: Vec<String> = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let (status, body) = match head.first().is_some_and(|line| line.contains("list-type")) {
+                true => ("200 OK", "<ListBucketResult></ListBucketResult>"),
+                false => ("404 Not Found", ""),
+            };
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+    });
+    let with_space = format!("{server}/a b");
+    for (url, variable, value, said) in [
+        ("s3://backups/nod-1", "AWS_REGION", "us-east-1", "there is no archive at s3://backups/nod-1"),
+        ("s3://my backups/node-1", "AWS_REGION", "us-east-1", "cannot contain ' '"),
+        ("s3://backups/node-1", "AWS_ENDPOINT_URL", &*with_space, "it contains ' '"),
+        ("s3://backups/node-1", "AWS_ACCESS_KEY_ID", "dummy\n", "AWS_ACCESS_KEY_ID contains white space"),
+    ] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_seawall"));
+        command.env_clear().envs([("AWS_ACCESS_KEY_ID", "dummy"), ("AWS_SECRET_ACCESS_KEY", "dummy")]);
+        command.env("AWS_ENDPOINT_URL", &server).env(variable, value);
+        let output = command.args(["archive", "status", url]).output().unwrap();
+        assert!(output.status.code() == Some(2) && text(&output).contains(said), "{url}: {}", text(&output));
     }
 }

@@ -321,6 +321,14 @@ fn measuring_a_device() {
 }
 
 #[test]
+fn a_comparison_of_archives() {
+    let above = TempDir::new().unwrap();
+    let [ahead, behind] = crate::raft_archives::ahead_and_behind(above.path(), seawall::Options::new());
+    let found = documents(&["archive", "compare", &ahead, &behind, "/nowhere/at/all"]);
+    check("archive compare", found, [(".best", Value::Null)], &[]);
+}
+
+#[test]
 fn an_archive() {
     let (archive, above) = (crate::restore::archive(), TempDir::new().unwrap());
     let [one, two] = ["one", "two"].map(|new| above.path().join(new).to_str().unwrap().to_owned());

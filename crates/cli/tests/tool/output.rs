@@ -25,6 +25,7 @@ const COMMANDS: &[&str] = &[
     "recover LOG --group 7",
     "archive status ARCHIVE",
     "archive verify ARCHIVE",
+    "archive compare ARCHIVE",
     "archive promote ARCHIVE 1",
     "archive restore ARCHIVE PLACE/new --dry-run",
     "restore ARCHIVE",

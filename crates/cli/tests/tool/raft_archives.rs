@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use crate::archive::expect;
 use crate::tool_support::{contents, seawall, text};
-use raft::eraftpb::ConfState;
+use raft::eraftpb::{ConfState, Entry};
 use seawall::Options;
 use seawall::raft::{NodeError, RaftOptions};
-use seawall_archive::{Archiver, Directory, Error, Moment, restore};
+use seawall_archive::{Archiver, Directory, Error, Moment, Plan, restore};
 use seawall_test_support::codec::xor;
 use seawall_test_support::node::{GROUP, Group, Member};
 use tempfile::TempDir;
@@ -112,7 +112,7 @@ fn a_whole_cluster_is_restored_to_a_point_in_time() {
     drop(cluster);
 
     let steps = steps("A whole cluster", above.path());
-    assert_eq!(steps.len(), 7, "{steps:?}");
+    assert_eq!(steps.len(), 5, "{steps:?}");
     follow(&steps);
     let members = NODES.map(|id| (id, Member::found(id, restored(above.path(), id))));
     let mut group = Group { members: members.into(), ..Group::new(&[]) };
@@ -277,4 +277,102 @@ fn the_mark_survives_an_undone_recovery() {
     expect(&["recover", at, "--all-groups", "--voters", "3", "--yes"], 0, "");
     expect(&["repair", at, "--undo", "--yes"], 0, "");
     assert!(options.open(&dir).unwrap().group(GROUP).unwrap().recovered().forgotten.is_some());
+}
+
+fn append(log: &seawall::raft::RaftLog, indexes: std::ops::RangeInclusive<u64>, term: u64) {
+    let entry = |index| {
+        let mut entry = Entry::default();
+        entry.index = index;
+        entry.term = term;
+        entry.data = vec![7; 3000].into();
+        entry
+    };
+    let mut batch = log.batch();
+    batch.append(GROUP, &indexes.map(entry).collect::<Vec<_>>()).unwrap();
+    log.commit(batch).unwrap();
+}
+
+/// The archives of two members. The second is a deposed leader, which has the longer log and was
+/// archived later.
+pub(crate) fn ahead_and_behind(above: &Path, wal: Options) -> [String; 2] {
+    [1, 2].map(|node| {
+        let log = RaftOptions::new()
+            .node_id(node)
+            .wal(wal.clone())
+            .open(above.join(format!("log-{node}")))
+            .unwrap();
+        log.create_group(GROUP, ConfState::from((NODES.to_vec(), vec![]))).unwrap();
+        append(&log, 1..=10 * node, 1);
+        if node == 1 {
+            append(&log, 6..=8, 2);
+        }
+        let archive = above.join(format!("archive-{node}"));
+        Archiver::new(&log, Arc::new(Directory::open(&archive).unwrap())).save().unwrap();
+        archive.display().to_string()
+    })
+}
+
+#[test]
+fn archives_are_compared_by_term_and_index_whatever_their_codec() {
+    for wal in [Options::new(), Options::new().codec(xor(7)).compression(seawall::Compression::Always)] {
+        let above = TempDir::new().unwrap();
+        let [ahead, behind] = ahead_and_behind(above.path(), wal);
+        expect(&["archive", "status", &behind], 0, "seawall archive compare");
+        for said in [
+            format!("{behind}  term 1, index 20  behind\n"),
+            format!("{ahead}  term 2, index 8\n"),
+            format!("{ahead} reaches furthest in every group"),
+        ] {
+            expect(&["archive", "compare", &behind, &ahead], 0, &said);
+        }
+        expect(&["archive", "compare", &behind, "/nowhere/at/all"], 1, "/nowhere/at/all was not compared");
+        expect(&["archive", "compare", &behind, "--at", "2020-01-01"], 2, "the archive begins at");
+    }
+}
+
+#[test]
+fn a_restore_that_would_lack_a_snapshot_is_refused_whatever_the_codec() {
+    for wal in [Options::new(), Options::new().codec(xor(7))] {
+        let above = TempDir::new().unwrap();
+        let [archive, copy] = ["archive", "copy"].map(|name| above.path().join(name).display().to_string());
+        let store = Arc::new(Directory::open(&archive).unwrap());
+        let log = RaftOptions::new().node_id(1).wal(wal).open(above.path().join("log")).unwrap();
+        let members = ConfState::from((vec![1], vec![]));
+        let group = log.create_group(GROUP, members.clone()).unwrap();
+        append(&log, 1..=3, 1);
+        let mut archiver = Archiver::new(&log, store.clone());
+        let ends = [1, 2, 3].map(|index| {
+            let mut batch = log.batch();
+            let mut hard_state = group.hard_state();
+            hard_state.term = 1;
+            hard_state.commit = index;
+            batch.set_hard_state(GROUP, &hard_state).unwrap();
+            batch.set_applied(GROUP, index, 1).unwrap();
+            log.commit(batch).unwrap();
+            group.save_snapshot(index, members.clone(), b"state").unwrap();
+            log.commit(log.batch()).unwrap();
+            log.remove_obsolete_snapshots();
+            if index != 2 {
+                archiver.save().unwrap();
+            }
+            log.wal().durable_lsn()
+        });
+        let refused = restore(&*store, above.path().join("by library"), Moment::Below(ends[1]));
+        assert!(
+            matches!(&refused, Err(Error::MissingSnapshots { groups }) if *groups == [GROUP]),
+            "{refused:?}"
+        );
+        Plan::new(&*store, Moment::Below(ends[0]))
+            .unwrap()
+            .restore(above.path().join("whole"), |_| {})
+            .unwrap();
+        let below = ends[1].to_string();
+        expect(
+            &["archive", "restore", &archive, &copy, "--below", &below],
+            2,
+            "group 7 would lack its snapshot",
+        );
+        assert!(!Path::new(&copy).exists());
+        expect(&["archive", "restore", &archive, &copy, "--below", &below, "--force"], 0, "1 groups lack");
+    }
 }
