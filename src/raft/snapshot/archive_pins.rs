@@ -33,8 +33,8 @@ impl SnapshotDir {
     /// Pins the files that groups reference at LSN `end`. The caller must hold a `SweepPause`,
     /// which prevents the removal of snapshot files, during the call.
     pub(crate) fn capture(self: &Arc<Self>, referred: &[(u64, SnapshotRef)], end: Lsn) -> Captured {
-        // The listing fails while the log runs on its standby. The archiver then finds out for itself
-        // which files it can read.
+        // The listing fails while the log runs on its standby. The archiver then finds out for
+        // itself which files it can read.
         let there: Option<HashSet<String>> = self.disk.list().ok().map(HashSet::from_iter);
         let may_exist = |name: &&String| there.as_ref().is_none_or(|there| there.contains(*name));
         let obsolete = self.obsolete.lock();
