@@ -130,12 +130,14 @@ fn takes_over(catalog: &Catalog<'_>, new: u32, old: u32) -> bool {
 }
 
 /// Whether `side` kept running after `other`, beside which it began, had ended. Their clocks may
-/// differ, so the dates count only as far as the order of their claims and `side`'s own clock allow.
+/// differ, so the dates count only as far as the order of their claims and `side`'s own clock
+/// allow.
 fn outlives(catalog: &Catalog<'_>, side: u32, other: u32) -> bool {
     let (Some(last_of_side), Some(last_of_other)) = (catalog.latest(side), catalog.latest(other)) else {
         return false;
     };
-    // A clean stop does not record its time, which may be as late as the end of the lease before it.
+    // A clean stop does not record its time, which may be as late as the end of the lease before
+    // it.
     let versions = catalog.superseded().iter().filter(|version| version.id == last_of_other.id);
     let margin =
         versions.chain([last_of_other]).map(|version| version.lease).fold(MIN_OUTLIVED, Seconds::max);

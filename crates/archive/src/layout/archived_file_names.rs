@@ -40,8 +40,8 @@ impl FileRef {
         FileRef { key: format!("{SEGMENTS}{name}.{salt:016x}"), len }
     }
 
-    /// The copy of a corrupt segment, whose file is `len_with_footer` long. It has a key of its own,
-    /// because an intact copy of the segment has other bytes.
+    /// The copy of a corrupt segment, whose file is `len_with_footer` long. It has a key of its
+    /// own, because an intact copy of the segment has other bytes.
     pub(crate) fn salvaged(&self, len_with_footer: u64) -> FileRef {
         FileRef { key: format!("{}-{len_with_footer}", self.key), len: self.len }
     }

@@ -23,7 +23,7 @@ pub(crate) struct BatchBoundaries {
     batches: Vec<Range<Lsn>>,
 }
 
-/// What lies on both sides of a position between two records of one block.
+/// The relation of a position between two records of one block to the batches in that block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Boundary {
     BetweenBatches,

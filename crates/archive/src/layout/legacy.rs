@@ -139,8 +139,9 @@ impl Catalog<'_> {
         earlier.iter().rfind(|point| point.id.run == from && (from != 0 || point.end >= fork.end))
     }
 
-    /// Whether the state of `point` is restored from [its source](Catalog::source_of). A fork record
-    /// was written after the restored log had run, and may lack what that log released meanwhile.
+    /// Whether the state of `point` is restored from [its source](Catalog::source_of). A fork
+    /// record was written after the restored log had run, and may lack what that log released
+    /// meanwhile.
     pub(crate) fn defers_to_source(&self, point: &Point) -> Result<bool> {
         let Some(source) = self.source_of(point).filter(|source| source.end >= point.end) else {
             return Ok(false);

@@ -289,8 +289,8 @@ impl Archiver {
         })
     }
 
-    /// Refuses the `Wal` of a `RaftLog` that has snapshots. They are on the primary disk, so this is
-    /// skipped while that disk fails.
+    /// Refuses the `Wal` of a `RaftLog` that has snapshots. They are on the primary disk, so this
+    /// is skipped while that disk fails.
     fn look_for_snapshots(&mut self) -> Result<()> {
         let wal = self.log.wal();
         if wal.health().on_standby.is_some() {

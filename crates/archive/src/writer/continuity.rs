@@ -131,8 +131,8 @@ pub(super) fn link(
         last_with_records = Some(block).filter(|block| block.records > 0).or(last_with_records);
     };
     let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
-    // A block header that cannot be read hides the times of the blocks after it. Whether the archive
-    // has that block intact is the uploader's concern.
+    // A block header that cannot be read hides the times of the blocks after it. Whether the
+    // archive has that block intact is the uploader's concern.
     if capture.for_each_block(base, &mut visit).is_err() {
         link = Link::Gap;
         let newest = contents.segments.last().map_or(base, FileRef::first_lsn);

@@ -67,7 +67,7 @@ pub(super) struct Expiry {
     is_unfinished: bool,
 }
 
-/// What a pass has decided.
+/// The restore points that a pass removes, and those that it retains.
 struct Selection<'a> {
     own: u32,
     /// The restore points to remove, in the order of removal.

@@ -1,4 +1,4 @@
-//! [`Inventory`]: what the store has of the log's live files, and how that is checked.
+//! [`Inventory`]: the store's parts of the log's live files, and the checks on them.
 //!
 //! Checking means forgetting the parts that turn out to be missing or damaged; the uploader then
 //! fills the holes. A run makes a bounded number of requests for files that have not changed,

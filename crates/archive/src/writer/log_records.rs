@@ -1,4 +1,4 @@
-//! [`LogRecords`]: what a log knows about its archives, shared by all its archivers.
+//! [`LogRecords`]: a log's records of its archives, shared by all its archivers.
 //!
 //! The files of [`local_archiver_state`] are on the log's primary disk. That disk may be full, or
 //! may have failed while the log runs on its standby, and archiving matters most then. So the files

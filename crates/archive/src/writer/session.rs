@@ -107,7 +107,8 @@ impl Session {
     /// Whether the store still holds this archive.
     pub(super) fn has_identity(&self, client: Client<'_>) -> Result<bool> {
         let found = tolerate_damage(Identity::read(client))?;
-        // An unreadable identity shows that the volume is mounted. `attach` has tried to replace it.
+        // An unreadable identity shows that the volume is mounted. `attach` has tried to replace
+        // it.
         let is_there = found.map_or_else(|e| e.is_unreadable(), |identity| identity.archive == self.archive);
         Ok(is_there || Mutant::SkipIdentity.is_on())
     }
@@ -223,8 +224,8 @@ impl Session {
         if client.get(&head.point.name())?.is_none() {
             return Ok(());
         }
-        // A timeline that began since the last run may be a trial restore. It must not become current
-        // just because this archiver stops afterwards.
+        // A timeline that began since the last run may be a trial restore. It must not become
+        // current just because this archiver stops afterwards.
         let mut newest = self.lineage.seen_while_alive.max(self.lineage.seen_on_return);
         for epoch in self.last_claim + 1.. {
             match Claim::read(client, epoch) {

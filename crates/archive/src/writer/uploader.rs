@@ -3,8 +3,8 @@
 //! Uploading new data and repairing old data are the same operation: fill the holes that the
 //! [`Inventory`] shows.
 //!
-//! A defect in one of the log's files must not cost all other groups their restore points. A corrupt
-//! sealed segment is archived as it is, and an unreadable snapshot is left out.
+//! A defect in one of the log's files must not cost all other groups their restore points. A
+//! corrupt sealed segment is archived as it is, and an unreadable snapshot is left out.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -16,12 +16,12 @@ use seawall_archive::{Directory, Moment, Plan, Store, status, verify};
 
 type Objects = Vec<(String, Vec<u8>)>;
 
-static GOLDEN: LazyLock<[Objects; 2]> = LazyLock::new(|| {
+static GOLDEN: LazyLock<[Objects; 3]> = LazyLock::new(|| {
     let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let golden =
         above.find_map(|dir| Some(dir.join("crates/archive/tests/golden")).filter(|dir| dir.is_dir()));
-    ["layout-1", "layout-2"].map(|layout| {
-        let store = Directory::open(golden.as_ref().unwrap().join(layout).join("plain/archive")).unwrap();
+    ["layout-1/plain", "layout-2/plain", "layout-1/raft-restored"].map(|name| {
+        let store = Directory::open(golden.as_ref().unwrap().join(name).join("archive")).unwrap();
         let mut names = store.list("").unwrap();
         names.sort();
         names.into_iter().map(|name| (name.clone(), store.get(&name).unwrap())).collect()
@@ -82,7 +82,7 @@ fn reseal(old_name: &str, name: &mut String, bytes: &mut Vec<u8>) {
 /// Returns whether the latest restore point could be restored.
 pub fn archive_manifests(input: &[u8]) -> bool {
     let Some((layout, edits)) = input.split_first() else { return false };
-    let mut objects = GOLDEN[usize::from(layout % 2)].clone();
+    let mut objects = GOLDEN[usize::from(layout % 3)].clone();
     for step in edits.chunks_exact(5).take(64) {
         let (which, at) =
             (usize::from(step[0]) % objects.len(), usize::from(u16::from_le_bytes([step[2], step[3]])));
@@ -108,6 +108,7 @@ pub fn archive_manifests(input: &[u8]) -> bool {
             drop(restore(Moment::At(*range.start())));
         }
     }
+    drop(Plan::new(&store, Moment::Latest).and_then(|plan| plan.last_entries()));
     drop(verify(&store, |_| {}));
     drop(restore(Moment::Below(Lsn::new(u64::from(*layout) * 250))));
     restore(Moment::Latest).is_ok()

@@ -143,7 +143,8 @@ fn every_negative_control_of_the_operations_is_detected() {
     }
 }
 
-/// Seeds from the long form. They reproduce these cases only while `Operations` draws the same numbers.
+/// Seeds from the long form. They reproduce these cases only while `Operations` draws the same
+/// numbers.
 #[test]
 fn operations_that_once_failed_pass() {
     let corrupt_block_header = [174, 290];

@@ -8,7 +8,7 @@ use seawall::io::sim::Rng;
 #[test]
 fn edited_manifests_never_cause_a_panic() {
     let mut rng = Rng::new(4);
-    assert!(fuzz::archive_manifests(&[0]) && fuzz::archive_manifests(&[1]), "an intact archive is restored");
+    assert!((0..3).all(|archive| fuzz::archive_manifests(&[archive])), "an intact archive is restored");
     let restored =
         (0..400).filter(|n| fuzz::archive_manifests(&crate::world::noise(&mut rng, 6 + n % 3 * 5)));
     assert!((20..380).contains(&restored.count()), "the edits must be neither all fatal nor all harmless");

@@ -57,7 +57,8 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
     Ok(Bucket::open(store, prefix.trim_matches('/')))
 }
 
-/// Checks the server's URL, from `--endpoint` or the environment. The client panics on an invalid one.
+/// Checks the server's URL, from `--endpoint` or the environment. The client panics on an invalid
+/// one.
 fn parse_endpoint(text: &str) -> Result<Url, String> {
     let refuse = |why: &dyn std::fmt::Display| format!("the endpoint {text:?} is not valid: {why}");
     if !text.starts_with("http://") && !text.starts_with("https://") {

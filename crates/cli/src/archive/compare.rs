@@ -28,7 +28,8 @@ pub(crate) struct Args {
     /// The URL of the buckets' server, such as http://127.0.0.1:9000
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
-    /// Compare the logs as they were at the end of this second, instead of the latest restore points
+    /// Compare the logs as they were at the end of this second, instead of the latest restore
+    /// points
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     at: Option<u64>,
 }

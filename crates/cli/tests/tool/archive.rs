@@ -174,7 +174,8 @@ fn a_missing_feature_is_named() {
 
 #[test]
 fn a_time_is_restored_in_its_zone_or_refused() {
-    let (archive, above) = (archive(), TempDir::new().unwrap());
+    let archive = archive();
+    let above = TempDir::new().unwrap();
     let new = above.path().join("new");
     let restore =
         ["archive", "restore", archive.path().to_str().unwrap(), new.to_str().unwrap(), "--dry-run", "--at"];

@@ -45,7 +45,8 @@ pub struct Operations<'a> {
     next_record: u64,
     /// By the timeline, epoch and run of the restore point.
     written: BTreeMap<String, Written>,
-    /// Timelines that were side branches when their machine was shut down, since the last promotion.
+    /// Timelines that were side branches when their machine was shut down, since the last
+    /// promotion.
     ended_sides: BTreeSet<u32>,
     history: Vec<Action>,
     tally: &'a mut Tally,
