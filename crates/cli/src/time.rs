@@ -256,13 +256,13 @@ mod tests {
                 assert_eq!(in_zone("UTC", &text), Ok(1_791_035_715), "{text}");
             }
         }
-        assert_eq!(in_zone("Asia/Kolkata", "Sat Oct  3 19:25:15 IST 2026"), Ok(1_791_035_715));
+        assert_eq!(in_zone("Asia/Shanghai", "Sat Oct  3 21:55:15 CST 2026"), Ok(1_791_035_715));
     }
 
     #[test]
     fn other_zones_are_refused_by_name() {
         for (text, said) in [
-            ("Sat, 03 Oct 2026 15:55:15 IST", "IST can mean +01 or +05:30"),
+            ("Sat Oct  3 15:55:15 CST 2026", "CST can mean -06 or +08"),
             ("Sat, 03 Oct 2026 15:55:15 XYZ", "XYZ is not a time zone"),
             ("2026-12-03 15:55:15 CEST", "CEST is not a time zone that has this date"),
             ("2026-10-25 02:30:00 Europe/Berlin", "can mean +01 or +02"),

@@ -106,7 +106,8 @@ mod tests {
         let boundaries =
             BatchBoundaries { known: range(64, 4096), batches: vec![range(104, 152), range(152, 400)] };
         let bytes = boundaries.encode();
-        assert!(bytes.starts_with(b"seawall archive 2\nknown 64 4096\nbatch 40 48\nbatch 0 248\nchecksum "));
+        let lines: Vec<&str> = std::str::from_utf8(&bytes).unwrap().lines().take(4).collect();
+        assert_eq!(lines, ["seawall archive 2", "known 64 4096", "batch 40 48", "batch 0 248"]);
         assert_eq!(envelope::decode("", &bytes, LAYOUT, BatchBoundaries::parse).unwrap(), boundaries);
         assert_eq!(boundaries.at(Lsn::new(128)), Boundary::Inside(range(104, 152)));
         assert_eq!(boundaries.at(Lsn::new(152)), Boundary::BetweenBatches);

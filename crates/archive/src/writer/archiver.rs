@@ -150,7 +150,7 @@ impl Archiver {
     }
 
     /// Allows the next run to start a new archive if the store is empty, although this log had an
-    /// archive there.
+    /// archive there. The permission lasts until a run has claimed a timeline.
     ///
     /// Use it once, after the archive was lost or deleted. In a permanent configuration it would
     /// make the archiver write to the empty mount point of an unmounted volume.

@@ -80,7 +80,8 @@ fn histories_that_once_failed_pass() {
         10745, 18239, 20163, 25578, 29245, 32711, 38491, 51291, 51576, 53486, 54286, 57397, 62013, 62202,
         64077, 66549, 67249, 75983, 82163, 87014, 93718, 94619,
     ];
-    let seeds = clock_jumps.into_iter().chain(adjacent_timelines);
+    // A clone continues a timeline; a volume is unmounted before a new archive has been started.
+    let seeds = clock_jumps.into_iter().chain(adjacent_timelines).chain([2_011_816, 2_068_874]);
     let failures: Vec<String> =
         seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));

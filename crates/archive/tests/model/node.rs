@@ -27,6 +27,8 @@ pub struct Node {
     pub truth: Truth,
     /// The timeline of its last successful run.
     pub timeline: Option<u32>,
+    /// Its archiver may start a new archive, and has not had a successful run since.
+    pub may_start_anew: bool,
 }
 
 impl Node {
@@ -35,7 +37,7 @@ impl Node {
         let options = Options::new().segment_size(16 << 10).block_align(256).threads(false).spare_segments(0);
         let options = options.clock(move || at(clock.load(Ordering::Relaxed)));
         let wal = options.open_on(Arc::new(disk.clone())).unwrap();
-        Node { archiver: None, wal, disk, truth, timeline: None }
+        Node { archiver: None, wal, disk, truth, timeline: None, may_start_anew: false }
     }
 
     pub fn observe(&mut self, clock: u64, skew: i64, captured: Option<u32>) {

@@ -42,6 +42,16 @@ pub struct Unreliable(Mutex<Volume>);
 pub const POINTS: &str = "catalog/points/";
 
 impl Volume {
+    /// Prints the names of all objects, and the segments that each manifest names.
+    pub fn print(&self) {
+        for (name, (_, bytes)) in &self.objects {
+            println!("{name}");
+            let text = String::from_utf8_lossy(bytes);
+            let files = text.lines().filter(|line| name.starts_with(POINTS) && line.contains(" segments/"));
+            files.for_each(|file| println!("    {file}"));
+        }
+    }
+
     pub fn size(&self) -> usize {
         self.objects.values().map(|(_, bytes)| bytes.len()).sum()
     }

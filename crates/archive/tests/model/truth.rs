@@ -43,7 +43,7 @@ impl Truth {
 
     /// Whether the log held `restored` at the end of `second`. `is_range_end` says that the next
     /// second is not restorable, so that a state captured during `second` is also right.
-    pub fn held_at(&self, second: u64, is_range_end: bool, restored: &[Record]) -> bool {
+    pub fn held_at(&self, timeline: u32, second: u64, is_range_end: bool, restored: &[Record]) -> bool {
         let captures = || self.trace.iter().filter(|seen| seen.captured.is_some());
         let may_be_partial = is_range_end || captures().any(|seen| seen.clock == second + 1);
         let is_captured =
@@ -51,9 +51,10 @@ impl Truth {
         if may_be_partial && captures().any(is_captured) {
             return true;
         }
-        // Records written after the log's last run never reached the store. The range still goes on
-        // if another timeline begins in the next second.
-        if captures().next_back().is_some_and(is_captured) {
+        // Records written after the log's last run on a timeline never reached it. The range still
+        // continues if another timeline begins in the next second, or a clone continues this one.
+        let last_on_timeline = captures().rfind(|seen| seen.captured == Some(timeline));
+        if [captures().next_back(), last_on_timeline].into_iter().flatten().any(is_captured) {
             return true;
         }
         // If the clock was right around this second, no wrong reading may stand in for it.

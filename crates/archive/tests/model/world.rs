@@ -107,6 +107,13 @@ impl<'a> World<'a> {
             tally,
         };
         let outcome = world.steps(only);
+        if outcome.is_err() && std::env::var_os("SEAWALL_TRACE").is_some() {
+            world.store.volume().print();
+            for truth in world.truths() {
+                println!("{:?}", truth.records);
+                truth.trace.iter().for_each(|seen| println!("{seen:?}"));
+            }
+        }
         outcome.map_err(|why| format!("seed {seed}: {why}\nafter {:?}", world.events))
     }
 
@@ -268,6 +275,7 @@ impl<'a> World<'a> {
         }
         self.stop_archiver(node, is_killed);
         self.nodes[node].archiver = Some(archiver);
+        self.nodes[node].may_start_anew = false;
     }
 
     fn restart(&mut self, node: usize) {
@@ -285,7 +293,7 @@ impl<'a> World<'a> {
     }
 
     fn unmount(&mut self, node: usize) -> Outcome {
-        if self.nodes[node].timeline.is_none() {
+        if self.nodes[node].timeline.is_none() || self.nodes[node].may_start_anew {
             return Ok(());
         }
         self.note("unmounted");
@@ -425,9 +433,11 @@ impl<'a> World<'a> {
         if matches!(saved, Err(Error::ArchiveMissing { .. })) {
             ensure!(self.has("lifecycle rule") || self.has("corruption"), "{saved:?}");
             self.count("new archive");
+            self.nodes[node].may_start_anew = true;
             let archiver = self.nodes[node].archiver.take().unwrap().start_new_archive();
             saved = self.nodes[node].archiver.insert(archiver).save();
         }
+        self.nodes[node].may_start_anew &= saved.is_err();
         let store = Arc::clone(&self.store);
         let Volume { written, removed, objects, .. } = &mut *store.volume();
         let mut captured = saved.as_ref().ok().map(|saved| saved.timeline);
@@ -522,7 +532,7 @@ impl<'a> World<'a> {
                 (Some((_, to)), Ok(copy)) => {
                     let is_right = |truth: &Truth| {
                         truth.has_written(copy.timeline)
-                            && truth.held_at(second, second == *to, &copy.records)
+                            && truth.held_at(copy.timeline, second, second == *to, &copy.records)
                     };
                     ensure!(
                         self.truths().any(is_right),

@@ -69,12 +69,7 @@ impl<'a> Operations<'a> {
         };
         let outcome = operations.steps(only);
         if std::env::var_os("SEAWALL_TRACE").is_some() {
-            for (name, (_, bytes)) in &operations.store.volume().objects {
-                let text = String::from_utf8_lossy(bytes);
-                let files =
-                    text.lines().filter(|line| name.starts_with("catalog/") && line.contains(" segments/"));
-                println!("{name} {:#?}", files.collect::<Vec<_>>());
-            }
+            operations.store.volume().print();
         }
         outcome.map_err(|why| format!("seed {seed}: {why}\nafter {:?}", operations.history))
     }
