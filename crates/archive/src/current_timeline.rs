@@ -138,7 +138,10 @@ fn outlives(catalog: &Catalog<'_>, side: u32, other: u32) -> bool {
     };
     // A clean stop does not record its time, which may be as late as the end of the lease before
     // it.
-    let versions = catalog.superseded().iter().filter(|version| version.id == last_of_other.id);
+    let versions = catalog
+        .superseded()
+        .iter()
+        .filter(|version| last_of_other.has_stopped() && version.id == last_of_other.id);
     let margin =
         versions.chain([last_of_other]).map(|version| version.lease).fold(MIN_OUTLIVED, Seconds::max);
     let by_dates = last_of_side.until().saturating_sub(last_of_other.until());

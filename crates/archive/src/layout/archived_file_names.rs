@@ -41,15 +41,15 @@ impl FileRef {
     }
 
     /// The copy of a corrupt segment, whose file is `len_with_footer` long. It has a key of its
-    /// own, because an intact copy of the segment has other bytes.
-    pub(crate) fn salvaged(&self, len_with_footer: u64) -> FileRef {
-        FileRef { key: format!("{}-{len_with_footer}", self.key), len: self.len }
+    /// own, because the same segment has other bytes in another timeline's log.
+    pub(crate) fn salvaged(&self, timeline: u32, len_with_footer: u64) -> FileRef {
+        FileRef { key: format!("{}-{timeline}-{len_with_footer}", self.key), len: self.len }
     }
 
     /// The number of bytes to store and to restore. For a [salvaged](FileRef::salvaged) segment
     /// that includes the footer, without which the log would not open.
     pub(crate) fn stored_len(&self) -> u64 {
-        let suffix = self.key.rsplit_once('.').and_then(|(_, suffix)| suffix.split_once('-'));
+        let suffix = self.key.rsplit_once('.').and_then(|(_, suffix)| suffix.rsplit_once('-'));
         let with_footer = suffix.and_then(|(_, len)| len.parse().ok()).filter(|len| *len < 1 << 48);
         with_footer.unwrap_or(0).max(self.len)
     }

@@ -261,7 +261,7 @@ impl Archiver {
         self.expectation = Expectation { archive: Some(session.archive()), may_start_anew: false };
         let archived =
             catalog.head(session.id().timeline).into_iter().flat_map(|head| head.contents.current());
-        self.uploader.begin_session(session.id().epoch, archived);
+        self.uploader.begin_session(session.id(), archived);
         Ok((session, captured))
     }
 

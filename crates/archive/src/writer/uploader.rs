@@ -20,6 +20,7 @@ use super::inventory::Inventory;
 use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Encoding, MAX_PART, Part};
+use crate::layout::restore_point::PointId;
 use crate::store::Client;
 
 /// The minimum and the initial limit on the stored size of a part. The limit adapts to the
@@ -43,6 +44,7 @@ pub(super) struct Uploader {
     side_files: BTreeMap<String, FileRef>,
     /// The copies of the corrupt segments that this session has found, by the segments' keys.
     salvaged: BTreeMap<String, FileRef>,
+    timeline: u32,
     part_size: u64,
     /// The number of bytes stored since [`Uploader::take_stored`].
     stored: u64,
@@ -56,6 +58,7 @@ impl Uploader {
             inventory: Inventory::default(),
             side_files: BTreeMap::new(),
             salvaged: BTreeMap::new(),
+            timeline: 0,
             part_size: FIRST_PART_SIZE,
             stored: 0,
             defect: None,
@@ -63,8 +66,13 @@ impl Uploader {
     }
 
     /// See [`Inventory::begin_session`]. Corrupt segments are read again, in case they have healed.
-    pub(super) fn begin_session<'a>(&mut self, epoch: u64, archived: impl Iterator<Item = &'a FileRef>) {
-        self.inventory.begin_session(epoch, archived);
+    pub(super) fn begin_session<'a>(
+        &mut self,
+        session: PointId,
+        archived: impl Iterator<Item = &'a FileRef>,
+    ) {
+        self.inventory.begin_session(session.epoch, archived);
+        self.timeline = session.timeline;
         self.salvaged.clear();
     }
 
@@ -151,8 +159,8 @@ impl Uploader {
             let Some(len) = holds.with_segment(|segment| Ok(segment.len_with_footer()))? else {
                 return Err(e);
             };
-            self.inventory.list(client, &[&file.salvaged(len).key])?;
-            self.salvaged.insert(file.key.clone(), file.salvaged(len));
+            self.inventory.list(client, &[&file.salvaged(self.timeline, len).key])?;
+            self.salvaged.insert(file.key.clone(), file.salvaged(self.timeline, len));
             defect = Some(e);
         }
         let copy = self.archived_as(file);
