@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use seawall::Lsn;
 
-use crate::time::seconds;
+use crate::time::utc;
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -31,7 +31,7 @@ pub enum Error {
         source: Arc<io::Error>,
     },
 
-    /// An object is missing or corrupt.
+    /// An object is missing or corrupt, or the store can read other objects but not this one.
     #[error(
         "the archive's object {name} is {what}; `seawall archive verify` shows what can still be restored"
     )]
@@ -48,9 +48,9 @@ pub enum Error {
 
     /// The requested time or LSN is past the end of the archive.
     #[error(
-        "the archive ends at LSN {end}, {} seconds after 1970, and the log may have been written since: \
+        "the archive ends at LSN {end}, {}, and the log may have been written since: \
          ask for an earlier time or LSN, or for the latest restore point",
-        seconds(*until)
+        utc(*until)
     )]
     BeyondEnd {
         /// The end of the latest restore point.
@@ -59,7 +59,8 @@ pub enum Error {
         until: SystemTime,
     },
 
-    /// The log released records between two runs of the archiver, before they were archived.
+    /// The log released records between two runs of the archiver, before they were archived, or
+    /// some of them were corrupt by then.
     #[error(
         "the log released records before they were archived, so nothing between the restore points at LSN \
          {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps"
@@ -75,16 +76,39 @@ pub enum Error {
     /// timelines, or the log's clock was stepped.
     #[error(
         "the archive cannot tell what the log held at that time: no timeline covers it, or the clock was \
-         stepped. The nearest restorable times are {} and {} seconds after 1970; a restore by LSN does not \
+         stepped. The nearest restorable times are {} and {}; a restore by LSN does not \
          depend on the clock",
-        seconds(*before),
-        seconds(*after)
+        utc(*before),
+        utc(*after)
     )]
     NotCovered {
         /// The last restorable second before the requested one.
         before: SystemTime,
         /// The first restorable second after it.
         after: SystemTime,
+    },
+
+    /// The requested LSN lies inside an atomic batch.
+    #[error(
+        "that LSN lies inside a batch, whose records were written atomically: restore below LSN {before} or \
+         {after}, or split the batch with `Plan::force`"
+    )]
+    SplitsBatch {
+        /// The LSN of the batch's first record.
+        before: Lsn,
+        /// The end of the batch.
+        after: Lsn,
+    },
+
+    /// The requested state refers to Raft snapshots that the archive does not have.
+    #[error(
+        "{}, because it was replaced or became unreadable before it was archived. Choose another restore \
+         point, or restore without it with `Plan::force`",
+        describe_lacking(groups)
+    )]
+    MissingSnapshots {
+        /// The groups, ascending.
+        groups: Vec<u64>,
     },
 
     /// Several copies of the log have archived here, and the archive cannot tell which is in
@@ -170,10 +194,22 @@ pub enum Error {
     },
 }
 
+fn describe_lacking(groups: &[u64]) -> String {
+    match groups {
+        [] => "a group would lack its snapshot".to_owned(),
+        [group] => format!("group {group} would lack its snapshot"),
+        [group, others @ ..] => {
+            format!("group {group} and {} more would each lack its snapshot", others.len())
+        }
+    }
+}
+
 /// The `what` of [`Error::Damaged`] for an object that does not exist.
 pub(crate) const MISSING: &str = "missing";
 /// The `what` of [`Error::Damaged`] for an object that fails its checksum.
 pub(crate) const CORRUPT: &str = "not what was saved";
+/// The `what` of [`Error::Damaged`] for an object that a working store cannot read.
+pub(crate) const UNREADABLE: &str = "unreadable";
 
 impl Error {
     pub(crate) fn store(op: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
@@ -187,6 +223,15 @@ impl Error {
 
     pub(crate) fn damaged(name: &str, what: &'static str) -> Error {
         Error::Damaged { name: name.to_owned(), what }
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Error::Damaged { what: UNREADABLE, .. })
+    }
+
+    /// Whether a part of the log's own files is corrupt or cannot be read.
+    pub(crate) fn is_defect_of_log(&self) -> bool {
+        matches!(self, Error::Log(seawall::Error::Corruption(_) | seawall::Error::Io { .. }))
     }
 
     pub(crate) fn is_missing(&self) -> bool {

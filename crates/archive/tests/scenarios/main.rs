@@ -1,11 +1,14 @@
 //! Incidents that backup tools are known to have, one test each, on real directories.
 
 mod clocks;
+mod consistency;
 mod cost;
 mod expiry;
 mod golden;
 mod limits;
 mod manifests;
+mod outages;
 mod store;
 mod timelines;
+mod with_snapshots;
 mod world;

@@ -7,22 +7,19 @@ use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::identity_and_claims::{Claim, Identity};
+use crate::layout::batch_boundaries::BatchBoundaries;
+use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
-
-/// After this many seconds the archiver starts a new [`Session`], which lists the catalog and all
-/// live files. The first run of a session always writes a new restore point, so a longer step of
-/// the clock is never recorded as time in which the log was idle.
-const MAX_SESSION: u64 = 3600;
+use crate::time::{Millis, Seconds};
 
 pub(super) struct Session {
     archive: u128,
     /// The id that was last used for a manifest.
     id: PointId,
-    attached_at: u64,
+    attached_at: Seconds,
     /// The highest epoch whose [`Claim`] has been examined.
     last_claim: u64,
     lineage: Lineage,
@@ -41,9 +38,10 @@ pub(super) struct Session {
 pub(super) struct Draft {
     pub(super) contents: Contents,
     pub(super) linked: Linked,
+    pub(super) batches: Option<BatchBoundaries>,
     pub(super) end: Lsn,
-    pub(super) now_ms: u64,
-    pub(super) lease: u64,
+    pub(super) now_ms: Millis,
+    pub(super) lease: Seconds,
     pub(super) is_raft: bool,
 }
 
@@ -53,7 +51,7 @@ impl Session {
         id: PointId,
         lineage: Lineage,
         previous: Option<Previous>,
-        now: u64,
+        now: Seconds,
     ) -> Self {
         Session {
             archive,
@@ -109,11 +107,14 @@ impl Session {
     /// Whether the store still holds this archive.
     pub(super) fn has_identity(&self, client: Client<'_>) -> Result<bool> {
         let found = tolerate_damage(Identity::read(client))?;
-        Ok(found.is_ok_and(|identity| identity.archive == self.archive) || Mutant::SkipIdentity.is_on())
+        // An unreadable identity shows that the volume is mounted. `attach` has tried to replace
+        // it.
+        let is_there = found.map_or_else(|e| e.is_unreadable(), |identity| identity.archive == self.archive);
+        Ok(is_there || Mutant::SkipIdentity.is_on())
     }
 
     /// Whether the session can be used for another run.
-    pub(super) fn is_valid(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+    pub(super) fn is_valid(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         if now.abs_diff(self.attached_at) > MAX_SESSION || !self.has_identity(client)? {
             return Ok(false);
         }
@@ -128,7 +129,7 @@ impl Session {
 
     /// Reads the claims on timelines that other archivers have made since the last call. Returns
     /// `false` if one is for this timeline.
-    fn holds_claim(&mut self, client: Client<'_>, now: u64) -> Result<bool> {
+    fn holds_claim(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         loop {
             match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
                 Ok(claim) if claim.timeline != self.id.timeline || Mutant::SkipFence.is_on() => {
@@ -144,11 +145,16 @@ impl Session {
 
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
     /// previous manifest with a later `until`.
-    pub(super) fn commit(&mut self, client: Client<'_>, draft: Draft) -> Result<()> {
-        if !self.holds_claim(client, draft.now_ms / 1000)? {
+    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<()> {
+        if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
-        self.stale.drain(..).for_each(|name| client.discard(&name));
+        // Without the right to delete they pile up, so one refusal ends the attempt.
+        for name in self.stale.drain(..) {
+            if !client.discard(&name) {
+                break;
+            }
+        }
         let unchanged = self.own_head().filter(|head| {
             self.is_settled
                 && (head.point.end, head.lineage) == (draft.end, self.lineage)
@@ -161,7 +167,12 @@ impl Session {
                 let point = Point { until_ms: draft.now_ms, lease: draft.lease, ..head.point };
                 (Manifest { point, ..head.clone() }, Some(head.point.name()))
             }
-            None => (self.next_manifest(draft), None),
+            None => {
+                let batches = draft.batches.take();
+                let manifest = self.next_manifest(draft);
+                batches.map_or(Ok(()), |batches| batches.write(client, manifest.point.id))?;
+                (manifest, None)
+            }
         };
         // If the put fails, the manifest may have arrived all the same.
         self.is_settled = false;
@@ -173,8 +184,15 @@ impl Session {
     }
 
     fn next_manifest(&mut self, draft: Draft) -> Manifest {
-        let Draft { contents, linked: Linked { link, first_write, tail }, end, now_ms, lease, is_raft } =
-            draft;
+        let Draft {
+            contents,
+            linked: Linked { link, first_write, tail, .. },
+            end,
+            now_ms,
+            lease,
+            is_raft,
+            ..
+        } = draft;
         self.id.run += 1;
         let point = Point {
             id: self.id,
@@ -182,11 +200,11 @@ impl Session {
             end,
             link,
             first_write: first_write.filter(|_| self.previous.is_some() || self.trusts_unlinked_times),
-            time: now_ms / 1000,
+            time: now_ms.to_seconds(),
             until_ms: now_ms,
             lease,
             file_set: contents.file_set(end),
-            legacy: None,
+            translation: Default::default(),
         };
         Manifest {
             point,
@@ -202,8 +220,24 @@ impl Session {
     /// can take over without waiting for it.
     pub(super) fn release(&self, client: Client<'_>) -> Result<()> {
         let Some(head) = self.own_head().filter(|_| self.is_settled) else { return Ok(()) };
-        if self.has_identity(client)? {
-            let released = Manifest { point: Point { lease: 0, ..head.point }, ..head.clone() };
+        // Expiry may have removed the restore point and its files since the last run.
+        if client.get(&head.point.name())?.is_none() {
+            return Ok(());
+        }
+        // A timeline that began since the last run may be a trial restore. It must not become
+        // current just because this archiver stops afterwards.
+        let mut newest = self.lineage.seen_while_alive.max(self.lineage.seen_on_return);
+        for epoch in self.last_claim + 1.. {
+            match Claim::read(client, epoch) {
+                Err(e) if e.is_missing() => break,
+                claim => newest = claim?.newest,
+            }
+        }
+        let Lineage { seen_while_alive, seen_on_return, .. } = head.lineage;
+        if newest <= self.id.timeline.max(seen_while_alive).max(seen_on_return)
+            && self.has_identity(client)?
+        {
+            let released = Manifest { point: Point { lease: Seconds::ZERO, ..head.point }, ..head.clone() };
             client.put(&released.point.name(), &released.encode())?;
         }
         Ok(())
