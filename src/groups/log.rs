@@ -13,10 +13,10 @@ use super::index::Accuracy;
 use super::index::in_memory_group::SharedGroup;
 use super::index::table::Groups;
 use super::options::GroupOptions;
-use super::purge::PurgeReport;
 use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
 use super::purge::space::{Space, account};
+use super::purge::{PurgeReport, restore_quarantined};
 use super::scrub::worker::Schedule;
 use super::scrub::{ScrubFiles, ScrubReport, pass};
 use super::shared::{AfterPurge, Shared};
@@ -223,7 +223,13 @@ impl GroupLog {
     /// As [`Wal::backup`].
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.shared.store().check_opener()?;
+        self.restore_quarantined()?;
         Ok(self.shared.store().wal.backup(dir)?)
+    }
+
+    /// Replaces tombstones by their originals, where those can be read again.
+    pub(crate) fn restore_quarantined(&self) -> Result<()> {
+        restore_quarantined(self.shared.store())
     }
 
     /// Makes one pass of the [scrubber](GroupOptions::scrub) on this thread, at full speed.

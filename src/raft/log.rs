@@ -276,6 +276,7 @@ impl RaftLog {
     /// As [`RaftLog::backup`].
     pub fn backup_on(&self, disk: Arc<dyn Disk>) -> Result<BackupReport> {
         self.shared.check_opener()?;
+        self.shared.log().restore_quarantined()?;
         let _kept = self.shared.snapshots().keep();
         let (capture, files) = self.capture()?;
         let mut copy = capture.with_files_in(snapshot::DIRECTORY, snapshot::is_snapshot).copy_to(disk)?;

@@ -155,7 +155,10 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let size = wal.segments().last().map_or(0, |s| s.file_bytes);
     let mut relocation = Relocation::new(store, &earlier, size);
     if !wal.quarantined().is_empty() && !is_full(store) {
-        match relocation.restore() {
+        // Restore only tombstones in sealed segments, so that this purge does not relocate an entry
+        // into the same segment twice.
+        let sealed = wal.segments().iter().rfind(|s| s.sealed).map_or(Lsn::ZERO, |s| s.end_lsn);
+        match relocation.restore(sealed) {
             // The next purge tries again.
             Err(e) if e.is_full() => {}
             restored => restored?,
@@ -198,6 +201,25 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     store.groups.list_unreadable(report.unreadable);
     describe(store, &before, &mut report)?;
     Ok(Purged { report, unreadable })
+}
+
+/// Relocates the quarantined entries that can be read again. A backup copies no quarantined file,
+/// so it would otherwise have only their tombstones.
+pub(super) fn restore_quarantined(store: &Store) -> Result<()> {
+    if store.wal.quarantined().is_empty() || is_full(store) {
+        return Ok(());
+    }
+    let _one_at_a_time = store.hold_purges();
+    let segments = store.wal.segments();
+    let earlier = earlier_times(&store.wal, &segments);
+    let size = segments.last().map_or(0, |s| s.file_bytes);
+    match Relocation::new(store, &earlier, size).restore(Lsn::MAX) {
+        // A full disk must not prevent a backup.
+        Err(e) if e.is_full() => return Ok(()),
+        restored => restored?,
+    }
+    store.groups.list_unreadable(None);
+    Ok(())
 }
 
 /// Releases all records below the lowest live LSN, and returns that LSN.

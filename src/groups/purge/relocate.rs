@@ -281,16 +281,13 @@ impl<'a> Relocation<'a> {
     }
 
     /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.
-    pub(in crate::groups) fn restore(&mut self) -> Result<()> {
+    pub(in crate::groups) fn restore(&mut self, below: Lsn) -> Result<()> {
         let wal = &self.store.wal;
-        // Restore only tombstones in sealed segments, so that this does not relocate an entry into
-        // the same segment twice.
-        let sealed = wal.segments().iter().rfind(|s| s.sealed).map_or(Lsn::ZERO, |s| s.end_lsn);
         // Reading a bad sector can take seconds, so each file gets one failed attempt.
         let mut failed = BTreeSet::new();
         for group in self.store.groups.all() {
             let tombstones: Vec<_> = group.contents.read().live_tombstones().collect();
-            for (index, from, tombstone) in tombstones.into_iter().filter(|(_, lsn, _)| *lsn < sealed) {
+            for (index, from, tombstone) in tombstones.into_iter().filter(|(_, lsn, _)| *lsn < below) {
                 let Some((id, _)) = tombstone.original().filter(|(id, _)| !failed.contains(id)) else {
                     continue;
                 };
