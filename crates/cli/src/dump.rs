@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::record_display::{DisplayRecord, Filter};
+use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
 use crate::{open_log_view, style};
@@ -30,6 +30,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let log = open_log_view::open_damaged(&args.dir)?;
+    let selection = args.filter.select(&log)?;
     let kind = space_usage::likely_kind(&args.dir, &log);
     let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(args.from))).flatten();
     let mut health = Health::Good;
@@ -42,7 +43,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         if segment.end_lsn().get() <= args.from || segment.first_lsn().get() >= args.to {
             continue;
         }
-        for line in lines(args, kind, streams.as_ref(), segment, as_json) {
+        for line in lines(args, &selection, kind, streams.as_ref(), segment, as_json) {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
@@ -83,13 +84,14 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
 /// One output line per selected record of a segment, interleaved with the corruption found.
 fn lines<'a>(
     args: &'a Args,
+    selection: &'a Selection,
     kind: Kind,
     streams: Option<&'a Streams>,
     segment: &'a SegmentReader,
     as_json: bool,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     segment.salvage().filter_map(move |head| match head {
-        Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !args.filter.matches(&head) => None,
+        Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !selection.matches(&head) => None,
         Ok(head) => {
             let entry = streams.and_then(|streams| streams.entry(&head));
             let line = |record| args.filter.line(&record, kind, entry.as_ref(), as_json);

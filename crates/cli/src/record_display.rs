@@ -4,17 +4,21 @@ use std::num::NonZeroU16;
 use std::ops::RangeInclusive;
 
 use seawall::groups::GroupView;
-use seawall::{Error, Label, Lsn, RecordHead, SegmentReader};
+use seawall::{Error, Label, LogView, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
+use crate::failure::Failure;
 use crate::space_usage::Kind;
-use crate::stream_display::Entry;
+use crate::stream_display::{Entry, NamedStream};
 
 #[derive(clap::Args)]
 pub(crate) struct Filter {
-    /// Only records of this stream (a Raft group)
-    #[arg(long, visible_alias = "stream")]
+    /// Only records of this group
+    #[arg(long)]
     group: Option<u64>,
+    /// Only records of the stream with this name. The id of a group selects that group, as with --group
+    #[arg(long, value_name = "NAME", conflicts_with = "group")]
+    stream: Option<String>,
     /// Only records with these sequence numbers (Raft indexes): one, or FIRST..LAST, both included
     #[arg(long, value_parser = range)]
     index: Option<RangeInclusive<u64>>,
@@ -36,11 +40,32 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     }
 }
 
-impl Filter {
+/// A [`Filter`] whose stream was looked up in a log.
+pub(crate) struct Selection {
+    group: Option<u64>,
+    /// Earlier records belong to a former group with the same id.
+    since: Lsn,
+    index: Option<RangeInclusive<u64>>,
+}
+
+impl Selection {
     pub(crate) fn matches(&self, head: &RecordHead) -> bool {
         let of = |f: fn(&seawall::Label) -> u64| head.label.as_ref().map(f);
-        self.group.is_none_or(|g| of(|l| l.stream) == Some(g))
+        head.lsn >= self.since
+            && self.group.is_none_or(|g| of(|l| l.stream) == Some(g))
             && self.index.as_ref().is_none_or(|i| of(|l| l.sequence).is_some_and(|s| i.contains(&s)))
+    }
+}
+
+impl Filter {
+    pub(crate) fn select(&self, log: &LogView) -> Result<Selection, Failure> {
+        let all = Selection { group: self.group, since: Lsn::ZERO, index: self.index.clone() };
+        let Some(name) = &self.stream else { return Ok(all) };
+        match (NamedStream::find(log, name), name.parse()) {
+            (Ok(stream), _) => Ok(Selection { group: Some(stream.group), since: stream.created, ..all }),
+            (Err(_), Ok(group)) => Ok(Selection { group: Some(group), ..all }),
+            (Err(failure), Err(_)) => Err(failure),
+        }
     }
 
     /// Formats a record as one line, without a line break. `kind` is the layer that wrote the log.

@@ -7,6 +7,8 @@ use seawall::streams::StreamInfo;
 use seawall::{Label, LogView, Lsn, RecordHead};
 use serde_json::{Value, json};
 
+use crate::failure::Failure;
+
 /// Record kinds of the groups layer: see `docs/FORMAT.md`.
 const ENTRIES: std::ops::Range<u8> = 0x80..0xc0;
 const CREATED: u8 = 0xe1;
@@ -24,6 +26,38 @@ pub(crate) fn json(stream: &StreamInfo) -> Value {
         "first_offset": stream.offsets.start, "end_offset": stream.offsets.end,
         "consumers": stream.positions.iter().map(consumer).collect::<Vec<_>>(),
     })
+}
+
+/// The stream that a name leads to.
+pub(crate) struct NamedStream {
+    pub(crate) group: u64,
+    /// The LSN of the stream's creation, or 0 if that record was released.
+    pub(crate) created: Lsn,
+}
+
+impl NamedStream {
+    /// The id of an existing group wins over a stream that has this number as its name.
+    pub(crate) fn find(log: &LogView, name: &str) -> Result<NamedStream, Failure> {
+        let view = GroupView::salvage(log)?.0;
+        if let Some(group) = name.parse().ok().filter(|group| view.indexes(*group).is_some()) {
+            return Ok(NamedStream { group, created: Lsn::ZERO });
+        }
+        let streams = StreamInfo::all(&view);
+        // Of two untagged streams with one name, the name leads to the newer one.
+        let Some((&group, _)) = streams.iter().rfind(|(_, stream)| stream.name == name) else {
+            let why = format!("the log has no stream {}; `seawall groups` lists its streams", quoted(name));
+            return Err(Failure::Undone(why));
+        };
+        let created = creations(log, Lsn::ZERO).get(&group).copied().unwrap_or(Lsn::ZERO);
+        Ok(NamedStream { group, created })
+    }
+}
+
+/// The LSN at which each group was last created, in the segments from the LSN `from` on.
+fn creations(log: &LogView, from: Lsn) -> HashMap<u64, Lsn> {
+    let segments = log.segments().iter().filter(|segment| segment.end_lsn() > from);
+    let heads = segments.flat_map(|segment| segment.salvage().flatten());
+    heads.filter_map(|head| Some((head.label.filter(|l| l.kind == CREATED)?.stream, head.lsn))).collect()
 }
 
 /// The streams of a log, for describing its records.
@@ -49,11 +83,7 @@ impl Streams {
     pub(crate) fn of(log: &LogView, from: Lsn) -> Option<Streams> {
         let view = GroupView::salvage(log).ok()?.0;
         let by_group = Some(StreamInfo::all(&view)).filter(|streams| !streams.is_empty())?;
-        let segments = log.segments().iter().filter(|segment| segment.end_lsn() > from);
-        let heads = segments.flat_map(|segment| segment.salvage().flatten());
-        let created =
-            heads.filter_map(|head| Some((head.label.filter(|l| l.kind == CREATED)?.stream, head.lsn)));
-        Some(Streams { view, by_group, created: created.collect() })
+        Some(Streams { view, by_group, created: creations(log, from) })
     }
 
     pub(crate) fn entry(&self, head: &RecordHead) -> Option<Entry<'_>> {

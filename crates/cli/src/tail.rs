@@ -9,7 +9,7 @@ use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
-use crate::record_display::{DisplayRecord, Filter};
+use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
 use crate::{dump, open_log_view};
@@ -46,13 +46,14 @@ struct Progress {
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
+    let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
     let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
         let (lines, seen) = match open_log_view::read(
             &args.dir,
-            |log| read_new_records(args, log, &at, left, as_json),
+            |log| read_new_records(args, &selection, log, &at, left, as_json),
             |_| false,
         ) {
             // Retry once: a read that races with the writer may fail spuriously.
@@ -100,6 +101,7 @@ fn heads(segment: &SegmentReader, lsn: Lsn) -> impl Iterator<Item = Result<Recor
 /// position after them.
 fn read_new_records(
     args: &Args,
+    selection: &Selection,
     log: &LogView,
     at: &Progress,
     most: u64,
@@ -117,7 +119,7 @@ fn read_new_records(
                 continue;
             }
             next = head.lsn.plus(1);
-            if args.filter.matches(&head) {
+            if selection.matches(&head) {
                 let record = match DisplayRecord::read(segment, head.lsn) {
                     Err(Error::Corruption(c)) if c.reason == CorruptionReason::Tombstone => Err(c),
                     read => Ok(read?),

@@ -48,6 +48,30 @@ fn streams_are_shown_by_name_and_offset() {
 }
 
 #[test]
+fn dump_and_tail_select_a_stream_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let streams = Streams::open(dir.path()).unwrap();
+    for name in ["orders/0", "7", "99"] {
+        streams.stream(name).unwrap().append(format!("for {name}")).unwrap();
+    }
+    streams.log().create_group(7, None).unwrap().append(&["plain 7"]).unwrap().1.wait().unwrap();
+    streams.log().close().unwrap();
+    let dir = dir.path().to_str().unwrap();
+    let payloads = |args: &[&str]| {
+        let output = text(&seawall(args));
+        output.lines().filter_map(|line| Some(line.split_once("bytes: ")?.1.to_owned())).collect::<Vec<_>>()
+    };
+    let last = |args: &[&str]| payloads(args).pop().unwrap();
+
+    assert_eq!(last(&["dump", dir, "--stream", "orders/0"]), "for orders/0");
+    assert_eq!(last(&["tail", dir, "--from", "0", "--count", "2", "--stream", "99"]), "for 99");
+    assert_eq!(last(&["dump", dir, "--stream", "7"]), "plain 7");
+    let missing = seawall(&["dump", dir, "--stream", "orders/1"]);
+    assert_eq!(missing.status.code(), Some(2));
+    assert!(text(&missing).contains("no stream \"orders/1\""), "{}", text(&missing));
+}
+
+#[test]
 fn every_command_reports_a_tombstone() {
     let (copy, tagged) = (tempfile::tempdir().unwrap(), "../../tests/golden/v2-streams-tagged");
     golden::put(copy.path(), &golden::files_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(tagged)));
