@@ -333,6 +333,11 @@ impl Group {
 }
 
 impl Contents {
+    /// A counter that rises whenever entries are truncated or replaced.
+    pub(crate) fn cuts(&self) -> u64 {
+        self.cuts
+    }
+
     /// The end of the longest prefix of entries whose records are all below the LSN `durable`.
     pub(crate) fn durable_end(&self, durable: Lsn) -> u64 {
         let (first, end) = (self.first_index(), self.end_index());

@@ -69,7 +69,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `error`, `id_map`, `options` | errors; maps by group id; options |
-//! | `state`, `stream_tag` | positions and fields; the tag that makes a group a stream |
+//! | `state`, `stream_tag`, `stream_owner` | positions and fields; the tag that makes a group a stream; the keys of its auxiliary groups |
 //! | `codec` | the encoding of records |
 //! | `index`, `summary`, `entry_waiters` | groups in memory; segment footers; async readers |
 //! | `replay` | rebuilding the groups at open |
@@ -105,6 +105,7 @@ mod scrub;
 mod shared;
 mod shared_store;
 mod state;
+pub(crate) mod stream_owner;
 pub(crate) mod stream_tag;
 mod submit_async;
 mod summary;

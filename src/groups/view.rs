@@ -20,6 +20,7 @@ use crate::{Label, LogView, RecordHead};
 #[derive(Debug)]
 pub struct GroupView {
     groups: BTreeMap<u64, Contents>,
+    history: u64,
 }
 
 impl GroupView {
@@ -47,7 +48,7 @@ impl GroupView {
                 Err(e) => incomplete.push(e),
             }
         }
-        Ok((GroupView { groups }, incomplete))
+        Ok((GroupView { groups, history: log.history()? }, incomplete))
     }
 
     /// Like [`GroupView::of`], for a corrupt log ([`LogView::open_damaged`]). Skips unreadable
@@ -73,7 +74,7 @@ impl GroupView {
                 .flat_map(|(id, contents)| tombstones(log, *id, contents))
                 .map(|c| Error::Log(c.into())),
         );
-        Ok((GroupView { groups: merged.into_iter().collect() }, wrong))
+        Ok((GroupView { groups: merged.into_iter().collect(), history: log.history()? }, wrong))
     }
 
     /// The ids of all groups, ascending.
@@ -135,6 +136,10 @@ impl GroupView {
 
     pub(crate) fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {
         self.groups.iter().map(|(id, contents)| (*id, contents))
+    }
+
+    pub(crate) fn history(&self) -> u64 {
+        self.history
     }
 
     pub(crate) fn get(&self, group: u64) -> Option<&Contents> {

@@ -179,6 +179,11 @@ impl LogView {
         }
     }
 
+    /// A number that changes whenever the log may have lost acknowledged records.
+    pub(crate) fn history(&self) -> Result<u64> {
+        Ok(crate::wal::recovery::History::of(&crate::io::names(&*self.disk)?).number())
+    }
+
     /// Adds a codec that records in the log were encoded with. If two codecs have the same id, the
     /// first is used.
     #[must_use]

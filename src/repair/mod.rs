@@ -41,7 +41,7 @@ use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::manager::random_salt;
 use crate::wal::recovery::take_lock;
-use crate::wal::recovery::{FooterState, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
+use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
 use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, clear_footer};
 
 pub use loss::Loss;
@@ -298,6 +298,10 @@ impl Plan {
         // An earlier process may have left directory entries unsynced, and the following steps
         // depend on them.
         sync_names(&**disk)?;
+        // Without its superblock, nothing proves that the log still has its newest segments.
+        if self.loss.is_some() || self.rebuilt.is_some() {
+            History::mark_rewound_if_tracked(&*self.dirs.at(Side::Primary))?;
+        }
         for kept in self.footers() {
             let segment = &kept.member.segment;
             let file = disk.open(&segment.name, Access::ReadWrite);

@@ -10,9 +10,8 @@ use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, fingerpr
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO};
-use crate::io::{Dirs, Disk, names, sync_names};
-use crate::wal::recovery::is_foreign;
-use crate::wal::recovery::take_lock;
+use crate::io::{Dirs, Disk, Side, names, sync_names};
+use crate::wal::recovery::{History, is_foreign, take_lock};
 use crate::wal::segment::SuperblockFile;
 
 /// The result of an undo.
@@ -26,7 +25,8 @@ pub struct Undone {
 }
 
 /// Restores the files that [`Plan::apply`](super::Plan::apply) saved in `undo_dir`, and removes
-/// newer segments. All data written to the repaired log is lost. `undo_dir` cannot be used again.
+/// newer segments. All data written to the repaired log is lost, so [streams](crate::streams) get
+/// new ids. `undo_dir` cannot be used again.
 ///
 /// # Errors
 /// [`Error::Locked`] when the log is open; [`Error::Repair`] when the saved copy is incomplete or
@@ -42,6 +42,7 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     for entry in &manifest.entries {
         check(disk, undo_dir, entry)?;
     }
+    History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
     for layer in manifest.directories.iter().map(Some).chain([None]) {
         restore(disk, undo_dir, &manifest, layer, &mut done)?;

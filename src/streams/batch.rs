@@ -8,12 +8,13 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::auxiliary_groups::{self, POSITION};
+use super::auxiliary_groups;
 use super::catalog::Streams;
 use super::error::{Error, Result, check_name, is_conflict};
 use super::stream::Stream;
+use crate::groups::stream_owner::POSITION;
 use crate::groups::stream_tag::end_offset;
-use crate::groups::{EntryKind, Error as GroupError, GroupLog, WriteBatch};
+use crate::groups::{EntryKind, Error as GroupError, GroupLog, ReserveUse, WriteBatch};
 use crate::{Flush, Ticket};
 
 /// After this many conflicts, a batch makes the other writers pause. A batch over many busy streams
@@ -29,6 +30,14 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// together with their stream. Any others are invisible from then on, and the next trim removes
 /// them.
 const MAX_AUXILIARY: usize = 64;
+
+/// On a full disk, positions may use the reserve, because storing them lets an outbox drain. They
+/// leave the rest for the trim that frees the space.
+const WHILE_DRAINING: ReserveUse = ReserveUse::Leaving { quarters: 2, pages: 3 };
+
+/// A position at the end of its stream may use more. A full disk refuses appends, so each consumer
+/// needs this once, however many of its earlier positions were refused.
+const WHEN_DRAINED: ReserveUse = ReserveUse::Leaving { quarters: 1, pages: 0 };
 
 /// Appends, consumer positions and removals that become durable atomically.
 ///
@@ -77,6 +86,9 @@ impl<'a> StreamBatch<'a> {
 
     /// Stores the next offset that `consumer` will read from this stream. It may move backwards,
     /// but not beyond the end of the stream, including this batch's appends.
+    ///
+    /// A batch without appends also works on a [full disk](crate::guide::streams#a-full-disk),
+    /// within a share of the log's reserve.
     pub fn set_position(&mut self, stream: &Stream, consumer: impl AsRef<str>, offset: u64) {
         self.positions.push((stream.clone(), checked_copy(consumer.as_ref()), Some(offset)));
     }
@@ -99,6 +111,7 @@ impl<'a> StreamBatch<'a> {
         let offsets = self.appends.iter().map(append).collect::<Result<_>>()?;
         // The last operation on a position wins.
         let mut positions = BTreeMap::new();
+        let mut reserve = WHEN_DRAINED;
         for (stream, consumer, offset) in &self.positions {
             let consumer = consumer.as_ref().map_err(Error::clone)?;
             let nth = stream.group().add_to(batch)?;
@@ -107,7 +120,15 @@ impl<'a> StreamBatch<'a> {
             if let Some(offset) = offset.filter(|offset| *offset > end) {
                 return Err(Error::Position { offset, end });
             }
+            if offset.is_some_and(|offset| offset < end) {
+                reserve = WHILE_DRAINING;
+            }
             positions.insert(stream.owner().key(POSITION, consumer), *offset);
+        }
+        if self.appends.is_empty() && !positions.is_empty() {
+            batch.set_reserve_use(reserve);
+            // An idle consumer that keeps storing its position must not use up the reserve.
+            positions.retain(|key, offset| auxiliary_groups::number(log, key) != *offset);
         }
         let mut removals = BTreeMap::new();
         for (key, offset) in positions {

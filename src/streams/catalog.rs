@@ -5,10 +5,10 @@
 
 use std::path::Path;
 
-use super::auxiliary_groups::random_id;
 use super::error::{Result, check_name, is_conflict};
 use super::stream::Stream;
 use super::untagged;
+use crate::groups::stream_owner::random_id;
 use crate::groups::stream_tag::{self, Tag};
 use crate::groups::{Error as GroupError, GroupLog, State};
 use crate::{Batch, Flush};
@@ -36,6 +36,7 @@ impl Streams {
     pub fn of(log: GroupLog) -> Result<Self> {
         log.wal().opener().check()?;
         log.all_groups().prepare_for_streams()?;
+        log.wal().track_history();
         Ok(Streams { log })
     }
 

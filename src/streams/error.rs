@@ -32,7 +32,7 @@ pub enum Error {
     /// A consumer position lies beyond the end of its stream.
     #[error(
         "position {offset} is beyond the end of the stream, {end}: check that it came from this stream, \
-         and not from an earlier one with the same name (`Stream::id`)"
+         and that the stream was not replaced, restored or truncated since (`Stream::id`)"
     )]
     Position {
         /// The position that was passed.

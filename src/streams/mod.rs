@@ -36,8 +36,8 @@
 //!
 //! 1. A name has one stream, and only groups that were created or used as streams are trimmed.
 //! 2. A stream's offsets are contiguous and increase.
-//! 3. A stream that is removed and created again has a new [`Stream::id`], and no consumer
-//!    positions.
+//! 3. Under one [`Stream::id`], an offset that was durable always refers to the same message. No
+//!    stored position skips a message, and a stream that is created again has none.
 //! 4. [`Streams::trim`] drops only expired records, and drops them eventually, even after a wrong
 //!    clock, corruption in any stream, or a full disk.
 //! 5. A record that cannot be read is never skipped, and a read error that goes away loses nothing.
@@ -46,7 +46,8 @@
 //!
 //! A stream is a group whose field 11 holds a tag with its name and id. An entry's term is the
 //! number of offsets up to that entry minus the number of entries, so an offset is resolved without
-//! reading a record. Consumer positions are small groups of their own.
+//! reading a record. Consumer positions are small groups of their own. [`Stream::id`] combines the
+//! id in the tag with a number for the last rewind of the stream, and one for that of the log.
 
 mod auxiliary_groups;
 mod batch;

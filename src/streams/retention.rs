@@ -15,8 +15,8 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
-use super::auxiliary_groups::{CLOCK_MARKS, VALUE};
 use super::stream::Stream;
+use crate::groups::stream_owner::{METADATA, VALUE};
 use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};
 use crate::util::mutant::mutant;
@@ -95,7 +95,7 @@ pub(super) struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     pub(super) fn new(log: &'a GroupLog) -> Self {
-        let has_marks = !log.named_with_prefix(&[CLOCK_MARKS]).is_empty();
+        let has_marks = !log.named_with_prefix(&[METADATA]).is_empty();
         Planner { log, now: log.wal().now(), cutoffs: HashMap::new(), sizes: Sizes::of(log.wal()), has_marks }
     }
 
@@ -152,7 +152,7 @@ impl<'a> Planner<'a> {
 
     fn marks_of(&self, stream: &Stream) -> Vec<Mark> {
         let stored = || {
-            let group = self.log.named(&stream.owner().key(CLOCK_MARKS, "")).pop()?;
+            let group = self.log.named(&stream.owner().clock_marks_key()).pop()?;
             let marks = decode_marks(group.read().ok()?.state().get(VALUE)?.1);
             Some(marks)
         };

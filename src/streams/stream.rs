@@ -7,9 +7,10 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use super::auxiliary_groups::{self, Owner, POSITION};
+use super::auxiliary_groups;
 use super::batch::{stage_append, submit_retrying};
-use super::error::{Result, check_name};
+use super::error::{Error, Result, check_name};
+use crate::groups::stream_owner::{Owner, POSITION};
 use crate::groups::stream_tag::end_offset;
 use crate::groups::{Contents, Error as GroupError, Group, Position};
 use crate::{Flush, Ticket};
@@ -21,7 +22,7 @@ use crate::{Flush, Ticket};
 #[derive(Clone, Debug)]
 pub struct Stream {
     name: Arc<str>,
-    id: u64,
+    tag_id: u64,
     group: Group,
 }
 
@@ -36,21 +37,22 @@ pub struct Message {
 }
 
 impl Stream {
-    pub(super) fn new(name: &str, id: u64, group: Group) -> Self {
-        Stream { name: name.into(), id, group }
+    pub(super) fn new(name: &str, tag_id: u64, group: Group) -> Self {
+        Stream { name: name.into(), tag_id, group }
     }
 
     /// The stream that a group holds, unless it holds none or was removed.
     pub(super) fn of(group: Group) -> Option<Self> {
         let contents = group.read().ok()?;
         let tag = contents.state().tag()?;
-        let (name, id) = (tag.name()?.into(), tag.id);
+        let name = tag.name()?.into();
+        let tag_id = tag.id;
         drop(contents);
-        Some(Stream { name, id, group })
+        Some(Stream { name, tag_id, group })
     }
 
     pub(super) fn owner(&self) -> Owner {
-        Owner { group: self.group.id(), id: self.id }
+        Owner { group: self.group.id(), id: self.tag_id }
     }
 
     /// The stream's name.
@@ -59,13 +61,19 @@ impl Stream {
         &self.name
     }
 
-    /// A random number that is drawn when the stream is created, and stored with it. A consumer
-    /// that keeps its offset elsewhere should keep this too: if the id differs, the stream was
-    /// removed and created again, and its offsets restarted at 0. It is 0 for a stream written by a
-    /// release without stream ids.
+    /// A random number that changes whenever the stream's offsets may be used again: when the
+    /// stream is removed and created again, when its group is truncated or reset, and when the log
+    /// is restored or loses records to a repair. A consumer that keeps its offset outside the log
+    /// keeps the id with it, and starts over when the id differs: see [the
+    /// guide](crate::guide::streams#reused-offsets).
+    ///
+    /// Until one of these events, it is 0 for a stream written by a release without stream ids.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.id
+        let log = self.group.log();
+        let owner = self.owner();
+        let rewind = auxiliary_groups::number(&log, &owner.rewind_key()).unwrap_or(0);
+        owner.public_id(log.wal().history(), rewind)
     }
 
     /// The group that holds the stream.
@@ -109,7 +117,8 @@ impl Stream {
         submit_retrying(&self.group.log(), flush, |batch| stage_append(batch, self, payload.as_ref(), count))
     }
 
-    /// The offsets in use, including those that are not yet durable.
+    /// The offsets in use, including those that are not yet durable. A power failure can take those
+    /// back, so a consumer that starts at the end first [waits for](Stream::wait_for) the last one.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
@@ -135,8 +144,13 @@ impl Stream {
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the first record cannot be read, or the stream
-    /// was removed.
+    /// was removed. [`Error::Position`] when `offset` is beyond the end of a stream that has lost
+    /// offsets (see [`Stream::id`]), because waiting for it would skip their replacements.
     pub fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>> {
+        let end = self.offsets()?.end;
+        if offset > end && self.id() != self.tag_id {
+            return Err(Error::Position { offset, end });
+        }
         loop {
             match self.group.read_consistent(|| self.read_once(offset, max_bytes)) {
                 // The first record was trimmed after the lookup.
@@ -194,9 +208,7 @@ impl Stream {
     /// was removed.
     pub fn position(&self, consumer: &str) -> Result<Option<u64>> {
         check_name(consumer)?;
-        let group = self.group.log().named(&self.owner().key(POSITION, consumer)).pop();
-        let position =
-            group.and_then(|group| Some(auxiliary_groups::position(group.read().ok()?.state())?.2));
+        let position = auxiliary_groups::number(&self.group.log(), &self.owner().key(POSITION, consumer));
         drop(self.group.read()?);
         Ok(position)
     }

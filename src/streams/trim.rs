@@ -6,7 +6,7 @@
 //!                                   └── use the reserve if that frees the oldest segment; repeat
 //! ```
 
-use super::auxiliary_groups::{self, CLOCK_MARKS};
+use super::auxiliary_groups;
 use super::bulk_submit::submit_in_batches;
 use super::catalog::Streams;
 use super::error::Result;
@@ -27,8 +27,32 @@ pub struct Trimmed {
     pub purge: PurgeReport,
 }
 
-/// A stream's group, and its last expired entry.
-type Expiry = (Group, Position);
+/// A change that was planned for a stream.
+#[derive(Clone)]
+struct Planned<T> {
+    stream: Stream,
+    /// The number of truncations of the stream's group before the plan was made.
+    cuts: u64,
+    change: T,
+}
+
+/// The last expired entry of a stream.
+type Expiry = Planned<Position>;
+
+impl<T> Planned<T> {
+    /// Adds the stream to the batch and returns its slot, unless the stream was truncated since the
+    /// plan was made: the plan's indexes may belong to new entries then. A later truncation
+    /// conflicts with the batch.
+    fn bind(&self, batch: &mut WriteBatch) -> Result<Option<usize>, GroupError> {
+        let group = self.stream.group();
+        let nth = group.add_to(batch)?;
+        if mutant!(group.read()?.cuts() != self.cuts, TrimsAfterRewind => false) {
+            return Ok(None);
+        }
+        batch.depend_on(nth)?;
+        Ok(Some(nth))
+    }
+}
 
 impl Streams {
     /// Drops the expired records of each stream, and frees the segments that held them. `keep`
@@ -47,12 +71,14 @@ impl Streams {
         let (mut planner, mut expiries, mut marks) = (Planner::new(log), Vec::new(), Vec::new());
         let streams = self.all();
         for stream in &streams {
-            let plan = match planner.plan(stream, keep(stream.name())) {
+            let keep = keep(stream.name());
+            let cuts = stream.group().read_last()?.cuts();
+            let plan = match planner.plan(stream, keep) {
                 Err(GroupError::NoSuchGroup { .. }) => continue,
                 plan => plan?,
             };
-            expiries.extend(plan.last_expired.map(|last| (stream.group().clone(), last)));
-            marks.extend(plan.marks.map(|marks| (stream.clone(), marks)));
+            expiries.extend(plan.last_expired.map(|change| Planned { stream: stream.clone(), cuts, change }));
+            marks.extend(plan.marks.map(|change| Planned { stream: stream.clone(), cuts, change }));
         }
         // The planner may hold a segment open, which would keep its space from being freed.
         drop(planner);
@@ -81,14 +107,11 @@ fn apply(
     reserve: ReserveUse,
     records: &mut u64,
 ) -> Result<(), GroupError> {
-    let stage = |batch: &mut WriteBatch, (group, last): &Expiry| {
-        let nth = group.add_to(batch)?;
-        // The stream may have been truncated since it was planned.
-        if batch.term(nth, last.index) != Some(last.term) {
-            return Ok(0);
-        }
+    let stage = |batch: &mut WriteBatch, expiry: &Expiry| {
+        let Some(nth) = expiry.bind(batch)? else { return Ok(0) };
+        let last = expiry.change;
         let first = batch.ends(nth)?.0.map_or(0, |before| before.index + 1);
-        batch.purge(group.id(), *last)?;
+        batch.purge(expiry.stream.group().id(), last)?;
         Ok((last.index + 1).saturating_sub(first))
     };
     submit_in_batches(log, expiries, 0, reserve, &stage, records)
@@ -104,15 +127,19 @@ fn apply_on_full_disk(
     trimmed: &mut Trimmed,
 ) -> Result<(), GroupError> {
     loop {
-        expiries.retain(|(group, last)| group.indexes().is_ok_and(|indexes| indexes.contains(&last.index)));
+        expiries.retain(|expiry| {
+            expiry.stream.group().indexes().is_ok_and(|all| all.contains(&expiry.change.index))
+        });
         let oldest = log.wal().first_lsn();
-        let forecast = log.forecast(expiries.iter().map(|(group, last)| (group.id(), last.index + 1)))?;
+        let firsts = expiries.iter().map(|expiry| (expiry.stream.group().id(), expiry.change.index + 1));
+        let forecast = log.forecast(firsts)?;
         if mutant!(expiries.len() as u64 <= forecast.affordable.max(forecast.spare), TrimSpendsReserve => true)
         {
             return apply(log, &expiries, ReserveUse::All, &mut trimmed.records);
         }
         if forecast.needed.len() as u64 <= forecast.affordable {
-            let is_needed = |(group, _): &&Expiry| forecast.needed.binary_search(&group.id()).is_ok();
+            let is_needed =
+                |expiry: &&Expiry| forecast.needed.binary_search(&expiry.stream.group().id()).is_ok();
             let needed: Vec<Expiry> = expiries.iter().filter(is_needed).cloned().collect();
             apply(log, &needed, ReserveUse::All, &mut trimmed.records)?;
         }
@@ -127,9 +154,13 @@ fn apply_on_full_disk(
 
 /// Stores the changed clock marks (which let records with future timestamps expire; see
 /// `retention`), and removes the auxiliary groups of removed streams.
-fn update_auxiliary(log: &GroupLog, marks: &[(Stream, Vec<u8>)]) -> Result<(), GroupError> {
-    let store = |batch: &mut WriteBatch, (stream, marks): &(Stream, Vec<u8>)| {
-        let key = stream.owner().key(CLOCK_MARKS, "");
+fn update_auxiliary(log: &GroupLog, marks: &[Planned<Vec<u8>>]) -> Result<(), GroupError> {
+    let store = |batch: &mut WriteBatch, planned: &Planned<Vec<u8>>| {
+        if planned.bind(batch)?.is_none() {
+            return Ok(0);
+        }
+        let marks = &planned.change;
+        let key = planned.stream.owner().clock_marks_key();
         if marks.is_empty() {
             log.named(&key).iter().try_for_each(|group| auxiliary_groups::remove(batch, group))?;
         } else {
@@ -138,7 +169,7 @@ fn update_auxiliary(log: &GroupLog, marks: &[(Stream, Vec<u8>)]) -> Result<(), G
         Ok(0)
     };
     // A new auxiliary group's State also has its key and the headers of two fields.
-    let largest = marks.iter().map(|(_, marks)| marks.len()).max().unwrap_or(0) + 128;
+    let largest = marks.iter().map(|planned| planned.change.len()).max().unwrap_or(0) + 128;
     submit_in_batches(log, marks, largest, ReserveUse::Never, &store, &mut 0)?;
     let remove = |batch: &mut WriteBatch, group: &Group| auxiliary_groups::remove(batch, group).map(|()| 0);
     submit_in_batches(log, &auxiliary_groups::orphans(log), 0, ReserveUse::Never, &remove, &mut 0)

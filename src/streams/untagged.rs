@@ -17,7 +17,7 @@ pub(super) fn store_tags(log: &GroupLog, streams: &[Stream]) {
     let lacks_tag = |stream: &&Stream| {
         let is_untagged = |state: &State| state.tag().is_some_and(|tag| tag.role == Role::UntaggedStream);
         let group = stream.group();
-        stream.id() == 0
+        stream.owner().id == 0
             && group.is_stream()
             && group.read().is_ok_and(|contents| is_untagged(contents.state()))
     };

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::auxiliary_groups::{self, Owner};
+use super::auxiliary_groups;
 use crate::groups::GroupView;
+use crate::groups::stream_owner::{Owner, number_in};
 
 /// A stream in a [`GroupView`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,8 +13,8 @@ use crate::groups::GroupView;
 pub struct StreamInfo {
     /// The stream's name.
     pub name: String,
-    /// The random number that distinguishes this stream from others that had its name: see
-    /// [`Stream::id`](super::Stream::id).
+    /// See [`Stream::id`](super::Stream::id). In a backup or a repaired log, the first open changes
+    /// it once more.
     pub id: u64,
     /// The offsets in use.
     pub offsets: Range<u64>,
@@ -28,6 +29,7 @@ impl StreamInfo {
     #[must_use]
     pub fn all(view: &GroupView) -> BTreeMap<u64, StreamInfo> {
         let mut streams = BTreeMap::new();
+        let mut rewinds = BTreeMap::new();
         for (group, contents) in view.contents() {
             let Some((name, id)) = contents.state().tag().and_then(|tag| Some((tag.name()?, tag.id))) else {
                 continue;
@@ -37,13 +39,22 @@ impl StreamInfo {
             streams.insert(group, StreamInfo { name, id, offsets, positions, auxiliary_groups });
         }
         for (auxiliary, contents) in view.contents() {
-            let Some((_, Owner { group, id }, _)) = auxiliary_groups::parse(contents.state()) else {
+            let Some((_, owner, _)) = auxiliary_groups::parse(contents.state()) else {
                 continue;
             };
-            let Some(stream) = streams.get_mut(&group).filter(|stream| stream.id == id) else { continue };
+            let Some(stream) = streams.get_mut(&owner.group).filter(|stream| stream.id == owner.id) else {
+                continue;
+            };
+            if contents.state().tag().is_some_and(|tag| tag.key == owner.rewind_key()) {
+                rewinds.extend(number_in(contents.state()).map(|number| (owner.group, number)));
+            }
             stream.auxiliary_groups.push(auxiliary);
             let position = auxiliary_groups::position(contents.state());
             stream.positions.extend(position.map(|(_, name, offset)| (name.to_owned(), offset)));
+        }
+        for (group, stream) in &mut streams {
+            let rewind = rewinds.get(group).copied().unwrap_or(0);
+            stream.id = Owner { group: *group, id: stream.id }.public_id(view.history(), rewind);
         }
         streams
     }

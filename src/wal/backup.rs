@@ -3,7 +3,7 @@
 //! ```text
 //!  capture   commit an empty batch ── read the durable LSN, D ── pin the segments up to D
 //!  copy      for each segment: verify every record, copy the blocks up to D, sync
-//!  finish    sync the directory ── write the superblock of a log that ends at D
+//!  finish    mark the copy as rewound, sync the directory ── write the superblock of a log that ends at D
 //! ```
 //!
 //! The *capture* fixes the contents of the backup: the segments up to D.
@@ -44,7 +44,7 @@ use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, SubmitOptions};
-use crate::wal::recovery::{LOCK, RESTORED};
+use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND};
 use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
 
 /// A summary of a completed backup.
@@ -479,7 +479,7 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     let is_unfinished = |names: &[String]| {
         names.iter().any(|name| name == UNFINISHED)
             && names.iter().all(|name| {
-                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED].contains(&&**name)
+                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED, REWOUND].contains(&&**name)
             })
     };
     // A process that was killed while it held the lock leaves the lock file behind.
@@ -493,7 +493,9 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     let found = names(&**disk)?;
     if is_unfinished(&found) {
         side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
-        remove_those(&**disk, &found, |name| parse_file_name(name).is_some() || name == RESTORED)?;
+        remove_those(&**disk, &found, |name| {
+            parse_file_name(name).is_some() || [RESTORED, REWOUND].contains(&name)
+        })?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
         return Err(occupied());
@@ -575,7 +577,8 @@ impl UnfinishedBackup {
     /// [`Error::Io`]. The backup is then removed.
     pub fn finish(mut self) -> Result<BackupReport> {
         self.opener.check()?;
-        sync_names(&*self.disk)?;
+        // This also syncs the directory entries of the segments.
+        History::mark_rewound(&*self.disk)?;
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
         // From here on the directory may be a valid log even if a later step fails, so `drop` must
         // keep it.

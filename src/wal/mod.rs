@@ -242,6 +242,17 @@ impl Wal {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
     }
 
+    /// A number that changes whenever the log may have lost acknowledged records; 0 if it never
+    /// has.
+    pub(crate) fn history(&self) -> u64 {
+        self.log.history
+    }
+
+    /// Makes repairs change [`Wal::history`] from now on.
+    pub(crate) fn track_history(&self) {
+        self.log.track_history();
+    }
+
     /// The space that batches may still take from the reserve, the disk space set aside for a full
     /// disk.
     pub(crate) fn reserve_space(&self) -> manager::ReserveSpace {

@@ -6,6 +6,7 @@
 pub(super) mod cpu_prefetch;
 pub(super) mod pending_group_state;
 pub(super) mod staged_changes;
+mod stream_rewind;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,12 +18,16 @@ use super::error::{Error, Result, StreamProblem};
 use super::index::in_memory_group::{ConflictSet, Contents, SharedGroup, Touched};
 use super::shared_store::Store;
 use super::state::{EntryKind, Field, Position, Root, Start, State};
-use super::stream_tag::{self, Role, Tag};
+use super::stream_owner::Owner;
+use super::stream_tag::{self, Role, Tag, end_offset};
 use super::summary::changes::Change;
+use crate::format::PAGE;
+use crate::format::block::BLOCK_HEADER;
 use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
 use pending_group_state::{Draft, check_start};
 use staged_changes::{InBatch, Replaces, Staged, push_state};
+use stream_rewind::StreamRewind;
 
 /// The largest field value, in bytes, that a batch may set and still use the reserve (the disk
 /// space that the log sets aside so that it can free segments on a full disk).
@@ -41,6 +46,13 @@ pub(crate) enum ReserveUse {
     /// Only if the batch is small. It need not free space itself: the protocol guarantees that
     /// space can be freed once the batch is durable.
     Precondition,
+    /// As `IfFreeing`, and otherwise if a restart would still find this many `quarters` of the
+    /// reserve, even after this many further `pages` of small batches. The batch helps the
+    /// application to free space, but nothing guarantees that it will.
+    Leaving {
+        quarters: u64,
+        pages: u64,
+    },
     /// The whole reserve. The caller has checked that a segment can then be freed.
     All,
 }
@@ -171,8 +183,31 @@ impl WriteBatch {
             self.staged.note(nth, &Change::Truncate(from), Touched::only(ConflictSet::Log))?;
             let at = Position { index: from, term: 0 };
             self.staged.records.push_labelled(label(Kind::Truncated, group, at), &[]);
+            self.note_rewind(nth, from, self.draft(nth)?.ends().1)?;
         }
         Ok(())
+    }
+
+    /// Must follow each change that discards the entries from `index` on of the group in slot
+    /// `nth`. `kept` is the position that the group's log continues after.
+    #[cold]
+    fn note_rewind(&mut self, nth: usize, index: u64, kept: Option<Position>) -> Result<()> {
+        let group = &self.draft(nth)?.group;
+        if !group.is_stream() {
+            return Ok(());
+        }
+        let from = kept.map_or(0, end_offset);
+        let contents = group.contents.read();
+        // No consumer can have seen the entries that this batch appended itself.
+        let was_visible = index < contents.end_index() || from < contents.offsets().end;
+        let owner = contents.state().tag().map(|tag| Owner { group: group.id, id: tag.id });
+        drop(contents);
+        let Some(owner) = owner.filter(|_| was_visible) else { return Ok(()) };
+        self.staged.at_mut(nth)?.touched.add(Touched::only(ConflictSet::Rest));
+        let mut rewinds = std::mem::take(&mut self.staged.rewinds);
+        let staged = StreamRewind::stage(self, &rewinds, owner, from).map(|rewind| rewinds.extend(rewind));
+        self.staged.rewinds = rewinds;
+        staged
     }
 
     /// Stages the removal of all entries up to and including `to`. If `to` is beyond the last
@@ -241,8 +276,10 @@ impl WriteBatch {
         self.staged.at_mut(nth)?.draft.reset(after)?;
         let root = Root { start: Start::after(after), state };
         let record = push_state(&mut self.staged.records, StateKind::Reset, group, &root);
+        let first = root.start.first;
         let change = Change::State(StateKind::Reset, record, Arc::new(root));
-        self.staged.note(nth, &change, Touched::LOG_AND_PURGE)
+        self.staged.note(nth, &change, Touched::LOG_AND_PURGE)?;
+        self.note_rewind(nth, first, after)
     }
 
     /// Checks that `new` may replace the stream tag (the state field that marks a stream) of the
@@ -387,6 +424,13 @@ impl WriteBatch {
             ReserveUse::Never => false,
             ReserveUse::IfFreeing => self.frees_space(),
             ReserveUse::Precondition => self.is_small(),
+            ReserveUse::Leaving { quarters, pages } => {
+                let reserve = self.store.wal.reserve_space();
+                let block = (self.size_in_log() + BLOCK_HEADER as u64).next_multiple_of(PAGE as u64);
+                let is_spare =
+                    reserve.after_restart(block + pages * PAGE as u64) >= reserve.size / 4 * quarters;
+                self.frees_space() || mutant!(is_spare, PositionsSpendReserve => true)
+            }
             ReserveUse::All => return true,
         };
         let is_low = || self.store.wal.reserve_space().is_below(self.store.groups.reserve_needed());
@@ -447,9 +491,16 @@ impl WriteBatch {
     }
 
     fn admit(&self) -> Result<()> {
+        self.admit_groups()?;
+        self.staged.rewinds.iter().try_for_each(|rewind| rewind.admit(&self.store.groups))?;
         if mutant!(!self.staged.names.is_empty(), StreamName => false) {
             self.admit_names()?;
         }
+        Ok(())
+    }
+
+    /// Checks that no other batch has changed what this one depends on.
+    fn admit_groups(&self) -> Result<()> {
         if self.store.groups.applied() == self.begun_after {
             return Ok(());
         }
@@ -544,10 +595,15 @@ impl Appender<'_> {
         let staged = &mut self.batch.staged;
         let draft = &mut staged.at_mut(self.nth)?.draft;
         let term = draft.term_to_store(index, term)?;
+        let replaces = index < draft.end_index();
+        let kept = replaces.then(|| draft.before(index)).transpose()?;
         draft.append(index, term)?;
         let entry = Position { index, term };
         let at = staged.records.push_labelled(label(Kind::Entry(kind), self.group, entry), parts);
         staged.append(self.nth, entry, at)?;
+        if let Some(kept) = kept {
+            self.batch.note_rewind(self.nth, index, kept)?;
+        }
         self.next = index + 1;
         Ok(index)
     }

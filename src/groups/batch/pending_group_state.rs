@@ -133,16 +133,16 @@ impl Draft {
         Ok(any)
     }
 
+    /// The entry before `index`, or the last purged one; `None` before index 0.
+    pub(in crate::groups) fn before(&self, index: u64) -> Result<Option<Position>> {
+        let Some(index) = index.checked_sub(1) else { return Ok(None) };
+        // The group may no longer have the entry, if it changed after the batch first read it.
+        let term = self.term(index).ok_or(Error::BatchConflict { group: self.id() })?;
+        Ok(Some(Position { index, term }))
+    }
+
     fn cut(&mut self, from: u64) -> Result<()> {
-        self.last = match from.checked_sub(1) {
-            // The group may no longer have the entry at `index`, if the group changed after the
-            // batch first read it.
-            Some(index) => match self.term(index) {
-                Some(term) => Some(Position { index, term }),
-                None => return Err(Error::BatchConflict { group: self.id() }),
-            },
-            None => None,
-        };
+        self.last = self.before(from)?;
         self.end = from;
         self.own_terms.cut_from(from);
         self.own_from = self.own_from.min(from);

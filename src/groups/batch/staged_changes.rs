@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::cpu_prefetch::{GroupAddresses, Prefetcher};
 use super::pending_group_state::Draft;
+use super::stream_rewind::StreamRewind;
 use crate::groups::codec::state_record::encode_header;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
@@ -43,6 +44,7 @@ pub(in crate::groups) struct Staged {
     /// The slot and the key of each tagged group (a stream or its auxiliary group) that the batch
     /// creates.
     pub(in crate::groups) names: Vec<(usize, Box<[u8]>)>,
+    pub(in crate::groups) rewinds: Vec<StreamRewind>,
     /// The memory addresses to prefetch, one item per slot of `groups`.
     pub(in crate::groups) ahead: Prefetcher,
     /// The groups of the previous batch that `ahead` remembers, by slot. Taking a group from here
@@ -283,6 +285,7 @@ impl Staged {
         self.changes.clear();
         self.next.clear();
         self.names.clear();
+        self.rewinds.clear();
     }
 }
 

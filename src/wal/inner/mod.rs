@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::{Error, Result};
 use crate::io::Opener;
-use crate::io::{Dirs, Lock};
+use crate::io::{Dirs, Lock, Side};
 use crate::lsn::Lsn;
 use crate::util::clock::Clock;
 use crate::util::sync::Mutex;
@@ -21,7 +21,7 @@ use crate::wal::manager::{Holds, SegmentManager, SegmentTable};
 use crate::wal::observe::observer::{Observed, Observer};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
-use crate::wal::recovery::LOCK;
+use crate::wal::recovery::{History, LOCK};
 use crate::wal::segment::{Record, Segment};
 use crate::wal::stall_detector::Monitor;
 pub(crate) use pre_open_view::FoundLog;
@@ -37,6 +37,9 @@ pub(crate) struct Log {
     /// Set when the log begins to close.
     pub(crate) is_closed: AtomicBool,
     pub(crate) recovery: Recovery,
+    /// See [`History::number`].
+    pub(crate) history: u64,
+    has_history_file: AtomicBool,
     pub(crate) holds: Arc<Holds>,
     closer: Arc<Closer>,
 }
@@ -63,6 +66,21 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
+    /// Makes repairs change the number of this log's [`History`]. A failure is reported as a
+    /// background error, because a log on a full or failed disk must stay readable.
+    pub(crate) fn track_history(&self) {
+        if self.has_history_file.load(Ordering::Relaxed) {
+            return;
+        }
+        // A closed log no longer owns its directory.
+        let lock = self.closer.lock.lock();
+        if lock.is_some() {
+            let started = History::start(&*self.dirs.at(Side::Primary));
+            self.has_history_file.store(started.is_ok(), Ordering::Relaxed);
+            self.segments.record_error(&started);
+        }
+    }
+
     /// Everything below this LSN is durable.
     #[inline]
     pub(crate) fn durable_lsn(&self) -> Lsn {

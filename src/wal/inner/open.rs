@@ -35,7 +35,7 @@ impl Log {
         let recover = || -> Result<Opened, E> {
             let mut opened = recovery::open(&dirs, options, &mut random_salt)?;
             accept(&FoundLog::of(disk, &opened, options))?;
-            opened.settle(&dirs, options)?;
+            opened.settle(&dirs, options, &mut random_salt)?;
             Ok(opened)
         };
         let opened = recover().inspect_err(|e: &E| {
@@ -117,10 +117,25 @@ impl Log {
             observed: options.observed.clone(),
             lock: Mutex::new(Some(lock)),
         });
+        let history = opened.history.number();
+        let has_history_file = AtomicBool::new(opened.history.is_tracked());
         let holds = Arc::new(Holds::new(opener.clone()));
         let is_closed = AtomicBool::new(false);
         Ok((
-            Log { opener, dirs, pipeline, segments, counters, monitor, is_closed, recovery, holds, closer },
+            Log {
+                opener,
+                dirs,
+                pipeline,
+                segments,
+                counters,
+                monitor,
+                is_closed,
+                recovery,
+                history,
+                has_history_file,
+                holds,
+                closer,
+            },
             initial,
         ))
     }

@@ -51,8 +51,10 @@ pub(crate) struct ReserveSpace {
     /// The log has just been opened and has not yet tried to allocate the reserve, so it does not
     /// know whether the disk is full either.
     pub(crate) is_estimate: bool,
-    /// The part of `left` that a restart would find after one more small batch.
-    after_restart: u64,
+    /// The unused space in the last segment made from the reserve. A restart loses it.
+    in_segment: u64,
+    /// The part of `left` that remains in the reserve file once the next segment is made from it.
+    after_next_segment: u64,
     /// The value of `left` when the reserve was largest, since the log was opened.
     peak: u64,
 }
@@ -62,7 +64,15 @@ impl ReserveSpace {
     /// above can free a segment, if the log were then reopened. Always `false` if the reserve has
     /// stayed below a third of `needed` since the open: it is too small to be worth saving.
     pub(crate) fn is_below(self, needed: u64) -> bool {
-        self.after_restart < needed && self.peak >= needed / 3
+        self.after_restart(PAGE as u64) < needed && self.peak >= needed / 3
+    }
+
+    /// The part of `left` that a restart would find after this many more bytes of blocks.
+    pub(crate) fn after_restart(self, bytes: u64) -> u64 {
+        if bytes <= self.in_segment {
+            return self.left - self.in_segment;
+        }
+        self.after_next_segment.min(self.left.saturating_sub(bytes))
     }
 }
 
@@ -102,11 +112,11 @@ impl Reserve {
         let in_segment = limit.saturating_sub(start.max(end.get()));
         let is_allocated = self.is_allocated.load(Ordering::Relaxed);
         let bytes = if is_allocated { self.bytes() } else { size_of(&self.active().0, RESERVE_FILE) };
-        let next_piece = if in_segment >= PAGE as u64 { 0 } else { self.piece_of(bytes, 0) };
         ReserveSpace {
             left: in_segment + self.capacity_of(bytes),
             size: self.capacity_of(self.target.load(Ordering::Relaxed)),
-            after_restart: self.capacity_of(bytes - next_piece),
+            in_segment,
+            after_next_segment: self.capacity_of(bytes - self.piece_of(bytes, 0)),
             peak: self.capacity_of(self.peak.load(Ordering::Relaxed).max(bytes)),
             is_estimate: !is_allocated,
         }

@@ -10,6 +10,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::history::History;
 use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name, quarantined_by};
 use crate::format::superblock::FILE_NAME;
@@ -52,6 +53,7 @@ pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
+        || History::has_file(name)
         || quarantined_by(name).is_some()
         || failover_block::segment_of(name).is_some()
 }

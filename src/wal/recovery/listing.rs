@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::file_classification::{First, is_foreign, is_log_name, is_temporary, open_named};
+use super::history::History;
 use super::restore_failover_block::overlay;
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
 use crate::format::segment::{Generation, Predecessor, SegmentHeader, parse_file_name, quarantined_by};
@@ -42,6 +43,7 @@ pub(super) struct Listing {
     pub(super) foreign: Vec<String>,
     /// The highest segment id that may be in use.
     pub(super) highest_id: SegmentId,
+    pub(super) history: History,
 }
 
 /// The classification of a file that is named like a retained segment.
@@ -58,6 +60,7 @@ impl Listing {
         let mut block_copies = Vec::new();
         // Sorted names list the segments in id order.
         let names = names(&**disk)?;
+        listing.history = History::of(&names);
         let marked = names.iter().filter_map(|name| quarantined_by(name));
         listing.quarantined = marked.map(|(id, name)| (id, name.to_owned())).collect();
         for name in names {

@@ -36,6 +36,7 @@
 mod broken_chain;
 mod file_classification;
 mod find_corruption;
+mod history;
 mod intact_prefix;
 mod listing;
 mod open_standby;
@@ -67,6 +68,7 @@ use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve
 pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
 pub(crate) use file_classification::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
 pub(crate) use find_corruption::{proven_by, walk};
+pub(crate) use history::{History, REWOUND};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
 pub(crate) use listing::predecessors_since;
 use open_standby::Evacuated;
@@ -93,6 +95,7 @@ pub(crate) struct Opened {
     /// The next segment id that no file has used.
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
+    pub(crate) history: History,
     pub(crate) leftovers: Leftovers,
     /// The file names of the segments that have a quarantine marker, which keeps a file with
     /// unreadable entries after its release. From [`Catalog::quarantined`].
@@ -131,8 +134,13 @@ impl Leftovers {
 
 impl Opened {
     /// Commits the recovered state to the directory.
-    pub(crate) fn settle(&mut self, dirs: &Dirs, options: &Checked) -> Result<()> {
+    pub(crate) fn settle(&mut self, dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<()> {
         self.make_ready_for_changes(dirs)?;
+        let primary = dirs.at(Side::Primary);
+        if self.report.lost_standby.is_some() {
+            self.history.rewind(&*primary)?;
+        }
+        self.history.settle(&*primary, random)?;
         let version = version_of(dirs, options, self.superblock.content());
         // Raise the format version before writing anything that the old version cannot express.
         with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
@@ -236,6 +244,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         current: None,
         next_id,
         report,
+        history: catalog.history.clone(),
         ends: catalog.sealed().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
         quarantined: catalog.quarantined,

@@ -16,6 +16,7 @@ use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
 use super::file_classification::{LOCK, is_log_name, not_locked};
+use super::history::History;
 use super::restore_failover_block::restore_blocks;
 
 /// Opens the directory of a log for reading, together with its standby if it has one.
@@ -195,7 +196,12 @@ pub fn forget_standby(dir: &Path) -> Result<()> {
     let disk = open_directory(dir)?;
     let _lock = disk.lock(LOCK).map_err(|e| not_locked(disk.path(), e))?;
     match SuperblockFile::find(&Dirs::single(&disk), Access::ReadWrite)? {
-        FoundSuperblock::Some(mut superblock) => superblock.part(),
+        FoundSuperblock::Some(mut superblock) => {
+            if superblock.content().other.is_some_and(|other| !other.is_unused) {
+                History::mark_rewound(&*disk)?;
+            }
+            superblock.part()
+        }
         FoundSuperblock::None | FoundSuperblock::Damaged(_) => Ok(()),
     }
 }

@@ -17,6 +17,7 @@ use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Landmark, Segment, Window, search_from};
 
+use super::history::History;
 use super::listing::{Candidate, Listing, overlap};
 use super::tail_verdict::{Facts, Found, Proof, decide};
 
@@ -57,6 +58,7 @@ pub(crate) struct Catalog {
     pub(crate) foreign: Vec<String>,
     /// The highest segment id that may be in use.
     pub(crate) highest_id: SegmentId,
+    pub(super) history: History,
     /// The directory, for messages.
     pub(super) dir: PathBuf,
 }
@@ -98,8 +100,16 @@ impl Catalog {
         for (_, damage) in listing.contradictions {
             refuse_overlap(damage)?;
         }
-        let Listing { mut candidates, recyclable, quarantined, temporaries, foreign, highest_id, .. } =
-            listing;
+        let Listing {
+            mut candidates,
+            recyclable,
+            quarantined,
+            temporaries,
+            foreign,
+            highest_id,
+            history,
+            ..
+        } = listing;
         let mut catalog = Catalog {
             members: Vec::new(),
             strays: Vec::new(),
@@ -108,6 +118,7 @@ impl Catalog {
             quarantined,
             temporaries,
             foreign,
+            history,
             highest_id,
             dir: disk.path().to_owned(),
         };

@@ -199,7 +199,10 @@ fn was_moving(directory: &Path, unfinished: &Path) -> bool {
 fn is_moved_first(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let is_segment = name.to_str().is_some_and(|name| parse_file_name(name).is_some());
-    is_segment || ["reserve", "snapshots", "restored", "archiver"].map(OsStr::new).contains(&name.as_os_str())
+    is_segment
+        || ["reserve", "snapshots", "restored", "rewound", "archiver"]
+            .map(OsStr::new)
+            .contains(&name.as_os_str())
 }
 
 /// Removes the files that an interrupted run had already moved into the destination.
