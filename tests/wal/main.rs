@@ -34,6 +34,7 @@ mod streams_batches;
 mod streams_corruption;
 mod streams_model;
 mod streams_retention;
+mod streams_rewinds;
 mod streams_rules;
 mod streams_support;
 mod timestamps;

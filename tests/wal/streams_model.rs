@@ -1,17 +1,19 @@
 //! A seeded model test of streams, in which the environment misbehaves.
 //!
-//! Random steps (concurrent creations, appends and trims, batches, direct writes to groups,
-//! removals, kills, wrong clocks, corruption, read errors, a full disk) are applied to a log and to
-//! a plain list per stream. The invariants are those in the documentation of `seawall::streams`,
-//! and each has a mutant. `SEAWALL_SEEDS` sets the number of seeds.
+//! Each seed draws its steps from a random subset of [`ACTIONS`], and applies them to a log and to a
+//! plain list per stream. The invariants are those in the documentation of `seawall::streams`, and
+//! each has a mutant. `SEAWALL_SEEDS` sets the number of seeds, and `SEAWALL_FIRST_SEED` the first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use seawall::Flush;
+use seawall::groups::repair::DropPlan;
 use seawall::groups::{EntryKind, Field, Position, State};
-use seawall::io::sim::{Rng, SECTOR};
+use seawall::io::sim::{Rng, SECTOR, SimDisk};
+use seawall::repair::{Choice, Plan, undo};
 use seawall::streams::{Keep, Stream, Streams};
+use seawall_test_support::{damage, golden};
 
 use crate::streams_support::{Env, HOUR, SEGMENT, START, YEAR, fill_segments, for_an_hour};
 
@@ -22,7 +24,7 @@ const NAMES: [&str; 5] = [AUDIT, "a", "b", "c", "d"];
 /// The application's own group.
 const OWN: u64 = 1 << 40;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Record {
     offsets: Range<u64>,
     payload: Vec<u8>,
@@ -31,12 +33,30 @@ struct Record {
     is_corrupt: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Model {
-    id: u64,
+    /// `None` after an event that may reuse offsets. No other event may change the id.
+    id: Option<u64>,
+    /// The serial number of every record that leads up to `end`, trimmed ones included.
+    history: Vec<u64>,
     end: u64,
     records: VecDeque<Record>,
     positions: BTreeMap<String, u64>,
+}
+
+type Models = BTreeMap<&'static str, Model>;
+
+struct Backup {
+    disk: SimDisk,
+    models: Models,
+}
+
+/// The ways in which a write to a stream's group can discard the stream's newest records.
+#[derive(Clone, Copy, Debug)]
+enum Rewind {
+    Truncate,
+    Overwrite,
+    Reset,
 }
 
 /// The way in which a run's clock goes wrong. The guide states what is lost if a trim runs while
@@ -52,8 +72,12 @@ struct Run {
     rng: Rng,
     env: Env,
     handles: [Streams; 2],
-    models: BTreeMap<&'static str, Model>,
+    models: Models,
     ids: BTreeSet<u64>,
+    /// For each id that a stream ever had, the history that a consumer has read under that id. Such
+    /// a consumer keeps its offset outside the log, and may come back at any time.
+    consumed: BTreeMap<u64, Vec<u64>>,
+    backup: Option<Backup>,
     now: u64,
     skew: Skew,
     serial: u64,
@@ -76,8 +100,18 @@ impl Run {
         let own = handles[0].log().create_group_with(OWN, None, state).unwrap();
         own.append(&["the application's"]).unwrap().1.wait().unwrap();
         let skew = [Skew::None, Skew::AheadDuringAppends, Skew::BehindDuringTrims][(seed % 3) as usize];
-        let (models, ids) = Default::default();
-        let mut run = Run { rng: Rng::new(seed), env, handles, models, ids, now: START, skew, serial: 0 };
+        let mut run = Run {
+            rng: Rng::new(seed),
+            env,
+            handles,
+            models: Models::new(),
+            ids: BTreeSet::new(),
+            consumed: BTreeMap::new(),
+            backup: None,
+            now: START,
+            skew,
+            serial: 0,
+        };
         run.restart(|_| {});
         run
     }
@@ -94,7 +128,7 @@ impl Run {
         let stream = self.streams().stream(name).unwrap();
         if !self.models.contains_key(name) {
             assert!(self.ids.insert(stream.id()), "an id was reused");
-            self.models.insert(name, Model { id: stream.id(), ..Model::default() });
+            self.models.insert(name, Model { id: Some(stream.id()), ..Model::default() });
         }
         stream
     }
@@ -110,6 +144,8 @@ impl Run {
         let model = self.models.get_mut(name).unwrap();
         assert!(offsets.start == model.end && !offsets.is_empty(), "{name}: {offsets:?} after {}", model.end);
         model.end = offsets.end;
+        self.serial += 1;
+        model.history.push(self.serial);
         model.records.push_back(Record { offsets, payload, time: self.now, is_corrupt: false });
     }
 
@@ -220,6 +256,174 @@ impl Run {
         }
     }
 
+    /// Discards some of the newest records of a stream through its group.
+    fn rewind(&mut self) {
+        let name = self.name();
+        let stream = self.stream(name);
+        let how = [Rewind::Truncate, Rewind::Overwrite, Rewind::Reset][self.rng.below(3) as usize];
+        let indexes = stream.group().indexes().unwrap();
+        if indexes.is_empty() {
+            return;
+        }
+        let kept = self.rng.below(indexes.end - indexes.start);
+        let from = indexes.start + kept;
+        let group = stream.group();
+        let log = group.log();
+        let payload = self.payload(name);
+        let mut batch = log.batch();
+        match how {
+            Rewind::Truncate => batch.truncate(group.id(), from).unwrap(),
+            Rewind::Overwrite => {
+                batch.append(group.id(), from).unwrap().push(0, EntryKind::ZERO, &[&payload]).unwrap();
+            }
+            Rewind::Reset => batch.reset(group.id(), None, group.state().unwrap()).unwrap(),
+        }
+        log.commit(batch).unwrap();
+        match how {
+            Rewind::Truncate => self.follow_rewind(name, kept as usize),
+            Rewind::Overwrite => {
+                self.follow_rewind(name, kept as usize);
+                let end = self.models[name].end;
+                self.record(name, end..end + 1, payload);
+            }
+            Rewind::Reset => {
+                let model = self.models.get_mut(name).unwrap();
+                let positions = model.positions.keys().map(|consumer| (consumer.clone(), 0)).collect();
+                *model = Model { positions, ..Model::default() };
+            }
+        }
+    }
+
+    /// Keeps only this many of a stream's records in the model. A stored position must not skip the
+    /// records that will take the freed offsets.
+    fn follow_rewind(&mut self, name: &str, kept: usize) {
+        let model = self.models.get_mut(name).unwrap();
+        model.id = None;
+        model.end = model.records[kept].offsets.start;
+        model.history.truncate(model.history.len() - (model.records.len() - kept));
+        model.records.truncate(kept);
+        model.positions.values_mut().for_each(|position| *position = model.end.min(*position));
+    }
+
+    /// Replaces all records of a stream after a trim has planned to drop some of them. The
+    /// replacements have the same offsets, and have not expired.
+    fn rewind_during_a_trim(&mut self) {
+        let stream = self.stream("a");
+        self.stream("b");
+        let counts: Vec<u64> =
+            self.models["a"].records.iter().map(|record| record.offsets.end - record.offsets.start).collect();
+        if counts.is_empty() {
+            return;
+        }
+        let payloads: Vec<_> = counts.iter().map(|_| self.payload(AUDIT)).collect();
+        let streams = self.streams();
+        let replace = || {
+            let mut batch = streams.log().batch();
+            batch.truncate(stream.group().id(), stream.group().indexes().unwrap().start).unwrap();
+            streams.log().commit(batch).unwrap();
+            let mut batch = streams.batch();
+            payloads.iter().zip(&counts).for_each(|(payload, count)| batch.append(&stream, payload, *count));
+            streams.commit(&batch).unwrap();
+        };
+        // Streams are planned in the order of their names.
+        let replace_after_planning = |name: &str| {
+            if name == "b" {
+                replace();
+            }
+            policy(name)
+        };
+        streams.trim(replace_after_planning).unwrap();
+        self.follow_rewind("a", 0);
+        for (payload, count) in payloads.into_iter().zip(counts) {
+            let end = self.models["a"].end;
+            self.record("a", end..end + count, payload);
+        }
+        self.follow_trim(false);
+    }
+
+    /// Takes a backup. A restore from an archive finishes its copy in the same way.
+    fn back_up(&mut self) {
+        let dir = tempfile::tempdir().unwrap();
+        match self.handles[0].log().backup(dir.path()) {
+            Ok(_) => {}
+            Err(seawall::groups::Error::Log(seawall::Error::Corruption(_))) => return,
+            Err(e) => panic!("{e}"),
+        }
+        let disk = damage::disk_of(&golden::files_in(dir.path()));
+        self.backup = Some(Backup { disk, models: self.models.clone() });
+    }
+
+    /// Replaces the log by a copy of the backup, which can be restored again later.
+    fn restore(&mut self) {
+        let Some(backup) = &self.backup else { return };
+        let models = backup.models.clone();
+        self.env.disk = backup.disk.kill();
+        self.handles = handles(&self.env);
+        self.roll_back_to(models);
+    }
+
+    fn roll_back_to(&mut self, models: Models) {
+        self.models = models;
+        self.models.values_mut().for_each(|model| model.id = None);
+    }
+
+    /// Appends a record to a stream of its own, and returns a text that only this record has.
+    fn append_victim(&mut self) -> Vec<u8> {
+        let needle = self.payload(AUDIT);
+        self.streams().stream("victim").unwrap().append(&needle).unwrap();
+        needle
+    }
+
+    /// Appends a few records, which the consumers read.
+    fn append_and_consume(&mut self) {
+        for _ in 0..3 {
+            self.append();
+        }
+        self.consume();
+    }
+
+    fn has_corruption(&self) -> bool {
+        !seawall::verify_on(&self.env.as_disk()).unwrap().is_ok() || !self.env.verify().is_empty()
+    }
+
+    /// Corrupts a record, and repairs the log by truncating it there.
+    fn cut(&mut self) {
+        if self.has_corruption() {
+            // The repair would truncate at the earlier corruption.
+            return;
+        }
+        let models = self.models.clone();
+        let needle = self.append_victim();
+        self.append_and_consume();
+        self.restart(|env| {
+            env.flip(&needle, 3);
+            Plan::of(&env.as_disk(), Choice::Cut).unwrap().apply(Some(&Env::new().as_disk())).unwrap();
+        });
+        self.streams().remove("victim").unwrap();
+        self.roll_back_to(models);
+    }
+
+    /// Drops a corrupt stream, which must not affect the others. Then undoes that repair, which
+    /// discards the records appended since.
+    fn undo_a_repair(&mut self) {
+        if self.has_corruption() {
+            // The repair would drop other streams too.
+            return;
+        }
+        let models = self.models.clone();
+        let needle = self.append_victim();
+        let undo_dir = Env::new().as_disk();
+        self.restart(|env| {
+            env.write_footers();
+            env.flip(&needle, 3);
+            DropPlan::of(&env.as_disk(), &env.options()).unwrap().apply(Some(&undo_dir)).unwrap();
+        });
+        self.append_and_consume();
+        self.restart(|env| drop(undo(&env.as_disk(), &undo_dir).unwrap()));
+        self.streams().remove("victim").unwrap();
+        self.roll_back_to(models);
+    }
+
     fn restart(&mut self, while_closed: impl FnOnce(&Env)) {
         self.handles[0].log().close().unwrap();
         while_closed(&self.env);
@@ -278,6 +482,9 @@ impl Run {
         }
         self.handles[0].log().wal().commit(seawall::Batch::new()).unwrap();
         if self.rng.below(2) == 0 {
+            self.drain_an_outbox(&all[1]);
+        }
+        if self.rng.below(2) == 0 {
             // This spends part of the reserve.
             self.streams().remove("d").unwrap();
             self.models.remove("d");
@@ -296,23 +503,55 @@ impl Run {
         self.env.disk.set_space(None);
     }
 
+    /// On a full disk, a consumer tries to store its position after each message. The first and the
+    /// last attempt must succeed, and together they must leave the trim enough of the reserve.
+    fn drain_an_outbox(&mut self, stream: &Stream) {
+        let consumer = format!("consumer {}", self.rng.below(5));
+        let streams = self.streams();
+        let model = self.models.get_mut(stream.name()).unwrap();
+        let first = model.end.saturating_sub(40);
+        for offset in first..=model.end {
+            let mut batch = streams.batch();
+            batch.set_position(stream, &consumer, offset);
+            match streams.commit(&batch) {
+                Ok(_) => drop(model.positions.insert(consumer.clone(), offset)),
+                Err(e) if e.is_full() && first < offset && offset < model.end => {}
+                Err(e) => panic!("cannot store position {offset} of {}: {e}", model.end),
+            }
+        }
+    }
+
+    /// A consumer that finds the id unchanged continues at its offset, so everything that it has
+    /// read must still lead up to the stream's end.
+    fn consume(&mut self) {
+        for (name, model) in &mut self.models {
+            let id = self.handles[0].find(name).unwrap().id();
+            assert_eq!(*model.id.get_or_insert(id), id, "{name}: the id changed without a reason");
+            let consumed = self.consumed.entry(id).or_default();
+            assert!(model.history.starts_with(consumed), "{name}: offsets are reused under the same id");
+            consumed.clone_from(&model.history);
+        }
+    }
+
     fn check(&mut self) {
         let streams = self.streams();
         let all = streams.all();
-        let expected: Vec<_> = self.models.iter().map(|(name, model)| (*name, model.id)).collect();
-        assert_eq!(all.iter().map(|stream| (stream.name(), stream.id())).collect::<Vec<_>>(), expected);
+        assert!(all.iter().map(Stream::name).eq(self.models.keys().copied()), "{all:?}");
+        self.consume();
         assert_eq!(streams.log().group(OWN).unwrap().indexes().unwrap(), 0..1);
         for (stream, model) in all.iter().zip(self.models.values()) {
             let first = model.records.front().map_or(model.end, |record| record.offsets.start);
             assert_eq!(stream.offsets().unwrap(), first..model.end, "{}", stream.name());
             assert_eq!(stream.positions().unwrap(), model.positions, "{}", stream.name());
             for record in &model.records {
-                let read = stream.read(record.offsets.end - 1, 1).ok().map(|mut messages| messages.remove(0));
+                let read = stream.read(record.offsets.end - 1, 1).map(|mut messages| messages.remove(0));
                 let expected = (!record.is_corrupt).then_some((&record.offsets, &record.payload[..]));
                 assert!(
-                    read.as_ref().map(|m| (&m.offsets, &m.payload[..])) == expected,
-                    "{:?}",
-                    record.offsets
+                    read.as_ref().ok().map(|m| (&m.offsets, &m.payload[..])) == expected,
+                    "{}, {:?}: {:?}",
+                    stream.name(),
+                    record.offsets,
+                    read.map(|message| message.offsets)
                 );
             }
         }
@@ -326,34 +565,62 @@ impl Run {
             self.advance(HOUR + 1);
         }
         assert!(self.models.iter().all(|(name, model)| *name == AUDIT || model.records.is_empty()));
-        let segments = self.handles[0].log().wal().segments().len();
-        assert!(segments <= 4, "{segments} segments are left");
+        // The bound is in bytes, because each kill leaves a segment of a few pages.
+        let segments = self.handles[0].log().wal().segments();
+        let bytes: u64 = segments.iter().map(|segment| segment.file_bytes - segment.footer_bytes).sum();
+        assert!(bytes <= 4 * SEGMENT, "{bytes} bytes are left in {} segments", segments.len());
         self.check();
     }
 }
 
+struct Action {
+    name: &'static str,
+    weight: usize,
+    run: fn(&mut Run),
+}
+
+const fn action(name: &'static str, weight: usize, run: fn(&mut Run)) -> Action {
+    Action { name, weight, run }
+}
+
+/// Every seed has the first action.
+const ACTIONS: &[Action] = &[
+    action("append", 12, Run::append),
+    action("write to the group", 3, Run::write_to_the_group),
+    action("batch", 5, Run::batch),
+    action("race", 3, Run::race),
+    action("remove", 2, Run::remove),
+    action("trim", 5, Run::trim),
+    action("advance", 5, |run| {
+        let seconds = 1 + run.rng.below(5) * 500;
+        run.advance(seconds);
+    }),
+    action("restart", 1, |run| run.restart(|_| {})),
+    action("kill", 1, Run::kill),
+    action("corrupt", 2, Run::corrupt),
+    action("fail reads", 1, Run::fail_reads_for_a_while),
+    action("fill the disk", 1, Run::fill_the_disk),
+    action("rewind", 2, Run::rewind),
+    action("rewind during a trim", 1, Run::rewind_during_a_trim),
+    action("back up", 1, Run::back_up),
+    action("restore", 2, Run::restore),
+    action("cut", 1, Run::cut),
+    action("undo a repair", 1, Run::undo_a_repair),
+];
+
 #[test]
 fn streams_match_the_model() {
-    let seeds = std::env::var("SEAWALL_SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
+    let first = number("SEAWALL_FIRST_SEED", 0);
+    for seed in first..first + number("SEAWALL_SEEDS", 12) {
         let mut run = Run::new(seed);
-        for step in 0..120 {
-            let draw = run.rng.below(41);
-            println!("seed {seed}, step {step}: {draw}");
-            match draw {
-                0..12 => run.append(),
-                12..15 => run.write_to_the_group(),
-                15..20 => run.batch(),
-                20..23 => run.race(),
-                23..25 => run.remove(),
-                25..30 => run.trim(),
-                30..35 => run.advance(1 + draw % 5 * 500),
-                35 => run.restart(|_| {}),
-                36 => run.kill(),
-                37..39 => run.corrupt(),
-                39 => run.fail_reads_for_a_while(),
-                _ => run.fill_the_disk(),
-            }
+        let others = ACTIONS[1..].iter().filter(|_| run.rng.below(3) > 0);
+        let subset = ACTIONS[..1].iter().chain(others);
+        let weighted: Vec<_> = subset.flat_map(|action| std::iter::repeat_n(action, action.weight)).collect();
+        for step in 0..100 {
+            let action = weighted[run.rng.below(weighted.len() as u64) as usize];
+            println!("seed {seed}, step {step}: {}", action.name);
+            (action.run)(&mut run);
             run.check();
         }
         run.drain();

@@ -198,3 +198,31 @@ fn trims_under_a_slow_clock_make_no_record_older() {
     streams.trim(keep).unwrap();
     assert_eq!(quiet.offsets().unwrap(), 0..1);
 }
+
+/// With the usual reserve, and consumers that have never stored a position.
+#[test]
+fn an_outbox_drains_on_a_full_disk() {
+    let env = Env::with(seawall::Options::new().segment_size(2 << 20));
+    let streams = env.open();
+    let outbox = streams.stream("outbox").unwrap();
+    env.disk.set_space(Some(env.used_bytes() + (8 << 20)));
+    while outbox.append([7; 4000]).is_ok() {}
+    let end = outbox.offsets().unwrap().end;
+    let store = |consumer: &str, offset| {
+        let mut batch = streams.batch();
+        batch.set_position(&outbox, consumer, offset);
+        streams.commit(&batch)
+    };
+
+    let stored = (1..end).take_while(|offset| store("sender", *offset).is_ok()).count() as u64;
+    println!("{stored} of {end} positions were stored one by one");
+    assert!(stored >= 50, "{stored}");
+    assert!(store("sender", stored + 1).unwrap_err().is_full());
+    for _ in 0..1000 {
+        store("sender", end).unwrap();
+        store("auditor", end).unwrap();
+    }
+    assert_eq!(outbox.position("sender").unwrap(), Some(end));
+    streams.trim(|_| Keep::all().about(0)).unwrap();
+    outbox.append("the disk has space again").unwrap();
+}

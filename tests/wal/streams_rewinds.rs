@@ -1,0 +1,115 @@
+//! Whenever a stream uses offsets again, its consumers find out. `streams_model` combines these
+//! events at random.
+
+use seawall::groups::{Error as GroupError, GroupOptions, GroupView, WriteBatch};
+use seawall::streams::{Error, Stream, StreamInfo, Streams};
+use seawall::{LogView, Options};
+use seawall_test_support::golden;
+
+use crate::streams_support::Env;
+
+fn append(stream: &Stream, messages: u64) {
+    for _ in 0..messages {
+        stream.append("a message").unwrap();
+    }
+}
+
+fn store_position(streams: &Streams, stream: &Stream, consumer: &str, offset: u64) {
+    let mut batch = streams.batch();
+    batch.set_position(stream, consumer, offset);
+    streams.commit(&batch).unwrap();
+}
+
+fn truncation(stream: &Stream, from: u64) -> WriteBatch {
+    let mut batch = stream.group().log().batch();
+    batch.truncate(stream.group().id(), from).unwrap();
+    batch
+}
+
+#[test]
+fn a_consumer_beyond_a_restored_end_finds_out() {
+    let env = Env::new();
+    let backup = tempfile::tempdir().unwrap();
+    let streams = env.open();
+    let orders = streams.stream("orders").unwrap();
+    append(&orders, 40);
+    streams.log().backup(backup.path()).unwrap();
+    append(&orders, 60);
+    assert!(orders.read(101, 1).unwrap().is_empty(), "this stream has lost nothing");
+
+    let restored = Streams::open(backup.path()).unwrap();
+    let stream = restored.stream("orders").unwrap();
+    assert_ne!(stream.id(), orders.id());
+    assert!(matches!(stream.read(100, 1), Err(Error::Position { offset: 100, end: 40 })));
+    assert!(stream.read(40, 1).unwrap().is_empty());
+
+    restored.log().close().unwrap();
+    let reopened = Streams::open(backup.path()).unwrap();
+    assert_eq!(reopened.stream("orders").unwrap().id(), stream.id());
+    assert!(seawall::verify(backup.path()).unwrap().foreign.is_empty());
+}
+
+#[test]
+fn an_operator_can_mark_a_copy_as_rewound() {
+    let env = Env::new();
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        let streams = env.open();
+        let id = streams.stream("orders").unwrap().id();
+        assert!(!ids.contains(&id));
+        ids.push(id);
+        streams.log().close().unwrap();
+        env.disk.put("rewound", []);
+    }
+    assert_eq!(env.disk.files().iter().filter(|name| name.starts_with("history-")).count(), 1);
+}
+
+#[test]
+fn a_lost_standby_changes_the_ids() {
+    let [primary, standby, copy] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let options = Options::new().segment_size(64 << 10);
+    let open = |options, dir| Streams::of(GroupOptions::new().wal(options).open(dir).unwrap()).unwrap();
+    let streams = open(options.clone().standby(standby.path()), primary.path());
+    let id = streams.stream("orders").unwrap().id();
+    streams.log().close().unwrap();
+    // The superblock of an open log says that the standby may hold records.
+    let streams = open(options.clone().threads(false), primary.path());
+    let mut files = golden::files_in(primary.path());
+    files.remove("lock");
+    golden::put(copy.path(), &files);
+    streams.log().close().unwrap();
+    drop(standby);
+
+    let alone = open(options.give_up_standby(true), copy.path());
+    assert!(alone.log().wal().recovery().lost_standby.is_some());
+    assert_ne!(alone.stream("orders").unwrap().id(), id);
+}
+
+#[test]
+fn a_view_shows_the_id_that_consumers_see() {
+    let env = Env::new();
+    env.open().stream("orders").unwrap().group().log().close().unwrap();
+    env.disk.put("rewound", []);
+    let stream = env.open().stream("orders").unwrap();
+    append(&stream, 2);
+    stream.group().log().commit(truncation(&stream, 1)).unwrap();
+    let view = GroupView::of(&LogView::open_on(&env.as_disk()).unwrap()).unwrap();
+    assert_eq!(StreamInfo::all(&view)[&stream.group().id()].id, stream.id());
+}
+
+#[test]
+fn a_truncation_conflicts_with_a_position_that_it_has_not_seen() {
+    let streams = Env::new().open();
+    let stream = streams.stream("orders").unwrap();
+    append(&stream, 10);
+    store_position(&streams, &stream, "slow", 2);
+    let stale = truncation(&stream, 4);
+    store_position(&streams, &stream, "fast", 10);
+    assert!(matches!(streams.log().commit(stale), Err(GroupError::BatchConflict { .. })));
+
+    let mut twice = truncation(&stream, 6);
+    twice.truncate(stream.group().id(), 4).unwrap();
+    streams.log().commit(twice).unwrap();
+    assert_eq!(stream.position("fast").unwrap(), Some(4));
+    assert_eq!(stream.position("slow").unwrap(), Some(2));
+}
