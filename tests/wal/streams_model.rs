@@ -230,6 +230,10 @@ impl Run {
         if is_behind {
             self.env.set_clock(self.now - 5 * YEAR);
         }
+        if self.env.quarantined() > 0 {
+            // The time of a tombstone is only an upper bound, until a trim has restored its record.
+            self.streams().trim(policy).unwrap();
+        }
         self.streams().trim(policy).unwrap();
         self.env.set_clock(self.now);
         self.follow_trim(self.skew == Skew::None);
@@ -510,12 +514,15 @@ impl Run {
         let streams = self.streams();
         let model = self.models.get_mut(stream.name()).unwrap();
         let first = model.end.saturating_sub(40);
+        // With more than 16 groups, the trim needs all of this tiny reserve until it has grown.
+        let has_grown = self.env.disk.contents("reserve").unwrap().len() as u64 > SEGMENT;
+        let is_spared = || !has_grown && streams.log().groups().len() > 16;
         for offset in first..=model.end {
             let mut batch = streams.batch();
             batch.set_position(stream, &consumer, offset);
             match streams.commit(&batch) {
                 Ok(_) => drop(model.positions.insert(consumer.clone(), offset)),
-                Err(e) if e.is_full() && first < offset && offset < model.end => {}
+                Err(e) if e.is_full() && ((first < offset && offset < model.end) || is_spared()) => {}
                 Err(e) => panic!("cannot store position {offset} of {}: {e}", model.end),
             }
         }

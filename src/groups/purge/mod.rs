@@ -206,7 +206,7 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
 /// Relocates the quarantined entries that can be read again. A backup copies no quarantined file,
 /// so it would otherwise have only their tombstones.
 pub(super) fn restore_quarantined(store: &Store) -> Result<()> {
-    if store.wal.quarantined().is_empty() || is_full(store) {
+    if store.wal.quarantined().is_empty() {
         return Ok(());
     }
     let _one_at_a_time = store.hold_purges();
