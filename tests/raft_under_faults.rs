@@ -63,11 +63,13 @@ fn safety_and_durability_hold() {
     assert!(least.iter().all(|(seen, least)| seen >= least), "{least:?}");
 }
 
-/// `SEAWALL_ROT_SEEDS` runs more episodes.
+/// `SEAWALL_ROT_SEEDS` runs more episodes, and `SEAWALL_FIRST_SEED` others.
 #[test]
 fn bit_rot_is_repaired_or_waited_for() {
     let mut total = Tally::default();
-    for seed in 0..std::env::var("SEAWALL_ROT_SEEDS").map_or(4, |n| n.parse().unwrap()) {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
+    let first = number("SEAWALL_FIRST_SEED", 0);
+    for seed in first..first + number("SEAWALL_ROT_SEEDS", 4) {
         let report = episode_with_bit_rot(seed, 5000, Checks::ALL);
         assert!(report.finding.is_none(), "{}", report.finding.unwrap());
         total += report.tally;

@@ -29,9 +29,19 @@ struct Cluster {
 
 /// The disk of a member with these entries in a sealed segment.
 fn disk(id: u64, terms: &[u64], commit: u64, prepare: impl FnOnce(&RaftLog)) -> SimDisk {
+    disk_among(&[1, 2, 3], id, terms, commit, prepare)
+}
+
+fn disk_among(
+    voters: &[u64],
+    id: u64,
+    terms: &[u64],
+    commit: u64,
+    prepare: impl FnOnce(&RaftLog),
+) -> SimDisk {
     let disk = SimDisk::new();
     let log = open(&disk, id, options());
-    create(&log, &[1, 2, 3], terms, commit);
+    create(&log, voters, terms, commit);
     prepare(&log);
     seal(&log);
     disk
@@ -119,7 +129,7 @@ impl Cluster {
     }
 
     fn leader(&mut self) -> Option<u64> {
-        (1..=3).find(|id| !self.cut.contains(id) && self.node(*id).is_leader())
+        (1..=self.members.len() as u64).find(|id| !self.cut.contains(id) && self.node(*id).is_leader())
     }
 
     /// Proposes a command at the leader, if there is one, and returns its index.
@@ -250,6 +260,88 @@ fn an_entry_that_a_quorum_lacks_is_overwritten_by_their_leader() {
     assert_eq!(cluster.leader(), Some(1));
     cluster.run(70);
     cluster.check_recovered(commands(&TERMS[..3])).unwrap();
+}
+
+/// Member `n` has the first `lengths[n - 1]` of `TERMS`, and every copy of entry 4 is corrupt.
+fn with_corrupt_last_entry(lengths: &[usize]) -> Cluster {
+    let voters: Vec<u64> = (1..=lengths.len() as u64).collect();
+    let member = |(id, length): (&u64, &usize)| {
+        let disk = disk_among(&voters, *id, &TERMS[..*length], 1, |_| {});
+        if *length == 4 {
+            corrupt(&disk, &entry(4, 3).data);
+        }
+        disk
+    };
+    Cluster::start(&voters.iter().zip(lengths).map(member).collect::<Vec<_>>())
+}
+
+#[test]
+fn an_entry_that_half_of_the_voters_lack_is_overwritten() {
+    for lengths in [&[4, 3][..], &[3, 4], &[4, 1], &[4, 4, 3, 3], &[2, 4, 3, 4]] {
+        let mut cluster = with_corrupt_last_entry(lengths);
+        cluster.run(200);
+        let leader = cluster.leader().unwrap_or_else(|| panic!("{lengths:?}: no leader"));
+        let kept = cluster.members[&leader].commands.len();
+        assert!(kept >= 1, "{lengths:?}: the committed entry is gone");
+        cluster.check_recovered(commands(&TERMS[..kept])).unwrap();
+    }
+}
+
+/// Member 2 cannot win an election before member 1 has sent it the committed entries.
+#[test]
+fn a_voter_that_lacks_committed_entries_too_is_caught_up_first() {
+    let disks = [disk_among(&[1, 2], 1, &TERMS, 3, |_| {}), disk_among(&[1, 2], 2, &TERMS[..1], 1, |_| {})];
+    corrupt(&disks[0], &entry(4, 3).data);
+    let mut cluster = Cluster::start(&disks);
+    cluster.node(1).storage().find_corrupt_entries().unwrap();
+    cluster.cut = [2].into();
+    cluster.run(30);
+    cluster.cut.clear();
+    cluster.run(200);
+    cluster.check_recovered(commands(&TERMS[..3])).unwrap();
+}
+
+/// Entry 4 is a change that neither of two voters knows to be committed. Entry 5 is corrupt, and only
+/// member 1 has it.
+#[test]
+fn an_unapplied_change_counts_for_the_quorums() {
+    // `ConfChangeV2`s that add node 3 as a learner, and as a voter.
+    for (data, is_provable) in [(b"\x12\x04\x08\x02\x10\x03", true), (b"\x12\x04\x08\x00\x10\x03", false)] {
+        let mut change = entry(4, 3);
+        change.set_entry_type(EntryType::EntryConfChangeV2);
+        change.data = data[..].to_vec().into();
+        let entries = [change, entry(5, 3)];
+        let disks = [(1, &entries[..]), (2, &entries[..1])].map(|(id, entries)| {
+            disk_among(&[1, 2], id, &TERMS[..3], 3, |log| {
+                let mut hard = log.group(GROUP).unwrap().hard_state();
+                hard.term = 3;
+                let mut batch = log.batch();
+                batch.append(GROUP, entries).unwrap();
+                batch.set_hard_state(GROUP, &hard).unwrap();
+                log.commit(batch).unwrap();
+            })
+        });
+        corrupt(&disks[0], &entry(5, 3).data);
+        let mut cluster = Cluster::start(&disks);
+        cluster.cut = [3].into();
+        cluster.run(200);
+        // As a voter, node 3 may have formed a quorum with member 1.
+        assert_eq!(cluster.node(1).status().corrupt.is_empty(), is_provable);
+    }
+}
+
+#[test]
+fn an_entry_that_fewer_than_half_of_the_voters_lack_is_waited_for() {
+    let mut three_of_four = with_corrupt_last_entry(&[4, 4, 4, 3]);
+    let mut both = with_corrupt_last_entry(&[4, 4]);
+    // Member 4 lacks the entry, but is down, so nobody can know.
+    let mut unknown = with_corrupt_last_entry(&[4, 4, 3, 3]);
+    unknown.cut = [4].into();
+    for cluster in [&mut three_of_four, &mut both, &mut unknown] {
+        cluster.run(200);
+        let corrupt = cluster.node(1).storage().corrupt_entries().unwrap();
+        assert_eq!(corrupt, [(4, 3)], "{}", cluster.node(1).status());
+    }
 }
 
 #[test]

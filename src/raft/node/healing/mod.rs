@@ -17,18 +17,18 @@
 //! # Why this is safe
 //!
 //! 1. *The log that Raft sees never changes.* Index and term of a corrupt entry come from its
-//!    segment's footer, as do the term and the vote. So the node votes, acknowledges and commits
-//!    exactly as if the entry were intact. Reads stop before the entry, which to Raft is a slow
-//!    state machine or a slow network. Corruption that no footer describes may hide a vote, and
-//!    still fails the node or the open.
+//!    segment's footer or its record's header. So the node acknowledges and commits exactly as if
+//!    the entry were intact. Reads stop before the entry, which to Raft is a slow state machine or
+//!    a slow network. Corruption that neither describes may hide a vote, and still fails the open.
 //! 2. *A replacement is the original.* By Log Matching, entries with the same index and term are
 //!    equal, whoever has them and whether or not they are committed. The store accepts a copy only
 //!    while it has that index and term, so a late or duplicated reply is harmless.
 //! 3. *The node never drops an entry.* Only a leader's append does, and by Leader Completeness a
 //!    leader that lacks the entry proves that it was not committed. The election is the proof by a
-//!    quorum: by 1, a member whose copy is corrupt refuses its vote like one whose copy is intact.
-//!    "Lacking" replies only feed the status, and "compacted" replies only choose between waiting
-//!    and asking for a snapshot, so stale ones cannot lose data.
+//!    quorum: by 1, a member whose copy is corrupt refuses its vote like one whose copy is intact,
+//!    unless vote requests prove the entry uncommitted: see [`uncommitted_suffix`]. "Lacking"
+//!    replies prove nothing, and "compacted" replies only choose between waiting and asking for a
+//!    snapshot, so stale ones cannot lose data.
 //! 4. *A peer's snapshot replaces only a committed prefix of the log:* see [`adopt_snapshot`].
 //! 5. *No election uses an outdated configuration.* A committed entry that is corrupt and not known
 //!    to be in the stored configuration counts as an unapplied change, which bars campaigning.
@@ -38,6 +38,7 @@ pub(super) mod exchange_snapshots;
 mod message;
 pub(super) mod read_with_corruption;
 pub(super) mod start_with_corruption;
+mod uncommitted_suffix;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +47,7 @@ use ::raft::eraftpb::{Entry, Message};
 use self::exchange_snapshots::{SnapshotRequests, is_peer_snapshot};
 pub use self::message::RepairMessage;
 use self::message::{Item, MAX_ITEMS};
+use self::uncommitted_suffix::Candidates;
 use super::apply::Apply;
 use super::error::{NodeError, NodeResult};
 use super::status::CorruptEntry;
@@ -54,7 +56,6 @@ use crate::groups::raft_interface::Rewrite;
 use crate::groups::{EntryKind, Position};
 use crate::raft::SnapshotPolicy;
 use crate::raft::scrub_and_replace::mark_snapshot;
-use crate::util::mutant::mutant;
 
 /// Ticks between requests for copies of corrupt entries, while no repair succeeds.
 const RETRY_TICKS: u64 = 4;
@@ -87,6 +88,7 @@ pub(super) struct Healing {
     /// The nodes that have sent a Raft message while this one had corruption.
     heard: BTreeSet<u64>,
     snapshots: SnapshotRequests,
+    candidates: Candidates,
     /// The index of the peer's snapshot that is being installed.
     adopting: Option<u64>,
 }
@@ -227,7 +229,8 @@ impl Node {
             self.request_copies();
         }
         self.cover_with_own_snapshot();
-        if self.is_leader() && !self.is_only_voter() && self.lacks_uncommitted_entry() {
+        self.extend_catch_up();
+        if self.is_leader() && !self.is_only_voter() && self.leaves_leading_to_others() {
             self.step_down()?;
         }
         self.seek_snapshot()
@@ -343,18 +346,18 @@ impl Node {
             }
             self.healing.heard.insert(m.from);
         }
-        Ok(Some(mutant!(m, DropWithoutQuorum => {
-            use ::raft::eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote};
-            let is_vote = matches!(m.get_msg_type(), MsgRequestVote | MsgRequestPreVote);
-            if is_vote && self.lacks_uncommitted_entry() { Message { log_term: m.term, ..m } } else { m }
-        })))
+        Ok(Some(self.waive_uncommitted_suffix(m)))
     }
 
     /// Whether this node has a corrupt entry that may be uncommitted and that no member supplies.
-    /// As leader, this node could replicate nothing after that entry, whereas a quorum that lacks
-    /// the entry can elect a leader among its own members.
+    /// As leader, this node could replicate nothing after that entry, whereas the voters that lack
+    /// the entry can elect one of their own if they are at least half.
     fn lacks_uncommitted_entry(&self) -> bool {
         self.healing.overdue(self.raft.raft_log.committed).any(|(_, wanted)| wanted.compacted_by.is_empty())
+    }
+
+    fn leaves_leading_to_others(&self) -> bool {
+        self.lacks_uncommitted_entry() && !self.is_catching_up_voters()
     }
 
     /// Whether corruption keeps this node from campaigning. It still votes.
@@ -363,7 +366,7 @@ impl Node {
         let unknown = || log.applied.max(read_with_corruption::configured_through(&self.storage));
         let may_be_change =
             || self.healing.wanted.range(unknown() + 1..).any(|(index, _)| *index <= log.committed);
-        !self.healing.wanted.is_empty() && (self.lacks_uncommitted_entry() || may_be_change())
+        !self.healing.wanted.is_empty() && (self.leaves_leading_to_others() || may_be_change())
     }
 
     /// Whether the next committed entry cannot be given to the state machine yet, because the entry

@@ -83,7 +83,7 @@ fn intact_prefix(
 
 /// Stand-ins for the entries in `range`, of which raft looks only at the types. Their number must
 /// be right, or raft would ignore the entries after them that are not stored yet.
-fn unapplied(storage: &GroupStorage, range: Range<u64>) -> Result<Vec<Entry>> {
+pub(super) fn unapplied(storage: &GroupStorage, range: Range<u64>) -> Result<Vec<Entry>> {
     let read = |range| intact_prefix(storage, range, None, GetEntriesContext::empty(false));
     let len = |range: &Range<u64>| in_memory(range.end.saturating_sub(range.start));
     let mut entries = read(range.clone())?.unwrap_or_default();

@@ -70,17 +70,28 @@ impl Node {
             }
             _ => {}
         }
-        let mut changer = Changer::new(self.raft.prs());
-        let tried = if change.leave_joint() {
-            changer.leave_joint()
-        } else if let Some(auto_leave) = change.enter_joint() {
-            changer.enter_joint(auto_leave, change.get_changes())
-        } else {
-            changer.simple(change.get_changes())
-        };
-        tried
+        self.try_change(change)
             .map(|_| ())
             .or_else(|e| refuse(&format!("{e}; check `Node::conf_state`, and propose a change that fits it")))
+    }
+
+    /// The configuration that `change` would lead to.
+    fn try_change(&self, change: &ConfChangeV2) -> ::raft::Result<ConfState> {
+        let mut changer = Changer::new(self.raft.prs());
+        let (configuration, _) = if change.leave_joint() {
+            changer.leave_joint()?
+        } else if let Some(auto_leave) = change.enter_joint() {
+            changer.enter_joint(auto_leave, change.get_changes())?
+        } else {
+            changer.simple(change.get_changes())?
+        };
+        Ok(configuration.to_conf_state())
+    }
+
+    /// The configuration after applying this entry next. A change that does not fit has no effect.
+    pub(super) fn configuration_after(&self, entry: &Entry) -> ConfState {
+        let changed = decode_change(entry).ok().and_then(|change| self.try_change(&change).ok());
+        changed.unwrap_or_else(|| self.raft.prs().conf().to_conf_state())
     }
 
     /// Applies a committed configuration change in raft, and queues the resulting ConfState to be
