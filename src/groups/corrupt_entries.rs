@@ -34,8 +34,7 @@ impl Group {
     /// Reads all entries of the group, and then returns [`Group::corrupt_entries`].
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::Log`] for corruption in the active segment, which cannot be
-    /// repaired.
+    /// [`Error::NoSuchGroup`]; [`Error::Log`] when the log fails.
     pub fn find_corrupt_entries(&self) -> Result<Vec<Position>> {
         self.scan(self.indexes()?, u64::MAX)?;
         self.corrupt_entries()
@@ -50,8 +49,7 @@ impl Group {
     ///
     /// # Errors
     /// [`Error::TermMismatch`], [`Error::WrongReplacement`]; [`Error::BelowFirst`], [`Error::Gap`]
-    /// or [`Error::NoSuchGroup`] if there is no such entry; [`Error::Log`] for corruption in the
-    /// active segment, and when the write fails.
+    /// or [`Error::NoSuchGroup`] if there is no such entry; [`Error::Log`] when the write fails.
     pub fn replace(&self, at: Position, kind: EntryKind, payload: &[u8]) -> Result<bool> {
         let is_replaced = self.rewrite(at, Some((kind, payload)))? == Rewrite::Submitted;
         self.shared().store().wal.commit(Batch::new())?;
@@ -105,11 +103,11 @@ impl Group {
 
     /// Records a failed read of an entry, or returns the error if the entry cannot be replaced.
     fn record_unreadable(&self, index: u64, error: crate::Error) -> Result<()> {
-        let segments = self.shared().store().wal.segments();
+        let durable = self.shared().store().wal.durable_lsn();
         let contents = self.read()?;
         let Some(lsn) = contents.lsn(index) else { return Ok(()) };
         let within = contents.positions.summarized_in(index).unwrap_or(lsn);
-        if contents.tombstone(index).is_none() && !segments.iter().any(|s| s.sealed && within < s.end_lsn) {
+        if contents.tombstone(index).is_none() && within >= durable {
             return Err(error.into());
         }
         drop(contents);

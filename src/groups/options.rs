@@ -95,7 +95,7 @@ impl GroupOptions {
         self
     }
 
-    /// Starts a thread that reads all sealed segments, at most `bytes_per_second`, to find
+    /// Starts a thread that reads all durable records, at most `bytes_per_second`, to find
     /// corruption before the entries are needed. A pass begins every `interval`, the first within a
     /// minute. On Linux it bypasses the page cache. It reports to
     /// [`Health::unreadable`](crate::Health::unreadable),

@@ -29,9 +29,10 @@ use super::index::in_memory_group::{Contents, SharedGroup};
 use super::index::table::Groups;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
 use crate::error::Error as LogError;
+use crate::util::trace::event;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Lsn, SegmentReader, Summary};
+use crate::{Label, Lsn, SegmentReader, Summary};
 
 /// A segment without a footer is scanned in parallel pieces of at least this size.
 const MIN_PIECE: u64 = 2 << 20;
@@ -56,7 +57,22 @@ pub(super) fn replay(log: &FoundLog, groups: &Groups, cores: Cores) -> Result<()
     if has_tombstones {
         groups.list_unreadable(None);
     }
+    note_corruption(log, groups);
     Ok(())
+}
+
+/// Lists the corrupt entries that recovery has found, and asks purges to free their segments.
+fn note_corruption(log: &FoundLog, groups: &Groups) {
+    for block in log.corrupt_blocks() {
+        event!(warn, target: "seawall::groups", lsn = block.lsn.get(), entries = block.records.len(), "opened with a corrupt block");
+        groups.corrupt.free_segments_below(block.lsn.plus(1));
+        for record in &block.records {
+            let Label { stream: id, sequence: index, .. } = record.label;
+            if groups.get(id).is_some_and(|group| group.contents.read().lsn(index) == Some(record.lsn)) {
+                groups.corrupt.add_entry(id, index, record.lsn);
+            }
+        }
+    }
 }
 
 /// Rejects a log whose newest State record cannot be decoded. If all segments have footers, open

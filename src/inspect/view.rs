@@ -115,6 +115,7 @@ impl LogView {
         };
         let options = ScanOptions {
             policy: TailPolicy::Truncate,
+            is_replaceable: None,
             mmap: false,
             cores: Cores::available(true),
             newest_only: false,

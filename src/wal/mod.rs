@@ -476,6 +476,11 @@ impl Wal {
         Ok(SegmentReader::new(segment, end, self.log.decoder().clone()))
     }
 
+    /// Makes the next batch go to a later segment than `id`, which seals that one.
+    pub(crate) fn retire_segment(&self, id: SegmentId) {
+        self.log.pipeline.retire_segment(id);
+    }
+
     /// Keeps the file of this segment after its release, until [`Wal::end_quarantine`].
     pub(crate) fn quarantine(&self, id: SegmentId) -> Result<()> {
         self.log.pipeline.check_usable()?;

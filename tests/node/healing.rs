@@ -262,6 +262,27 @@ fn an_entry_that_a_quorum_lacks_is_overwritten_by_their_leader() {
     cluster.check_recovered(commands(&TERMS[..3])).unwrap();
 }
 
+/// With one group, all live entries are usually in the newest segment.
+#[test]
+fn any_of_fifty_entries_in_the_newest_segment_heals() {
+    let terms = [1; 50];
+    for index in 1..=50 {
+        let disks = [1, 2, 3].map(|id| {
+            let disk = SimDisk::new();
+            let log = open(&disk, id, options());
+            create(&log, &[1, 2, 3], &terms, 50);
+            log.close().unwrap();
+            disk
+        });
+        let victim = 1 + index % 3;
+        corrupt(&disks[victim as usize - 1], &entry(index, 1).data);
+        let mut cluster = Cluster::start(&disks);
+        cluster.run(30);
+        cluster.check_recovered(commands(&terms)).unwrap();
+        assert_eq!(cluster.node(victim).status().repaired, 1);
+    }
+}
+
 /// Member `n` has the first `lengths[n - 1]` of `TERMS`, and every copy of entry 4 is corrupt.
 fn with_corrupt_last_entry(lengths: &[usize]) -> Cluster {
     let voters: Vec<u64> = (1..=lengths.len() as u64).collect();

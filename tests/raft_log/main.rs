@@ -12,6 +12,7 @@ mod full_disk;
 mod golden_files;
 mod migration;
 mod model;
+mod newest_segment;
 mod on_demand_crashes;
 mod raw_node_loop;
 mod read_only;

@@ -106,18 +106,6 @@ fn an_unreadable_sector_counts_as_corruption() {
 }
 
 #[test]
-fn corruption_in_the_active_segment_is_refused() {
-    let disk = SimDisk::new();
-    let log = open(&disk, 1, options());
-    create(&log, &[1], &TERMS, 4);
-    corrupt(&disk, &entry(2, 2).data);
-    let group = log.group(GROUP).unwrap();
-    for refused in [group.find_corrupt_entries().map(drop), group.replace_entry(&entry(2, 2)).map(drop)] {
-        assert!(matches!(refused, Err(Error::Log(seawall::Error::Corruption(_)))), "{refused:?}");
-    }
-}
-
-#[test]
 fn a_replacement_that_no_record_can_hold_is_refused_as_too_large() {
     let (disk, mut large) = (SimDisk::new(), entry(1, 1));
     large.data = [&large.data[..], &[7; 50 << 10]].concat().into();

@@ -13,8 +13,10 @@ use parking_lot::RwLock;
 use super::in_memory_group::{Contents, SharedGroup};
 use super::known_corruption::KnownCorruption;
 use super::names::Names;
+use crate::Label;
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;
+use crate::groups::codec::Kind;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::stream_tag::{self, Role};
@@ -221,6 +223,11 @@ impl Summarizer for GroupSummarizer {
         // Ask for 1.5 times the disk space that the groups need in reserve, so that enough is left
         // after a first segment has been created from that reserve. Rounding makes resizing rare.
         (self.groups.reserve_needed() / 2 * 3).next_multiple_of(64 << 10)
+    }
+
+    fn replaceable(&self) -> Option<fn(Label) -> bool> {
+        // Replay needs only an entry's label, but the payload of a State or a field.
+        Some(|label| Kind::entry(label.kind).is_some())
     }
 
     fn unreadable(&self) -> Vec<StreamRange> {

@@ -326,6 +326,11 @@ impl<'a> Relocation<'a> {
         Ok(self.moved.entries > 0)
     }
 
+    /// Submits the State of a group again, unless it has a newer record than that at `from`.
+    pub(super) fn one_state(mut self, group: Arc<SharedGroup>, from: Lsn) -> Result<()> {
+        self.write(Vec::new(), &[(group, from)])
+    }
+
     /// Reserves space for a record in the batch, if the limit allows it. The first record is always
     /// accepted; otherwise a record larger than the limit would pin the log forever.
     fn reserve(&mut self, size: u64, limit: u64) -> Result<bool> {

@@ -5,17 +5,21 @@
 //! the LSN that was examined. A concurrent purge therefore needs no lock: one of the two rewrites
 //! wins, and if that is a tombstone, the replacement starts again.
 //!
+//! If the corrupt record is in the active segment, the replacement begins a new one. The corrupt
+//! segment then gets its footer, and can be freed.
+//!
 //! # Checks of a replacement
 //!
 //! | survives | must match |
 //! |---|---|
-//! | the footer | group, index and term |
+//! | the footer, or the index in memory | group, index and term |
 //! | the record's header | also kind, length and checksum |
 //! | the next header or the block's end | also an upper bound of the length |
 //!
 //! The checksum cannot be compared if the codec is randomized, as a cipher is, or if the record was
 //! relocated and has lost the append time that its checksum includes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,7 +36,7 @@ use crate::util::clock::seconds;
 use crate::util::mutant::mutant;
 use crate::util::trace::event;
 use crate::wal::segment::Remains;
-use crate::{Codec, Error as LogError, Lsn, SegmentReader, StoredRecord};
+use crate::{Batch, Codec, Error as LogError, Lsn, SegmentReader, StoredRecord};
 
 /// No record was written before this Unix time, so a lower timestamp must be corrupt.
 const EARLIEST_DATE: u32 = 1_700_000_000;
@@ -171,8 +175,8 @@ pub(in crate::groups) fn rewrite(
             _ if group.contents.read().lsn(index) != Some(lsn) => continue,
             _ => return Err(LogError::Released { lsn, first: wal.first_lsn() }.into()),
         };
-        if tombstone.is_none() && !segment.is_sealed() {
-            // No footer describes this record, so the next open would refuse its corruption anyway.
+        if tombstone.is_none() && summary.is_none() && lsn >= segment.end_lsn() {
+            // The record is not durable yet, so it is read from memory.
             wal.read(lsn)?;
             known.remove_entry(group.id, index);
             return Ok(Rewrite::NotNeeded);
@@ -205,6 +209,10 @@ pub(in crate::groups) fn rewrite(
         let of_segment = Some(segment.last_time()).filter(|time| *time > 0);
         let of_segment = of_segment.map(|time| time.max(earlier.get(&segment.id()).copied().unwrap_or(0)));
         let date = wal.present().map(|present| of_tombstone.or(of_segment).unwrap_or(present));
+        if tombstone.is_none() {
+            // A segment cannot have both an entry and its relocated copy.
+            wal.retire_segment(segment.id());
+        }
         if Relocation::new(store, &earlier, 0).one(group, entry, (&segment, lsn), (kind, record), date)? {
             if tombstone.is_none() {
                 known.free_segments_below(segment.end_lsn());
@@ -216,6 +224,20 @@ pub(in crate::groups) fn rewrite(
             return Ok(Rewrite::Submitted);
         }
     }
+}
+
+/// Seals a corrupt segment that is still active, so that it gets a footer and can be freed even if
+/// the log is idle. A new segment needs a record, and repeating a group's State changes nothing.
+pub(in crate::groups) fn seal(store: &Store, segment: &SegmentReader) -> Result<()> {
+    store.wal.retire_segment(segment.id());
+    let state_of = |group: Arc<SharedGroup>| {
+        let lsn = group.contents.read().record?.lsn;
+        Some((group, lsn))
+    };
+    let Some((group, lsn)) = store.groups.all().into_iter().find_map(state_of) else { return Ok(()) };
+    Relocation::new(store, &BTreeMap::new(), 0).one_state(group, lsn)?;
+    store.wal.commit(Batch::new())?;
+    Ok(())
 }
 
 /// The position and LSN of the group's entry at `at.index`, which must have the term `at.term`.

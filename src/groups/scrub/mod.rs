@@ -1,4 +1,4 @@
-//! The scrubber: finds corruption in sealed segments before their entries are needed.
+//! The scrubber: finds corruption in the durable part of the log before its entries are needed.
 //!
 //! A pass reads each segment from the device. If anything in it fails its checksum, the live
 //! entries there are read one by one, and the unreadable ones are recorded. Those that are still
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::error::Result;
 use super::group::Group;
+use super::purge::replace_corrupt_entry::seal;
 use super::read::entry_kind;
 use super::shared::Shared;
 use super::state::Position;
@@ -58,7 +59,12 @@ pub(super) fn pass(
         Ok(())
     });
     let runs = || !is_stopped.load(Ordering::Relaxed);
-    let segments = store.wal.segments().into_iter().filter(|s| s.sealed).take_while(|_| runs());
+    let segments = store
+        .wal
+        .segments()
+        .into_iter()
+        .filter(|s| s.first_lsn < s.end_lsn || s.sealed)
+        .take_while(|_| runs());
     let in_segments =
         segments.filter_map(|s| segment(shared, &store.wal.segment_reader(s.id).ok()?, &pace, &runs));
     let groups = store.groups.all().into_iter().take_while(|_| runs());
@@ -84,7 +90,7 @@ fn segment(
     // A file that cannot be opened now is tried again in the next pass.
     let file = wal.disk().open(cached.file_name(), Access::Read).and_then(|file| Uncached::open(file, pace));
     let segment = cached.through(file.ok()?).ok()?;
-    let problem = segment.verify_sealed().err()?;
+    let problem = segment.verify().err()?;
     // A failed read proves corruption only if the scrubber has not been stopped and the segment has
     // not been released, after which its file may have been recycled.
     let counts = || runs() && wal.segment_reader(segment.id()).is_ok();
@@ -107,6 +113,12 @@ fn segment(
     }
     counts().then_some(())?;
     groups.corrupt.free_segments_below(lsns.end);
+    if !cached.is_sealed()
+        && let Err(e) = seal(shared.store(), cached)
+    {
+        // The next append seals it, and so does the next pass.
+        event!(warn, target: "seawall::groups", error = e.to_string(), "cannot seal a corrupt segment");
+    }
     shared.purger().inspect(|purger| purger.submitted(wal.next_lsn(), true));
     Some(problem)
 }

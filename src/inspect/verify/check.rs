@@ -73,6 +73,7 @@ pub(super) fn cuts_now(disk: &Arc<dyn Disk>) -> Result<Vec<Cut>> {
 fn newest_only() -> ScanOptions {
     ScanOptions {
         policy: TailPolicy::Truncate,
+        is_replaceable: None,
         mmap: false,
         cores: Cores::available(true),
         newest_only: true,

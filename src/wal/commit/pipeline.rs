@@ -12,7 +12,7 @@ use super::unsynced::WriteLock;
 use super::waiter::Outcome;
 use crate::error::{Error, Result};
 use crate::io::{Opener, Watchdog};
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, SegmentId};
 use crate::util::clock::Clock;
 use crate::util::sync::atomic::AtomicBool;
 use crate::util::sync::thread::JoinHandle;
@@ -211,6 +211,11 @@ impl Pipeline {
         self.wait_staged(state, assigned.seq, assigned.at.end())?;
         self.manage_inline();
         Ok(assigned.at.lsn())
+    }
+
+    /// Makes the next batch go to a later segment than `id`, which seals that one.
+    pub(crate) fn retire_segment(&self, id: SegmentId) {
+        self.state.lock().retire_segment(id);
     }
 
     /// Rejects a batch that this log can never accept.

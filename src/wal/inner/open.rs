@@ -33,7 +33,8 @@ impl Log {
         let disk = dirs.disk();
         let _span = span!(INFO, "open", dir = disk.path().display().to_string());
         let recover = || -> Result<Opened, E> {
-            let mut opened = recovery::open(&dirs, options, &mut random_salt)?;
+            let is_replaceable = summarizer.as_ref().and_then(|layer| layer.replaceable());
+            let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_salt)?;
             accept(&FoundLog::of(disk, &opened, options))?;
             opened.settle(&dirs, options, &mut random_salt)?;
             Ok(opened)

@@ -6,7 +6,7 @@ use crate::error::{Error, LogUuid, Result};
 use crate::io::Disk;
 use crate::lsn::Lsn;
 use crate::wal::options::Checked;
-use crate::wal::recovery::Opened;
+use crate::wal::recovery::{CorruptBlock, Opened};
 use crate::wal::segment::{Record, SegmentReader};
 
 /// A log that has been read and is about to be opened. Rejecting it at this point leaves it
@@ -16,6 +16,7 @@ pub(crate) struct FoundLog {
     disk: Arc<dyn Disk>,
     uuid: LogUuid,
     segments: Vec<SegmentReader>,
+    corrupt: Vec<CorruptBlock>,
 }
 
 impl FoundLog {
@@ -25,7 +26,12 @@ impl FoundLog {
             SegmentReader::new(Arc::clone(segment), end, options.decoder.clone())
         });
         let uuid = opened.superblock.content().uuid;
-        FoundLog { disk: Arc::clone(disk), uuid, segments: segments.collect() }
+        FoundLog {
+            disk: Arc::clone(disk),
+            uuid,
+            segments: segments.collect(),
+            corrupt: opened.corrupt.clone(),
+        }
     }
 
     /// The directory.
@@ -45,6 +51,11 @@ impl FoundLog {
     #[must_use]
     pub(crate) fn segments(&self) -> &[SegmentReader] {
         &self.segments
+    }
+
+    /// The corrupt blocks that recovery has accepted in the segments without a footer.
+    pub(crate) fn corrupt_blocks(&self) -> &[CorruptBlock] {
+        &self.corrupt
     }
 
     /// Reads the record at `lsn` and verifies its checksum.

@@ -4,7 +4,7 @@
 //! ```text
 //! superblock -> files -> chain -> sealed segments: footer, else scan   -> newest: scan -> X
 //!                                                                         evidence     -> D
-//!      X below D ------------------------------> corruption
+//!      X below D ------------------------------> corruption: refused, unless it is `replaceable`
 //!      X at or above D, something torn there --> truncated (reported), or refused: TailPolicy
 //!      blocks from D to X ---------------------> rewritten into a fresh segment, synced
 //! ```
@@ -41,6 +41,7 @@ mod intact_prefix;
 mod listing;
 mod open_standby;
 mod rebuild_superblock;
+mod replaceable;
 mod restore_failover_block;
 mod rewrite_tail;
 mod scan;
@@ -75,6 +76,7 @@ use open_standby::Evacuated;
 pub(crate) use open_standby::{clear_standby, take_lock, with_standby};
 pub use open_standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
+pub(crate) use replaceable::{CorruptBlock, IsReplaceable};
 pub(crate) use restore_failover_block::restore_blocks;
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
@@ -96,6 +98,8 @@ pub(crate) struct Opened {
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
     pub(crate) history: History,
+    /// The corruption that was accepted because the layer above can repair it.
+    pub(crate) corrupt: Vec<CorruptBlock>,
     pub(crate) leftovers: Leftovers,
     /// The file names of the segments that have a quarantine marker, which keeps a file with
     /// unreadable entries after its release. From [`Catalog::quarantined`].
@@ -136,6 +140,7 @@ impl Opened {
     /// Commits the recovered state to the directory.
     pub(crate) fn settle(&mut self, dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<()> {
         self.make_ready_for_changes(dirs)?;
+        self.sync_newest_footer()?;
         let primary = dirs.at(Side::Primary);
         if self.report.lost_standby.is_some() {
             self.history.rewind(&*primary)?;
@@ -182,6 +187,17 @@ impl Opened {
         Ok(())
     }
 
+    /// A killed process may have left its last footer in the page cache. The log relies on it from
+    /// now on: only a footer describes a record whose header becomes corrupt. Footers are written
+    /// oldest first, and each is synced before the next.
+    fn sync_newest_footer(&self) -> Result<()> {
+        let Some(segment) = self.segments.iter().rfind(|segment| segment.footer().is_some()) else {
+            return Ok(());
+        };
+        mutant!(segment.file.sync_data(), FooterAtOpen => Ok::<(), std::io::Error>(()))
+            .map_err(Error::at("fdatasync", &segment.path))
+    }
+
     /// Makes the superblock safe to update and removes temporary files. Must be called before the
     /// first change to the directory.
     fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
@@ -207,8 +223,14 @@ impl Opened {
 /// The source of UUIDs and salts. It is a parameter so that tests are repeatable.
 pub(crate) type Random<'a> = &'a mut dyn FnMut() -> u64;
 
-/// Reads the log in `disk`, or creates one. The lock must be held.
-pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result<Opened> {
+/// Reads the log in `disk`, or creates one. The lock must be held. Without `is_replaceable`, all
+/// corruption that a scan finds in durable blocks is refused.
+pub(crate) fn open(
+    dirs: &Dirs,
+    options: &Checked,
+    is_replaceable: Option<IsReplaceable>,
+    random: Random<'_>,
+) -> Result<Opened> {
     let _span = span!(INFO, "recovery");
     let since = Instant::now();
     let disk = dirs.disk();
@@ -222,8 +244,13 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         restore_blocks(disk, &sb)?;
     }
     let cores = Cores::available(options.threads);
-    let scan_options =
-        ScanOptions { policy: options.tail_policy, mmap: options.mmap, cores, newest_only: false };
+    let scan_options = ScanOptions {
+        policy: options.tail_policy,
+        mmap: options.mmap,
+        cores,
+        newest_only: false,
+        is_replaceable,
+    };
     let catalog = Catalog::read(disk, &sb, Access::ReadWrite, options.mmap)?;
     let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
     let is_lost = options.detach_standby && !evacuated.was_found;
@@ -245,6 +272,7 @@ pub(crate) fn open(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
         next_id,
         report,
         history: catalog.history.clone(),
+        corrupt: tail_scan.corrupt,
         ends: catalog.sealed().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
         quarantined: catalog.quarantined,

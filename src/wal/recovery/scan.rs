@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::replaceable::{CorruptBlock, Replaceable};
 use crate::error::{CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::Invalid;
 use crate::format::block::{BlockHeader, BlockKind};
@@ -42,11 +43,24 @@ pub(crate) struct Scan {
     pub(crate) ends_with_marker: bool,
     /// The blocks that no later block proves durable, each as its LSN and its predecessor's digest.
     pub(crate) unproven: VecDeque<(Lsn, u32)>,
+    /// The blocks that count as valid despite corruption.
+    pub(crate) corrupt: Vec<CorruptBlock>,
 }
 
 /// Scans a segment from its first block to `end`, or to the first invalid block. Without `end`, the
 /// rest of the file is then searched in parallel.
 pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Cores) -> Result<Scan> {
+    scan_accepting(segment, previous, end, cores, None)
+}
+
+/// Like [`scan`], but continues after blocks whose corruption is `replaceable`.
+pub(super) fn scan_accepting(
+    segment: &Segment,
+    previous: u32,
+    end: Option<Lsn>,
+    cores: Cores,
+    replaceable: Option<Replaceable>,
+) -> Result<Scan> {
     let io = |e| Error::io("read", &segment.path, e);
     let file_end = segment.file.len().map_err(io)?;
     let mut window =
@@ -61,10 +75,12 @@ pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Co
         witness: None,
         ends_with_marker: false,
         unproven: VecDeque::new(),
+        corrupt: Vec::new(),
     };
     while scan.end < end.unwrap_or(segment.limit()) {
-        match next_block(&mut window, segment, scan.end, scan.digest).map_err(io)? {
-            Ok((header, digest)) => {
+        match next_block(&mut window, segment, scan.end, scan.digest, replaceable).map_err(io)? {
+            Ok(ValidBlock { header, digest, corrupt }) => {
+                scan.corrupt.extend(corrupt);
                 segment.note_seen(&header);
                 scan.accept(&header, digest, segment.generation.block_align);
             }
@@ -117,9 +133,21 @@ impl Scan {
     }
 }
 
-type Next = std::result::Result<(BlockHeader, u32), Stop>;
+struct ValidBlock {
+    header: BlockHeader,
+    digest: u32,
+    corrupt: Option<CorruptBlock>,
+}
 
-fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32) -> std::io::Result<Next> {
+type Next = std::result::Result<ValidBlock, Stop>;
+
+fn next_block(
+    window: &mut Window<'_>,
+    segment: &Segment,
+    at: Lsn,
+    previous: u32,
+    replaceable: Option<Replaceable>,
+) -> std::io::Result<Next> {
     let torn = |at, reason| Ok(Err(Stop::Torn(BlockCorruption { at, reason })));
     let (header, digest, bytes) = match window.block(at, &segment.generation)? {
         Some(Ok(block)) => block,
@@ -134,12 +162,17 @@ fn next_block(window: &mut Window<'_>, segment: &Segment, at: Lsn, previous: u32
         return torn(0, CorruptionReason::BlockChain);
     }
     let read = bytes.len() as u64;
-    match check_block(bytes, &header, &segment.identity) {
-        Ok(()) if read < header.padded_len(segment.generation.block_align) => {
-            torn(read, CorruptionReason::ShortFile)
+    let mut corrupt = None;
+    if let Err(damage) = check_block(bytes, &header, &segment.identity) {
+        corrupt = replaceable.and_then(|replaceable| replaceable.accept(bytes, &header, &segment.identity));
+        if corrupt.is_none() {
+            return Ok(Err(Stop::Torn(damage)));
         }
-        checked => Ok(checked.map(|()| (header, digest)).map_err(Stop::Torn)),
     }
+    if read < header.padded_len(segment.generation.block_align) {
+        return torn(read, CorruptionReason::ShortFile);
+    }
+    Ok(Ok(ValidBlock { header, digest, corrupt }))
 }
 
 /// Searches the file after the point where the scan stopped: for blocks and a footer that prove an

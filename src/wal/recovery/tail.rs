@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use super::scan::{Scan, Stop, scan};
+use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
+use super::scan::{Scan, Stop, scan, scan_accepting};
 use super::segment_chain::{Catalog, ChainSegment};
 use super::tail_verdict::{Facts, Found, Proof, Verdict, Within, decide};
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
@@ -27,6 +28,7 @@ pub(crate) struct TailScan {
     pub(super) dropped: Vec<String>,
     /// The durability evidence that the dropped files give for earlier segments.
     dropped_evidence: Option<Witness>,
+    pub(super) corrupt: Vec<CorruptBlock>,
     cuts: Vec<Cut>,
     clean: bool,
     scanned: u64,
@@ -54,6 +56,7 @@ impl TailScan {
             tail: None,
             dropped: Vec::new(),
             dropped_evidence: None,
+            corrupt: Vec::new(),
             cuts: Vec::new(),
             clean: true,
             scanned: 0,
@@ -68,6 +71,7 @@ impl TailScan {
         self.blocks += scan.blocks;
         self.records += scan.records;
         self.newest = Some((scan.blocks, scan.records));
+        self.corrupt.extend_from_slice(&scan.corrupt);
     }
 
     /// Determines where the log ends and which part of the newest segment must be rewritten.
@@ -157,6 +161,13 @@ pub(crate) struct ScanOptions {
     pub(crate) cores: Cores,
     /// The caller has already read the sealed segments and loaded their footers.
     pub(crate) newest_only: bool,
+    pub(crate) is_replaceable: Option<IsReplaceable>,
+}
+
+impl ScanOptions {
+    fn replaceable_below(self, durable: Lsn) -> Option<Replaceable> {
+        self.is_replaceable.map(|is_replaceable| Replaceable { is_replaceable, durable })
+    }
 }
 
 /// Reads the footer of each sealed segment, or scans it, and decides where the newest segment ends.
@@ -202,8 +213,16 @@ fn check_newest_segment(
     scan_options: ScanOptions,
     tail_scan: &mut TailScan,
 ) -> Result<bool> {
-    let scan = scan(&newest.segment, newest.header.previous_digest(), None, scan_options.cores)?;
+    let previous = newest.header.previous_digest();
+    let mut scan = scan(&newest.segment, previous, None, scan_options.cores)?;
     let witness = best_witness(newest, before, &scan, sb).better(tail_scan.dropped_evidence);
+    // The evidence that a block was durable comes after it, so accepting its corruption takes a
+    // second scan.
+    if scan.end < witness.durable
+        && let Some(replaceable) = scan_options.replaceable_below(witness.durable)
+    {
+        scan = scan_accepting(&newest.segment, previous, None, scan_options.cores, Some(replaceable))?;
+    }
     if let Some(referenced) = load_footer(&newest.segment, scan.end, false)? {
         successor_missing(&newest.segment, referenced.footer.end)?;
     }
@@ -348,10 +367,14 @@ fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut Tai
             None => without.push((member, end)),
         }
     }
-    for (blocks, records) in scan_options.cores.map(&without, |(member, end)| scan_sealed(member, end))? {
+    let scan_one = |(member, end): &(&ChainSegment, Predecessor)| {
+        scan_sealed_accepting(member, end, scan_options.replaceable_below(end.end))
+    };
+    for scan in scan_options.cores.map(&without, scan_one)? {
         tail_scan.scanned += 1;
-        tail_scan.blocks += blocks;
-        tail_scan.records += records;
+        tail_scan.blocks += scan.blocks;
+        tail_scan.records += scan.records;
+        tail_scan.corrupt.extend(scan.corrupt);
     }
     Ok(())
 }
@@ -359,10 +382,19 @@ fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut Tai
 /// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
 /// records.
 pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<(u64, u64)> {
+    scan_sealed_accepting(member, end, None).map(|scan| (scan.blocks, scan.records))
+}
+
+fn scan_sealed_accepting(
+    member: &ChainSegment,
+    end: &Predecessor,
+    replaceable: Option<Replaceable>,
+) -> Result<Scan> {
     let segment = &member.segment;
-    let scan = scan(segment, member.header.previous_digest(), Some(end.end), Cores::ONE)?;
+    let scan =
+        scan_accepting(segment, member.header.previous_digest(), Some(end.end), Cores::ONE, replaceable)?;
     let (found, reason) = match scan.stop {
-        _ if scan.end == end.end && scan.digest == end.digest => return Ok((scan.blocks, scan.records)),
+        _ if scan.end == end.end && scan.digest == end.digest => return Ok(scan),
         Stop::Torn(damage) => (Found::Torn, damage.reason),
         Stop::Unwritten => (Found::Unwritten, CorruptionReason::BlockHeader),
         Stop::End if scan.end < end.end => (Found::Short, CorruptionReason::ShortFile),
@@ -371,7 +403,7 @@ pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<(u
     let witness = Witness { source: WitnessSource::Successor, durable: end.end };
     let damage = damaged(segment, &scan, reason, end.end, Some(witness))?;
     decide(Facts::of_sealed(found)).refuse(|| damage)?;
-    Ok((scan.blocks, scan.records))
+    Ok(scan)
 }
 
 /// Applies the verdict table (see `tail_verdict`) to the newest segment.

@@ -29,8 +29,8 @@ impl SegmentReader {
         Ok(SegmentReader::new(Arc::new(new), self.end_lsn(), self.decoder.clone()))
     }
 
-    /// Reads the file of a sealed segment from start to end, and returns the first problem.
-    pub(crate) fn verify_sealed(&self) -> Result<()> {
+    /// Reads the segment's file from its start to this reader's end, and returns the first problem.
+    pub(crate) fn verify(&self) -> Result<()> {
         let (segment, lsns) = (&*self.segment, self.first_lsn()..self.end_lsn());
         let corrupt =
             |offset, reason| Err(Corruption::new(&segment.path, offset, lsns.clone(), reason).into());

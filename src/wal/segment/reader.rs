@@ -7,7 +7,7 @@ use super::block_lookup::Located;
 use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
-use crate::lsn::{Lsn, SegmentId, StreamRange};
+use crate::lsn::{Label, Lsn, SegmentId, StreamRange};
 use crate::util::yielding::yielding;
 use crate::wal::codec::Decoder;
 
@@ -42,6 +42,12 @@ pub trait Summarizer: Send + Sync + 'static {
     /// segment is created.
     fn reserve_headroom(&self) -> u64 {
         0
+    }
+
+    /// Tells by their labels which records the higher layer can replace by an intact copy. An open
+    /// accepts a corrupt payload in those, even without a footer.
+    fn replaceable(&self) -> Option<fn(Label) -> bool> {
+        None
     }
 
     /// The records that the higher layer needs and knows to be unreadable, for the log's health.

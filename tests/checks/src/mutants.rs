@@ -71,6 +71,7 @@ pub const ON_THE_DISK: &[(&str, &str, Suite)] = &[
 #[rustfmt::skip]
 pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("AnyReplacement", "a corrupt entry is replaced by one from another term", at("raft_log", &["replacement::"])),
+    ("FooterAtOpen", "an open relies on a footer that is only in the page cache", at("raft_log", &["newest_segment::"])),
     ("DropWithoutQuorum", "a member votes as if it lacked its corrupt entry", at("node", &["healing::"])),
     ("PublishEarly", "the durable LSN is published before the sync", MODEL),
     ("Poison", "a failed write or sync does not poison the log", CALLS),

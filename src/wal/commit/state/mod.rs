@@ -31,7 +31,7 @@ use super::waiter::{PoisonedWaiters, TaskSlot, Waiters};
 use crate::error::{Error, Result};
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockKind};
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
 use crate::wal::segment::{Segment, SegmentSource, SpacePool, Tip};
 
@@ -209,6 +209,13 @@ impl State {
         };
         self.staging.skip_to(first);
         Ok(true)
+    }
+
+    /// Makes the next batch go to a later segment than `id`.
+    pub(crate) fn retire_segment(&mut self, id: SegmentId) {
+        if self.rotation.retire(id) {
+            self.staging.close_open();
+        }
     }
 
     /// Discards empty segments that are too small for the batch, and requests a larger one.

@@ -69,6 +69,8 @@ impl Attempts {
 pub(crate) struct Rotation {
     /// `None` until the first segment is needed, and after [`Rotation::abandon`].
     current: Option<Arc<Segment>>,
+    /// A segment that takes no further data blocks, although it has space.
+    retired: Option<SegmentId>,
     next: Next,
     /// When a submit first had to wait for the next segment.
     blocked_since: Option<Instant>,
@@ -80,7 +82,13 @@ impl Rotation {
     /// The next segment starts out as `Requested`: the code that opens the log must make that first
     /// request.
     pub(super) fn new(current: Option<Arc<Segment>>) -> Self {
-        Rotation { current, next: Next::Requested, blocked_since: None, shared_attempts: Attempts::None }
+        Rotation {
+            current,
+            retired: None,
+            next: Next::Requested,
+            blocked_since: None,
+            shared_attempts: Attempts::None,
+        }
     }
 
     pub(crate) fn current(&self) -> Option<&Arc<Segment>> {
@@ -93,7 +101,18 @@ impl Rotation {
     #[inline]
     pub(crate) fn current_with_space(&self, start: Lsn, len: u64, pool: SpacePool) -> Option<&Arc<Segment>> {
         let end = start.plus(BLOCK_HEADER as u64 + len);
-        self.current.as_ref().filter(|segment| pool.may_use(segment.pool) && end <= segment.limit())
+        let current = self.current.as_ref().filter(|segment| self.retired != Some(segment.id()));
+        current.filter(|segment| pool.may_use(segment.pool) && end <= segment.limit())
+    }
+
+    /// Makes the next data block begin a new segment, if `id` is the current one. Returns whether
+    /// it is.
+    pub(super) fn retire(&mut self, id: SegmentId) -> bool {
+        let is_current = self.current.as_ref().is_some_and(|segment| segment.id() == id);
+        if is_current {
+            self.retired = Some(id);
+        }
+        is_current
     }
 
     /// Whether the next segment is ready and can hold a block with `len` bytes of records.
