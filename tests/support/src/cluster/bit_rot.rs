@@ -1,13 +1,17 @@
-//! Bit rot: flipped bits in sealed segments and in snapshots, which last until their file is freed.
+//! Bit rot: flipped bits in segments and in snapshots, which last until their file is freed.
 //!
 //! The flips are applied on read, so that the simulation's own checks can see the true bytes. In
-//! half of the episodes only committed entries of one process rot, and the nodes must repair them.
+//! half of the episodes only one process rots, and the nodes must repair or overwrite its entries.
 //! In the others every copy may rot, so only safety is checked until the bytes return at the end.
 
-use raft::eraftpb::{Message, MessageType};
+use std::sync::Arc;
+
+use raft::eraftpb::{EntryType, Message, MessageType};
 use raft::{GetEntriesContext, Storage as _};
-use seawall::io::sim::CrashStyle;
-use seawall::raft::{Node, NodeError, RepairMessage};
+use seawall::LogView;
+use seawall::io::Disk;
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{CorruptEntry, Node, NodeError, RepairMessage};
 
 use super::events::{Checked, Event, Kind, Violation};
 use super::faults::End;
@@ -34,7 +38,7 @@ impl Cluster {
     /// Corrupts an entry or the snapshot of a group, and sometimes scrubs or restarts afterwards.
     pub(super) fn rot(&mut self, id: u64, group: u64) -> Checked {
         let id = if let Rot::Only(victim) = self.rot { victim } else { id };
-        let (is_committed_only, mut rng) = (self.rot != Rot::Everywhere, self.rng.clone());
+        let mut rng = self.rng.clone();
         if self.faulty.may_fail(id) || self.is_hung(id) || self.processes[&id].read_faults.group().is_some() {
             return Ok(());
         }
@@ -54,21 +58,24 @@ impl Cluster {
             );
             self.promises.entry((id, group)).or_default().lost_snapshot();
         } else {
-            let last = if is_committed_only { status.commit } else { status.last };
-            let index = status.first + rng.below((last + 1).saturating_sub(status.first).max(1));
+            let last = status.last;
+            // Few entries are uncommitted, and those need other ways to recover.
+            let prefers_uncommitted = status.commit < last && rng.below(2) == 0;
+            let first = if prefers_uncommitted { status.commit + 1 } else { status.first };
+            let index = first + rng.below((last + 1).saturating_sub(first).max(1));
             let has_footer = |name: &str| {
                 let mut readers =
                     log.wal().segments().into_iter().filter_map(|s| log.wal().segment_reader(s.id).ok());
-                // A footer that a killed process has left in the page cache may still be lost.
                 readers.any(|segment| segment.file_name() == name && segment.summary().is_some())
-                    && process.disk.crash(CrashStyle::LoseAll).contents(name) == process.disk.contents(name)
             };
             // In the payload, or in the header before it.
             let back = [0, 0, 40][rng.below(3) as usize];
             let all = if index <= last { places_of_entry(&process.disk, &storage, index) } else { vec![] };
-            places.extend(
-                all.into_iter().filter(|(name, _)| has_footer(name)).map(|(name, at)| (name, at - back)),
-            );
+            // Without a footer, only a payload can be attributed.
+            let is_attributable = |(name, at): &(String, u64)| {
+                has_footer(name) || (back == 0 && is_proven_durable(&process.disk, name, *at))
+            };
+            places.extend(all.into_iter().filter(is_attributable).map(|(name, at)| (name, at - back)));
         }
         if places.is_empty() {
             return Ok(());
@@ -96,14 +103,35 @@ impl Cluster {
     }
 
     /// Restores the flipped bits, unless the nodes must cope with them. Membership changes can
-    /// leave the victim with the only copy of an entry, which it must then report as lost, or with
+    /// leave the victim with the only copy of an entry that may be committed, which it must then report as lost, or with
     /// the only copy of a snapshot, which it reads again at its next start.
     pub(super) fn end_rot(&mut self) -> Checked {
         let nodes = || {
             let running = self.processes.values().filter_map(|p| p.running.as_ref());
             running.flat_map(|r| r.replicas.values()).map(|r| &r.node)
         };
-        let has_lost_entry = nodes().any(|node| node.status().corrupt.iter().any(|entry| entry.is_lost));
+        let may_be_committed = |node: &Node, entry: &CorruptEntry| {
+            let has_it = |id: &&u64| {
+                let mut replicas = nodes().filter(|peer| peer.group() == node.group() && peer.id() == **id);
+                replicas.any(|peer| peer.storage().term(entry.index) == Ok(entry.term))
+            };
+            let is_on_majority =
+                |voters: &[u64]| voters.is_empty() || 2 * voters.iter().filter(has_it).count() > voters.len();
+            let conf = node.conf_state();
+            let commit = node.status().commit;
+            // A voter that an uncommitted change adds can be part of a quorum, but is never asked.
+            let may_add_voter = |index| {
+                let read = || node.storage().entries(index, index + 1, None, GetEntriesContext::empty(false));
+                let entries = self.processes[&node.id()].read_faults.without(read).unwrap_or_default();
+                entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+            };
+            entry.index <= commit
+                || (commit + 1..entry.index).any(may_add_voter)
+                || (is_on_majority(&conf.voters) && is_on_majority(&conf.voters_outgoing))
+        };
+        let has_lost_entry = nodes().any(|node| {
+            node.status().corrupt.iter().any(|entry| entry.is_lost && may_be_committed(node, entry))
+        });
         let stranded = nodes()
             .find(|node| node.status().awaits_snapshot && !nodes().any(|peer| can_supply(peer, node)))
             .map(Node::id);
@@ -115,32 +143,19 @@ impl Cluster {
             self.up(id)
         })
     }
+}
 
-    /// Whether a group rightly waits for an entry that a node names as lost. Flipped bits cannot
-    /// return to a corrupt segment that was deleted on a full disk. That must have happened to
-    /// every member's copy, and the voters that never had the entry must not be a quorum.
-    pub(super) fn has_lost_entry_for_good(&self, group: u64) -> bool {
-        let node_of = |id: &u64| Some(&self.processes[id].running.as_ref()?.replicas.get(&group)?.node);
-        let is_gone = |node: &Node, index: u64, term: u64| {
-            let has = |id: &u64| node_of(id).is_some_and(|peer| peer.storage().term(index) == Ok(term));
-            let is_destroyed = |peer: &Node| {
-                let read = peer.storage().entries(index, index + 1, None, GetEntriesContext::empty(false));
-                self.faulty.may_have_been_full(peer.id()) && read.is_err()
-            };
-            let can_help =
-                |peer: &Node| peer.status().first > index || (has(&peer.id()) && !is_destroyed(peer));
-            let blocks = |voters: &[u64]| {
-                !voters.is_empty() && 2 * voters.iter().filter(|id| has(id)).count() >= voters.len()
-            };
-            let conf = node.conf_state();
-            let members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
-            !members.filter_map(node_of).any(can_help)
-                && (blocks(&conf.voters) || blocks(&conf.voters_outgoing))
-        };
-        self.processes.keys().filter_map(node_of).any(|node| {
-            node.status().corrupt.iter().any(|entry| entry.is_lost && is_gone(node, entry.index, entry.term))
-        })
-    }
+/// Whether a flipped bit at this offset counts as corruption, and not as a torn tail, even after a
+/// power failure.
+fn is_proven_durable(disk: &SimDisk, name: &str, offset: u64) -> bool {
+    let crashed = disk.crash(CrashStyle::LoseAll);
+    let Some(mut bytes) = crashed.take(name).filter(|bytes| offset < bytes.len() as u64) else {
+        return false;
+    };
+    bytes[offset as usize] ^= 6;
+    crashed.put(name, bytes);
+    let crashed: Arc<dyn Disk> = Arc::new(crashed);
+    matches!(LogView::open_on(&crashed), Err(seawall::Error::Corruption(_)))
 }
 
 /// Whether `peer` is another member that has everything which `node` has compacted.

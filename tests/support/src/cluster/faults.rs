@@ -4,7 +4,7 @@
 //! it must be restarted. Until then it may still receive requests, but must never report data as
 //! durable that is not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -42,8 +42,6 @@ struct FaultState {
 pub struct FaultyProcesses {
     ill: BTreeMap<u64, FaultState>,
     births: BTreeMap<u64, SimDisk>,
-    /// The processes for which a full disk was ever planned.
-    filled: BTreeSet<u64>,
 }
 
 impl FaultyProcesses {
@@ -53,10 +51,6 @@ impl FaultyProcesses {
 
     pub fn may_fail(&self, id: u64) -> bool {
         self.ill.get(&id).is_some_and(|ill| ill.armed)
-    }
-
-    pub fn may_have_been_full(&self, id: u64) -> bool {
-        self.filled.contains(&id)
     }
 
     pub fn broken(&self) -> Option<u64> {
@@ -109,7 +103,6 @@ impl Cluster {
         let (trigger, fault, power) = plan(&mut self.rng);
         self.processes[&id].disk.plan(FaultPlan::none().with(trigger, fault));
         self.faulty.ill.insert(id, FaultState { armed: true, power, broken: false });
-        self.faulty.filled.extend((fault == Fault::Error(ErrorKind::StorageFull)).then_some(id));
         self.note(Event::Armed { node: id, what: format!("{trigger:?} {fault:?}") });
     }
 

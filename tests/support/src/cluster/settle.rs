@@ -39,10 +39,7 @@ impl Cluster {
                 }
             }
             self.quiet()?;
-            let done = groups.iter().zip(&targets).all(|(group, target)| {
-                target.is_some_and(|target| self.agree(*group, target))
-                    || (tick == TICKS - 1 && self.has_lost_entry_for_good(*group))
-            });
+            let done = groups.iter().zip(&targets).all(|(g, t)| t.is_some_and(|t| self.agree(*g, t)));
             if done {
                 return Ok(());
             }
