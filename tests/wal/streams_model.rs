@@ -231,7 +231,7 @@ impl Run {
             self.env.set_clock(self.now - 5 * YEAR);
         }
         if self.env.quarantined() > 0 {
-            // The time of a tombstone is only an upper bound, until a trim has restored its record.
+            // A trim restores the records of tombstones only after it has planned what to drop.
             self.streams().trim(policy).unwrap();
         }
         self.streams().trim(policy).unwrap();
@@ -242,7 +242,8 @@ impl Run {
     /// Drops from the model what a trim has dropped, which must have expired.
     fn follow_trim(&mut self, must_be_complete: bool) {
         for (name, model) in &mut self.models {
-            let first = self.handles[0].find(name).unwrap().offsets().unwrap().start;
+            let stream = self.handles[0].find(name).unwrap();
+            let first = stream.offsets().unwrap().start;
             let has_expired = |record: &Record| *name != AUDIT && record.time + HOUR < self.now;
             while let Some(record) = model.records.front().filter(|record| record.offsets.start < first) {
                 assert!(
@@ -254,8 +255,12 @@ impl Run {
                 );
                 model.records.pop_front();
             }
-            // The time of a corrupt record is known only roughly.
-            let overdue = model.records.iter().find(|record| has_expired(record) && !record.is_corrupt);
+            // The time of a corrupt record or a tombstone is known only roughly.
+            let unreadable = stream.group().corrupt_entries().unwrap();
+            let is_overdue = |(record, index): &(&Record, u64)| {
+                has_expired(record) && !record.is_corrupt && unreadable.iter().all(|at| at.index != *index)
+            };
+            let overdue = model.records.iter().zip(stream.group().indexes().unwrap()).find(is_overdue);
             assert!(!must_be_complete || overdue.is_none(), "{name}: an expired record was kept");
         }
     }
@@ -490,8 +495,11 @@ impl Run {
         }
         if self.rng.below(2) == 0 {
             // This spends part of the reserve.
-            self.streams().remove("d").unwrap();
-            self.models.remove("d");
+            match self.streams().remove("d") {
+                Ok(_) => drop(self.models.remove("d")),
+                // The rest of the reserve is the trim's headroom for this many groups.
+                Err(e) => assert!(e.is_full() && self.streams().log().groups().len() > 16, "{e}"),
+            }
         }
         match self.rng.below(3) {
             0 => self.restart(|_| {}),
