@@ -7,4 +7,6 @@ mod groups_killed;
 mod limits;
 mod log_killed;
 mod one_writer;
+#[cfg(unix)]
+mod protoc_wrapper;
 mod standard_descriptors;
