@@ -16,6 +16,7 @@
 //!
 //! This module is independent of the on-disk format.
 
+mod journal_probe;
 pub(crate) mod mapping;
 pub(crate) mod process;
 mod real;
@@ -33,8 +34,9 @@ use std::sync::Arc;
 use crate::error::{Error, SYNC_NAMES};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
-pub use process::{Opener, Process};
 #[doc(hidden)]
+pub use journal_probe::{Unprobed, disable_journal_probe};
+pub use process::{Opener, Process};
 pub use real::leads_to;
 pub(crate) use real::make_directory;
 pub use real::{RealDisk, open_directory, sync_file};
@@ -266,6 +268,12 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
     /// within its length only overwrite.
     #[doc(hidden)]
     fn mark_filled(&self) {}
+
+    /// Set if a sync of this file may not notice that it has failed, unless it only overwrites.
+    #[doc(hidden)]
+    fn unprobed(&self) -> Option<Unprobed> {
+        None
+    }
 
     /// Whether calls on this file have a timeout, so that the log can abandon a stalled call.
     #[doc(hidden)]

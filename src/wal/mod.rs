@@ -25,7 +25,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::io::{Disk, Opener, Pair};
+use crate::io::{Disk, Opener, Pair, Unprobed};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::commit::{
     Batch, Flush, Placement, SubmitOptions, Submitter, Submitting, Subscriber, Ticket, TrySubmitError, Wait,
@@ -611,7 +611,17 @@ impl Wal {
                 let health = self.log.monitor.health(self.log.segments.table().without_mapping());
                 let on_standby = self.log.dirs.pair().and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();
-                Health { on_standby, standby_failed, unreadable: self.log.segments.unreadable(), ..health }
+                let unreadable = self.log.segments.unreadable();
+                let newest = self.log.segments.table().newest();
+                let journal_probe_denied = newest.and_then(|segment| match segment.file.unprobed()? {
+                    Unprobed::Denied(code) => Some(Error::io(
+                        "probe the journal of",
+                        &segment.path,
+                        std::io::Error::from_raw_os_error(code),
+                    )),
+                    Unprobed::Disabled => None,
+                });
+                Health { on_standby, standby_failed, unreadable, journal_probe_denied, ..health }
             }
             Err(other_process) => Health::of_another_process(other_process),
         }

@@ -408,6 +408,7 @@ impl Monitor {
             on_standby: None,
             standby_failed: None,
             unreadable: Vec::new(),
+            journal_probe_denied: None,
             slow: self.limit,
         }
     }

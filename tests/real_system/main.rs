@@ -19,6 +19,12 @@ mod owners;
 use libtest_mimic::{Arguments, Trial};
 
 fn main() {
+    if std::env::var_os(aborted::DISABLE).is_some() {
+        seawall::io::disable_journal_probe();
+    }
+    if let Some(dir) = std::env::var_os(aborted::CHILD) {
+        aborted::run_child(dir.as_ref());
+    }
     if let Some(dir) = std::env::var_os(child::DIR) {
         child::run(dir.as_ref());
     }

@@ -517,6 +517,10 @@ impl File for TimedFile {
         self.file.mark_filled();
     }
 
+    fn unprobed(&self) -> Option<crate::io::Unprobed> {
+        self.file.unprobed()
+    }
+
     fn has_timeout(&self) -> bool {
         self.calls.are_enabled()
     }

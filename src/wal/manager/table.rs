@@ -71,7 +71,7 @@ impl SegmentTable {
         self.segments.read().first().map(Arc::clone)
     }
 
-    pub(super) fn newest(&self) -> Option<Arc<Segment>> {
+    pub(crate) fn newest(&self) -> Option<Arc<Segment>> {
         self.segments.read().last().map(Arc::clone)
     }
 

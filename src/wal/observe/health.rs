@@ -8,6 +8,7 @@
 //!   on_standby --------------------------------->  Condition::OnStandby
 //!   standby_failed ----------------------------->  Condition::StandbyFailed
 //!   unreadable, if not empty ------------------->  Condition::Unreadable
+//!   journal_probe_denied ----------------------->  Condition::JournalProbeDenied
 //!   without_mapping, if not 0 ------------------>  Condition::WithoutMapping
 //!   oldest_write
 //! ```
@@ -88,6 +89,17 @@ pub struct Health {
     /// record that stands for an entry which was unreadable when its segment was freed.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
     pub unreadable: Vec<StreamRange>,
+    /// The error with which a sandbox has denied the call that checks
+    /// [ext4's journal](crate::guide::systems#when-ext4s-journal-aborts). The log zero-fills new
+    /// segments instead. Allow the call, or [disable it](crate::io::disable_journal_probe).
+    #[cfg_attr(
+        feature = "serde",
+        serde(
+            skip_serializing_if = "Option::is_none",
+            serialize_with = "crate::util::serialize::optional_text"
+        )
+    )]
+    pub journal_probe_denied: Option<Error>,
     /// The stall threshold: a call that lasts this long makes the condition [`Condition::Busy`].
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) slow: Duration,
@@ -115,6 +127,8 @@ pub enum Condition<'a> {
     WithoutMapping(u64),
     /// Nothing is wrong.
     Healthy,
+    /// A sandbox denies the call that checks ext4's journal, with this error. Writes continue.
+    JournalProbeDenied(&'a Error),
 }
 
 impl Health {
@@ -129,6 +143,7 @@ impl Health {
             on_standby: None,
             standby_failed: None,
             unreadable: Vec::new(),
+            journal_probe_denied: None,
             slow: Duration::MAX,
         }
     }
@@ -159,8 +174,11 @@ impl Health {
                 (Some(dir), _) => Condition::OnStandby(dir),
                 (None, Some(why)) => Condition::StandbyFailed(why),
                 (None, None) if !self.unreadable.is_empty() => Condition::Unreadable(&self.unreadable),
-                (None, None) if self.without_mapping > 0 => Condition::WithoutMapping(self.without_mapping),
-                (None, None) => Condition::Healthy,
+                (None, None) => match &self.journal_probe_denied {
+                    Some(why) => Condition::JournalProbeDenied(why),
+                    None if self.without_mapping > 0 => Condition::WithoutMapping(self.without_mapping),
+                    None => Condition::Healthy,
+                },
             },
         }
     }
@@ -195,6 +213,11 @@ impl fmt::Display for Condition<'_> {
                     .try_for_each(|r| write!(f, " group {} [{}..={}]", r.stream, r.first, r.last))?;
                 f.write_str(if ranges.len() > 8 { " and more" } else { "" })
             }
+            Condition::JournalProbeDenied(why) => write!(
+                f,
+                "the probe of ext4's journal is denied, so all segments are zero-filled; allow `fremovexattr`, \
+                 or call `seawall::io::disable_journal_probe`: {why}"
+            ),
             Condition::WithoutMapping(segments) => {
                 write!(f, "{segments} segments are read without a mapping")
             }
@@ -224,7 +247,8 @@ mod tests {
             full: Some(full.clone()),
             without_mapping: 7,
             on_standby: Some(PathBuf::from("standby")),
-            standby_failed: Some(full),
+            standby_failed: Some(full.clone()),
+            journal_probe_denied: Some(full),
             unreadable: vec![StreamRange { stream: 4, first: 8, last: 9 }],
             slow: Duration::from_secs(2),
         };
@@ -243,6 +267,8 @@ mod tests {
         health.standby_failed = None;
         assert_eq!(health.condition().to_string(), "unreadable entries: group 4 [8..=9]");
         health.unreadable.clear();
+        assert!(matches!(health.condition(), Condition::JournalProbeDenied(_)));
+        health.journal_probe_denied = None;
         assert!(matches!(health.condition(), Condition::WithoutMapping(7)) && !health.is_healthy());
         health.without_mapping = 0;
         assert!(health.is_healthy());

@@ -120,8 +120,7 @@ fn make_segment(
         recycled,
         before: plan.before,
     };
-    let is_rest_filled = make_ready(&*file, &path, &generation, plan.fill, progress, caller)?;
-    let is_filled = is_rest_filled && (!recycled || plan.recycles_filled);
+    let is_filled = make_ready(&*file, &path, &generation, plan, progress, caller)?;
     if is_filled {
         file.mark_filled();
     }
@@ -131,12 +130,12 @@ fn make_segment(
 }
 
 /// Allocates the file at its full length, writes its generation page and syncs it. Returns whether
-/// the space that was added to the file is zero-filled.
+/// every byte of the file has been written.
 fn make_ready(
     file: &dyn File,
     path: &Path,
     generation: &Generation,
-    filled: bool,
+    plan: &Plan,
     progress: &Progress,
     caller: &CallTracker,
 ) -> Result<bool> {
@@ -148,16 +147,21 @@ fn make_ready(
     let is_reserved = caller.call("allocate", path, || file.allocate(full))? == Allocated::Reserved;
     // An earlier generation's header page is overwritten below. Its blocks stay, but fail their
     // checksums in this generation.
-    let from = if generation.recycled { had.clamp(DATA_START, full) } else { DATA_START };
+    let written = if generation.recycled { had.clamp(DATA_START, full) } else { DATA_START };
+    let may_have_gaps = generation.recycled && !plan.recycles_filled;
+    // Without the journal probe, only overwrites are safe on ext4.
+    let is_unprobed = file.unprobed().is_some();
+    let from = if is_unprobed && may_have_gaps { DATA_START } else { written };
     // If the file system cannot reserve space, zero-filling is the only way to claim it.
-    let mut is_filled = from == full;
-    if filled || !is_reserved {
-        let blank = Blank { from, is_reserved };
-        is_filled = fill(file, path, blank, generation, progress, caller, &mut RealTimer)?;
+    let is_optional = is_reserved && !is_unprobed;
+    let mut is_rest_filled = from == full;
+    if plan.fill || !is_optional {
+        let blank = Blank { from, is_optional };
+        is_rest_filled = fill(file, path, blank, generation, progress, caller, &mut RealTimer)?;
     }
     let mut pages = generation.encode().to_vec();
     pages.resize(2 * PAGE, 0);
     caller.call("write", path, || write_all_at(file, &pages, 0))?;
     caller.call("fsync", path, || file.sync_all())?;
-    Ok(is_filled)
+    Ok(is_rest_filled && (is_unprobed || !may_have_gaps))
 }

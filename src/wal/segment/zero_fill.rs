@@ -62,8 +62,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(5);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blank {
     pub(super) from: u64,
-    /// Whether the file system has allocated the space, which makes zero-filling optional.
-    pub(super) is_reserved: bool,
+    /// Whether the space is allocated, and safe to write to without zero-filling.
+    pub(super) is_optional: bool,
 }
 
 /// The clock that paces a zero-fill. Tests replace it.
@@ -85,9 +85,9 @@ impl Timer for RealTimer {
     }
 }
 
-/// Zero-fills the unwritten part of the file, with pauses in favour of commits. If the file system
-/// has allocated the space, it stops early when a commit needs the file or filling does not pay
-/// off. Returns whether it reached the end of the file.
+/// Zero-fills the unwritten part of the file, with pauses in favour of commits. If that is
+/// optional, it stops early when a commit needs the file or filling does not pay off. Returns
+/// whether it reached the end of the file.
 ///
 /// The zeros go through the page cache. With `O_DIRECT`, commits would be the first to touch each
 /// page, which costs more than filling saves.
@@ -104,7 +104,7 @@ pub(super) fn fill(
     let zeros = vec![0u8; at_most(WRITE, full - blank.from)];
     let (mut at, mut was_fast) = (blank.from, false);
     while at < full {
-        if blank.is_reserved && progress.is_awaited() {
+        if blank.is_optional && progress.is_awaited() {
             break;
         }
         let ahead = !progress.is_urgent() && is_ahead(generation, full - at, progress);
@@ -129,7 +129,7 @@ pub(super) fn fill(
         }
         let took = timer.now().duration_since(begun);
         was_fast = is_fast(took, piece);
-        if blank.is_reserved && !is_worth_it(took, piece, progress.block_len()) {
+        if blank.is_optional && !is_worth_it(took, piece, progress.block_len()) {
             return touch(file, path, at..full, progress, caller).map(|()| false);
         }
         if ahead {
@@ -256,7 +256,7 @@ mod tests {
         fill(
             &*file,
             Path::new("next"),
-            Blank { from: DATA_START, is_reserved: false },
+            Blank { from: DATA_START, is_optional: false },
             &generation,
             &progress,
             &CallTracker::default(),
@@ -329,7 +329,7 @@ mod tests {
             fill(
                 &*file,
                 path,
-                Blank { from: DATA_START, is_reserved: true },
+                Blank { from: DATA_START, is_optional: true },
                 &generation,
                 &progress,
                 &CallTracker::default(),
@@ -395,7 +395,7 @@ mod tests {
         let progress = Progress::new(Lsn::ZERO, true);
         // With blocks of this size, zero-filling pays off on no device.
         progress.publish(Lsn::new(1 << 50));
-        let blank = Blank { from: DATA_START, is_reserved: true };
+        let blank = Blank { from: DATA_START, is_optional: true };
         fill(
             &file,
             Path::new("next"),

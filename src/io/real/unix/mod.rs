@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use avoid_stdio_fds::{entries_of, open_again, open_at};
-use ext4::Ext4File;
+use ext4::{Ext4File, JournalProbe};
 use lock::DirectoryLock;
 use owner::FilesOwner;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
@@ -43,7 +43,7 @@ pub struct RealDisk {
     handle: Arc<OwnedFd>,
     process: Process,
     owner: Arc<FilesOwner>,
-    is_ext4: bool,
+    probe: Option<Arc<JournalProbe>>,
     /// The number of nearest ancestors that were synced when this directory was created.
     synced_ancestors: usize,
 }
@@ -64,9 +64,9 @@ impl RealDisk {
         let handle = open_at(CWD, path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
         let handle = Arc::new(handle);
         let owner = FilesOwner::of(Arc::clone(&handle));
-        let is_ext4 = ext4::holds(&handle);
+        let probe = JournalProbe::of(&handle);
         let (path, process) = (std::path::absolute(path)?, Process::current());
-        Ok(RealDisk { path, handle, process, owner, is_ext4, synced_ancestors: 0 })
+        Ok(RealDisk { path, handle, process, owner, probe, synced_ancestors: 0 })
     }
 
     /// Notes that the `count` nearest ancestors were synced after this directory was created.
@@ -76,10 +76,9 @@ impl RealDisk {
 
     fn wrap(&self, file: fs::File, access: Access) -> Arc<dyn File> {
         let file = RealFile { file, process: self.process };
-        if self.is_ext4 && access == Access::ReadWrite {
-            Arc::new(Ext4File::new(file))
-        } else {
-            Arc::new(file)
+        match &self.probe {
+            Some(probe) if access == Access::ReadWrite => Arc::new(Ext4File::new(file, Arc::clone(probe))),
+            _ => Arc::new(file),
         }
     }
 
@@ -121,13 +120,13 @@ impl RealDisk {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
         let handle = Arc::new(open_at(&self.handle, name, flags, Mode::empty())?);
         let owner = Arc::clone(&self.owner);
-        let is_ext4 = ext4::holds(&handle);
+        let probe = JournalProbe::of(&handle);
         Ok(RealDisk {
             path: self.path.join(name),
             handle,
             process: self.process,
             owner,
-            is_ext4,
+            probe,
             synced_ancestors: 0,
         })
     }
