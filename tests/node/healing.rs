@@ -322,8 +322,8 @@ fn a_voter_that_lacks_committed_entries_too_is_caught_up_first() {
     cluster.check_recovered(commands(&TERMS[..3])).unwrap();
 }
 
-/// Entry 4 is a change that neither of two voters knows to be committed. Entry 5 is corrupt, and only
-/// member 1 has it.
+/// Entry 4 is a change that neither of two voters knows to be committed. Entry 5 is corrupt, and
+/// only member 1 has it.
 #[test]
 fn an_unapplied_change_counts_for_the_quorums() {
     // `ConfChangeV2`s that add node 3 as a learner, and as a voter.

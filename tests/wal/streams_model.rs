@@ -1,8 +1,9 @@
 //! A seeded model test of streams, in which the environment misbehaves.
 //!
-//! Each seed draws its steps from a random subset of [`ACTIONS`], and applies them to a log and to a
-//! plain list per stream. The invariants are those in the documentation of `seawall::streams`, and
-//! each has a mutant. `SEAWALL_SEEDS` sets the number of seeds, and `SEAWALL_FIRST_SEED` the first.
+//! Each seed draws its steps from a random subset of [`ACTIONS`], and applies them to a log and to
+//! a plain list per stream. The invariants are those in the documentation of `seawall::streams`,
+//! and each has a mutant. `SEAWALL_SEEDS` sets the number of seeds, and `SEAWALL_FIRST_SEED` the
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;

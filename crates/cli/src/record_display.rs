@@ -16,7 +16,8 @@ pub(crate) struct Filter {
     /// Only records of this group
     #[arg(long)]
     group: Option<u64>,
-    /// Only records of the stream with this name. The id of a group selects that group, as with --group
+    /// Only records of the stream with this name. The id of a group selects that group, as with
+    /// --group
     #[arg(long, value_name = "NAME", conflicts_with = "group")]
     stream: Option<String>,
     /// Only records with these sequence numbers (Raft indexes): one, or FIRST..LAST, both included

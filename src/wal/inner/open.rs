@@ -118,27 +118,21 @@ impl Log {
             observed: options.observed.clone(),
             lock: Mutex::new(Some(lock)),
         });
-        let history = opened.history.number();
-        let has_history_file = AtomicBool::new(opened.history.is_tracked());
-        let holds = Arc::new(Holds::new(opener.clone()));
-        let is_closed = AtomicBool::new(false);
-        Ok((
-            Log {
-                opener,
-                dirs,
-                pipeline,
-                segments,
-                counters,
-                monitor,
-                is_closed,
-                recovery,
-                history,
-                has_history_file,
-                holds,
-                closer,
-            },
-            initial,
-        ))
+        let log = Log {
+            holds: Arc::new(Holds::new(opener.clone())),
+            is_closed: AtomicBool::new(false),
+            history: opened.history.number(),
+            has_history_file: AtomicBool::new(opened.history.is_tracked()),
+            opener,
+            dirs,
+            pipeline,
+            segments,
+            counters,
+            monitor,
+            recovery,
+            closer,
+        };
+        Ok((log, initial))
     }
 }
 

@@ -187,6 +187,18 @@ impl Opened {
         Ok(())
     }
 
+    /// Takes the newest segments, which hold no valid data, out of the log.
+    fn drop_newest(&mut self, dropped: Vec<String>) {
+        if mutant!(!dropped.is_empty(), ExcludedLast => false) {
+            self.excluded = std::mem::take(&mut self.leftovers.replaced);
+        }
+        for name in dropped {
+            self.segments.pop();
+            self.ends.pop();
+            self.leftovers.replaced.push(name);
+        }
+    }
+
     /// A killed process may have left its last footer in the page cache. The log relies on it from
     /// now on: only a footer describes a record whose header becomes corrupt. Footers are written
     /// oldest first, and each is synced before the next.
@@ -287,14 +299,7 @@ pub(crate) fn open(
         // on them.
         sync_names(&**disk)?;
     }
-    if mutant!(!tail_scan.dropped.is_empty(), ExcludedLast => false) {
-        opened.excluded = std::mem::take(&mut opened.leftovers.replaced);
-    }
-    for name in tail_scan.dropped {
-        opened.segments.pop();
-        opened.ends.pop();
-        opened.leftovers.replaced.push(name);
-    }
+    opened.drop_newest(tail_scan.dropped);
     if let Some(tail) = tail_scan.tail {
         tail.copy(dirs, options, random, &mut opened)?;
     }

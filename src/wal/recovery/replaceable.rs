@@ -1,9 +1,9 @@
 //! `Replaceable`: the corruption that an open accepts, because the layer above can repair it.
 //!
 //! A record's header has its own checksum. If it is intact, its label says which entry a corrupt
-//! payload belonged to, just as a footer would, and the records after it can still be found. Corrupt
-//! padding loses nothing. Both are accepted only in blocks that are proven durable: anywhere else
-//! they are the sign of a torn write.
+//! payload belonged to, just as a footer would, and the records after it can still be found.
+//! Corrupt padding loses nothing. Both are accepted only in blocks that are proven durable:
+//! anywhere else they are the sign of a torn write.
 
 use crate::error::CorruptionReason;
 use crate::format::Identity;

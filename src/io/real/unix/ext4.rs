@@ -12,8 +12,8 @@
 //! Overwrites in a zero-filled file do not depend on the journal, and skip this *probe*. Where the
 //! probe is denied or disabled, the log therefore zero-fills every segment.
 //!
-//! It does the same with the feature `fast_commit`. There each probe would make the next commit a full
-//! one, and a probe that succeeds does not prove that the last commit can be replayed.
+//! It does the same with the feature `fast_commit`. There each probe would make the next commit a
+//! full one, and a probe that succeeds does not prove that the last commit can be replayed.
 
 use std::fs;
 use std::io;
@@ -47,8 +47,9 @@ pub(super) struct JournalProbe {
 }
 
 impl JournalProbe {
-    /// `None` unless `directory` may be on ext4. FUSE and network file systems are left out: a probe
-    /// would cost a round trip for each commit, and their servers may answer it with any error.
+    /// `None` unless `directory` may be on ext4. FUSE and network file systems are left out: a
+    /// probe would cost a round trip for each commit, and their servers may answer it with any
+    /// error.
     #[cfg(target_os = "linux")]
     pub(super) fn of(directory: impl AsFd) -> Option<Arc<JournalProbe>> {
         let file_system = match rustix::fs::fstatfs(directory).ok()?.f_type {
@@ -97,8 +98,8 @@ impl JournalProbe {
     }
 }
 
-/// Removing an attribute that does not exist changes nothing, but ext4 starts a transaction before it
-/// looks for the attribute.
+/// Removing an attribute that does not exist changes nothing, but ext4 starts a transaction before
+/// it looks for the attribute.
 #[cfg(target_os = "linux")]
 fn join_transaction(file: &fs::File) -> Result<(), Errno> {
     rustix::io::retry_on_intr(|| rustix::fs::fremovexattr(file, c"user.seawall.absent"))
@@ -110,8 +111,9 @@ fn join_transaction(_: &fs::File) -> Result<(), Errno> {
 }
 
 /// Whether a file that was just probed may be on an ext4 with `fast_commit`. Only then does the
-/// kernel count the probe as an obstacle to a fast commit. Reading the feature itself takes access to
-/// the block device. A stacked file system hides its device, so every ext4 of the machine counts.
+/// kernel count the probe as an obstacle to a fast commit. Reading the feature itself takes access
+/// to the block device. A stacked file system hides its device, so every ext4 of the machine
+/// counts.
 #[cfg(target_os = "linux")]
 fn has_fast_commit(file_system: FileSystem, file: &fs::File) -> bool {
     let all = std::path::Path::new("/proc/fs/ext4");

@@ -4,8 +4,8 @@
 //! With an even number of voters, half of them intersect every quorum without being one. If they
 //! lack an entry that the other half cannot read, they need a vote from that half, whose logs are
 //! longer. The node then compares logs as if its own ended before the entry. It drops nothing: the
-//! new leader's appends do. If those voters also lack committed entries, none of them can win, so the
-//! node first leads for a few election timeouts and sends them those.
+//! new leader's appends do. If those voters also lack committed entries, none of them can win, so
+//! the node first leads for a few election timeouts and sends them those.
 //!
 //! # Why this is safe
 //!
@@ -155,8 +155,8 @@ impl Node {
         Some(Position { index, term: log.term(index).ok()? }).filter(|_| index < *corrupt)
     }
 
-    /// The highest index of this log that a majority of `voters` can have acknowledged, if enough of
-    /// them have sent vote requests that count in the election of `request`.
+    /// The highest index of this log that a majority of `voters` can have acknowledged, if enough
+    /// of them have sent vote requests that count in the election of `request`.
     fn commit_bound(&self, voters: &[u64], request: VoteRequest) -> Option<u64> {
         let last_term = self.raft.raft_log.last_term();
         let counts = |known: &&VoteRequest| {

@@ -103,8 +103,8 @@ impl Cluster {
     }
 
     /// Restores the flipped bits, unless the nodes must cope with them. Membership changes can
-    /// leave the victim with the only copy of an entry that may be committed, which it must then report as lost, or with
-    /// the only copy of a snapshot, which it reads again at its next start.
+    /// leave the victim with the only copy of an entry that may be committed, which it must then
+    /// report as lost, or with the only copy of a snapshot, which it reads again at its next start.
     pub(super) fn end_rot(&mut self) -> Checked {
         let nodes = || {
             let running = self.processes.values().filter_map(|p| p.running.as_ref());
