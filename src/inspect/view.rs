@@ -115,6 +115,7 @@ impl LogView {
         };
         let options = ScanOptions {
             policy: TailPolicy::Truncate,
+            is_replaceable: None,
             mmap: false,
             cores: Cores::available(true),
             newest_only: false,
@@ -177,6 +178,11 @@ impl LogView {
             disk: Arc::clone(disk),
             oldest: sb.oldest,
         }
+    }
+
+    /// A number that changes whenever the log may have lost acknowledged records.
+    pub(crate) fn history(&self) -> Result<u64> {
+        Ok(crate::wal::recovery::History::of(&crate::io::names(&*self.disk)?).number())
     }
 
     /// Adds a codec that records in the log were encoded with. If two codecs have the same id, the

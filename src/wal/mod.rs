@@ -25,7 +25,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::io::{Disk, Opener, Pair};
+use crate::io::{Disk, Opener, Pair, Unprobed};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::commit::{
     Batch, Flush, Placement, SubmitOptions, Submitter, Submitting, Subscriber, Ticket, TrySubmitError, Wait,
@@ -240,6 +240,17 @@ impl Wal {
     /// As [`Wal::commit`].
     pub fn submit_from_reserve(&self, batch: impl AsRef<Batch>) -> Result<Ticket> {
         self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
+    }
+
+    /// A number that changes whenever the log may have lost acknowledged records; 0 if it never
+    /// has.
+    pub(crate) fn history(&self) -> u64 {
+        self.log.history
+    }
+
+    /// Makes repairs change [`Wal::history`] from now on.
+    pub(crate) fn track_history(&self) {
+        self.log.track_history();
     }
 
     /// The space that batches may still take from the reserve, the disk space set aside for a full
@@ -465,6 +476,11 @@ impl Wal {
         Ok(SegmentReader::new(segment, end, self.log.decoder().clone()))
     }
 
+    /// Makes the next batch go to a later segment than `id`, which seals that one.
+    pub(crate) fn retire_segment(&self, id: SegmentId) {
+        self.log.pipeline.retire_segment(id);
+    }
+
     /// Keeps the file of this segment after its release, until [`Wal::end_quarantine`].
     pub(crate) fn quarantine(&self, id: SegmentId) -> Result<()> {
         self.log.pipeline.check_usable()?;
@@ -595,7 +611,17 @@ impl Wal {
                 let health = self.log.monitor.health(self.log.segments.table().without_mapping());
                 let on_standby = self.log.dirs.pair().and_then(Pair::standby_in_use);
                 let standby_failed = self.log.segments.standby_failed();
-                Health { on_standby, standby_failed, unreadable: self.log.segments.unreadable(), ..health }
+                let unreadable = self.log.segments.unreadable();
+                let newest = self.log.segments.table().newest();
+                let journal_probe_denied = newest.and_then(|segment| match segment.file.unprobed()? {
+                    Unprobed::Denied(code) => Some(Error::io(
+                        "probe the journal of",
+                        &segment.path,
+                        std::io::Error::from_raw_os_error(code),
+                    )),
+                    Unprobed::Disabled => None,
+                });
+                Health { on_standby, standby_failed, unreadable, journal_probe_denied, ..health }
             }
             Err(other_process) => Health::of_another_process(other_process),
         }

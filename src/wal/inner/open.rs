@@ -33,9 +33,10 @@ impl Log {
         let disk = dirs.disk();
         let _span = span!(INFO, "open", dir = disk.path().display().to_string());
         let recover = || -> Result<Opened, E> {
-            let mut opened = recovery::open(&dirs, options, &mut random_salt)?;
+            let is_replaceable = summarizer.as_ref().and_then(|layer| layer.replaceable());
+            let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_salt)?;
             accept(&FoundLog::of(disk, &opened, options))?;
-            opened.settle(&dirs, options)?;
+            opened.settle(&dirs, options, &mut random_salt)?;
             Ok(opened)
         };
         let opened = recover().inspect_err(|e: &E| {
@@ -117,12 +118,21 @@ impl Log {
             observed: options.observed.clone(),
             lock: Mutex::new(Some(lock)),
         });
-        let holds = Arc::new(Holds::new(opener.clone()));
-        let is_closed = AtomicBool::new(false);
-        Ok((
-            Log { opener, dirs, pipeline, segments, counters, monitor, is_closed, recovery, holds, closer },
-            initial,
-        ))
+        let log = Log {
+            holds: Arc::new(Holds::new(opener.clone())),
+            is_closed: AtomicBool::new(false),
+            history: opened.history.number(),
+            has_history_file: AtomicBool::new(opened.history.is_tracked()),
+            opener,
+            dirs,
+            pipeline,
+            segments,
+            counters,
+            monitor,
+            recovery,
+            closer,
+        };
+        Ok((log, initial))
     }
 }
 

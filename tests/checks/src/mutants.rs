@@ -71,6 +71,7 @@ pub const ON_THE_DISK: &[(&str, &str, Suite)] = &[
 #[rustfmt::skip]
 pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("AnyReplacement", "a corrupt entry is replaced by one from another term", at("raft_log", &["replacement::"])),
+    ("FooterAtOpen", "an open relies on a footer that is only in the page cache", at("raft_log", &["newest_segment::"])),
     ("DropWithoutQuorum", "a member votes as if it lacked its corrupt entry", at("node", &["healing::"])),
     ("PublishEarly", "the durable LSN is published before the sync", MODEL),
     ("Poison", "a failed write or sync does not poison the log", CALLS),
@@ -106,6 +107,10 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("StreamTag", "an application's group is taken for a stream", STREAMS),
     ("StreamOffsets", "a write to a stream's group can lower its offsets", STREAMS),
     ("StreamIncarnation", "a consumer position is not tied to one stream", STREAMS),
+    ("RewoundMark", "a restored or repaired log keeps the ids of its streams", STREAMS),
+    ("RewindKeepsId", "a truncated stream keeps its id", STREAMS),
+    ("TrimsAfterRewind", "a trim drops the records that replaced expired ones", STREAMS),
+    ("PositionsSpendReserve", "consumer positions use up the reserve on a full disk", STREAMS),
     ("FutureTime", "timestamps in the future are believed", CLOCK),
     ("ClockMarks", "records with a timestamp in the future never expire in an idle log", CLOCK),
     ("TrimsEarly", "a trim drops a record that has not expired", STREAMS),
