@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use seawall::raft::raft::eraftpb::ConfChangeType;
-use seawall::raft::{Node, NodeResult, PeerState, PeerStatus};
+use seawall::raft::{Node, NodeResult};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -47,6 +47,8 @@ struct QueuedRequest {
     request: Request,
     responder: Responder,
     arrived: u64,
+    /// The commit index when the request arrived.
+    committed: u64,
     /// `None` once the read barrier has been passed.
     barrier: Option<oneshot::Receiver<Result<(), Error>>>,
 }
@@ -92,6 +94,7 @@ impl AdminQueue {
                 request,
                 responder,
                 arrived: group.now,
+                committed: group.node.status().commit,
                 barrier: Some(barrier),
             }),
             Err(_) => responder(Reply::Retry("the leader is stopping".to_owned())),
@@ -239,12 +242,15 @@ impl QueuedRequest {
             return None;
         }
         if 2 * silent.len() < voters.len() {
-            let is_unable = |id: &&u64| silent.contains(id) || !can_commit(group, **id);
+            let is_unable = |id: &&u64| silent.contains(id) || !can_commit(group, **id, self.committed);
             let unable: Vec<_> = voters.iter().filter(is_unable).collect();
             let why = || {
                 format!("of the resulting voters {voters:?}, {unable:?} have not caught up, and are needed")
             };
-            return (2 * unable.len() >= voters.len()).then(|| retry(why()));
+            // A healthy member gets there within a round trip.
+            let may_wait = group.now <= self.arrived + ACTIVE_TICKS;
+            let step = || if may_wait { Step::Wait("the members are catching up") } else { retry(why()) };
+            return (2 * unable.len() >= voters.len()).then(step);
         }
         if group.now <= self.arrived + ACTIVE_TICKS {
             return Some(Step::Wait("the leader is checking which members are up"));
@@ -272,12 +278,10 @@ impl QueuedRequest {
     }
 }
 
-/// Whether a voter that responds is also near the end of the log, and applies it.
-fn can_commit(group: &LedGroup<'_>, id: u64) -> bool {
-    let status = group.node.status();
-    let is_near = |peer: &PeerStatus| peer.state != PeerState::Snapshot && peer.matched + 1 >= status.first;
-    let is_current = status.peers.iter().any(|peer| peer.id == id && is_near(peer))
-        && lag(group.node, id).is_some_and(|entries| entries <= MAX_PROMOTION_LAG);
+/// Whether a voter that responds also has the log up to `index`, and applies it. A lag that is small
+/// in entries may be minutes long in bytes.
+fn can_commit(group: &LedGroup<'_>, id: u64, index: u64) -> bool {
+    let is_current = group.node.status().peers.iter().any(|peer| peer.id == id && peer.matched >= index);
     id == group.node.id() || (is_current && !group.liveness.is_hanging(id, group.now))
 }
 
