@@ -40,6 +40,8 @@ mod error;
 mod identity_file;
 mod incarnations;
 mod incarnations_file;
+#[cfg(test)]
+mod model;
 mod stored_file;
 
 pub(crate) use self::credentials::{Credentials, Electorate, Judgement, MessageClass};

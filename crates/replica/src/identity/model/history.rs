@@ -1,0 +1,48 @@
+//! A record of all elections and commits, which outlives the directories that held them.
+
+use super::raft_replica::LogEntry;
+
+/// The timeline of a leader. Unlike the id in a registry, it changes as soon as restored replicas
+/// elect a leader, so the entries that they commit before their registry begins are checked too.
+/// No scenario restores a majority twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Lineage {
+    Original,
+    Restored,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct TimelineHistory {
+    /// One bit for each term that has had a leader.
+    led_terms: u32,
+    committed: Vec<LogEntry>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct History {
+    timelines: [TimelineHistory; 2],
+    pub(super) has_two_leaders_in_a_term: bool,
+    pub(super) has_replaced_a_committed_entry: bool,
+}
+
+impl History {
+    pub(super) fn record_election(&mut self, lineage: Lineage, term: u8) {
+        let led_terms = &mut self.timelines[lineage as usize].led_terms;
+        self.has_two_leaders_in_a_term |= *led_terms & (1 << term) != 0;
+        *led_terms |= 1 << term;
+    }
+
+    /// Takes all entries that one replica holds to be committed.
+    pub(super) fn record_commit(&mut self, lineage: Lineage, entries: &[LogEntry]) {
+        let committed = &mut self.timelines[lineage as usize].committed;
+        if entries.starts_with(committed) {
+            committed.extend_from_slice(&entries[committed.len()..]);
+        } else if !committed.starts_with(entries) {
+            self.has_replaced_a_committed_entry = true;
+        }
+    }
+
+    pub(super) fn has_had_leader(&self, lineage: Lineage) -> bool {
+        self.timelines[lineage as usize].led_terms != 0
+    }
+}

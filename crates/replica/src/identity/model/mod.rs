@@ -1,0 +1,42 @@
+//! An exhaustive check of the [`identity`](crate::identity) design with the model checker
+//! `stateright`.
+//!
+//! The model runs the real [`Credentials`](super::Credentials) and
+//! [`Registry`](crate::wire::registry::Registry) over an abstract Raft. It restates the rules of
+//! `ReplicaIdentity`, `Registrar` and `Member::admit`, which need a running host, so a change to
+//! those must be repeated here.
+//!
+//! As in raft-rs:
+//!
+//! * Votes and progress are kept by member id, and a message reaches whichever replica runs at its
+//!   member's address when it arrives.
+//! * Changes of the members and of the registry take effect when they are applied. A leader has one
+//!   pending at a time, and no replica campaigns before it has applied the committed ones.
+//! * Logs are compared by index and term only.
+//!
+//! To keep the state space small:
+//!
+//! * A request and its response are one step, except for a bounded number of messages that are
+//!   delayed for any time, or lost. Nothing is duplicated.
+//! * An append carries the leader's whole log. There are no snapshots, and heartbeats are checked
+//!   as a property instead of being sent.
+//! * A campaign starts only if one voter would grant its vote, as with pre-vote.
+//! * An announcement, and the leader's proposal that follows from it, are one step.
+//! * Every write is durable at once, and one process at a time runs for each member.
+//!
+//! The model leaves out liveness, reads, learners, sole voters, forced recovery, cluster ids, the
+//! roster of protocol 2, and copies that include the identity files, which only the count of starts
+//! detects.
+//!
+//! The larger bounds run with
+//! `cargo test -p seawall-replica --lib identity::model -- --ignored --nocapture`.
+
+mod cluster;
+mod faults;
+mod history;
+mod messages;
+mod moves;
+mod properties;
+mod raft_replica;
+mod scenario;
+mod tests;

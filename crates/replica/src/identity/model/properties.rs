@@ -1,0 +1,131 @@
+//! The invariants of every state, and the states that a scenario must reach to prove anything.
+
+use stateright::Property;
+
+use super::cluster::Cluster;
+use super::faults::Fault;
+use super::history::Lineage;
+use super::raft_replica::{Content, RaftReplica};
+use super::scenario::{SPARE, Scenario};
+
+pub(super) const ONE_LEADER: &str = "a term of a timeline has at most one leader";
+pub(super) const COMMITS_LAST: &str = "no committed entry is replaced within a timeline";
+pub(super) const SHARED_PREFIX: &str = "a leader has the committed entries of its followers";
+pub(super) const SOUND_HEARTBEATS: &str = "a heartbeat commits only entries that the follower has";
+const RESTORED_MAJORITY: &str = "only a restored majority begins a timeline";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Goal {
+    Reregistered,
+    NewReplicaLeads,
+    NewTimeline,
+    OldTimelineRefused,
+    MembersChanged,
+}
+
+pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
+    let mut properties = vec![
+        Property::always(ONE_LEADER, |_, cluster: &Cluster| !cluster.history.has_two_leaders_in_a_term),
+        Property::always(COMMITS_LAST, |_, cluster: &Cluster| {
+            !cluster.history.has_replaced_a_committed_entry
+        }),
+        Property::always(SHARED_PREFIX, |scenario, cluster| {
+            followers_agree(scenario, cluster, |_, follower| follower.commit)
+        }),
+        // Raft does not compare logs for a heartbeat, and panics if the follower's is too short.
+        Property::always(SOUND_HEARTBEATS, |scenario, cluster| {
+            followers_agree(scenario, cluster, |leader, follower| {
+                leader.matched(follower.member()).min(leader.commit)
+            })
+        }),
+        Property::always(RESTORED_MAJORITY, |_, cluster: &Cluster| {
+            let copies =
+                cluster.faults.past.iter().filter(|fault| matches!(fault, Fault::Restore | Fault::Clone));
+            !cluster.history.has_had_leader(Lineage::Restored) || copies.count() >= 2
+        }),
+    ];
+    let mut faults: Vec<_> = scenario.faults.iter().flat_map(|choice| choice.faults).copied().collect();
+    faults.sort_by_key(|fault| *fault as u8);
+    faults.dedup();
+    properties.extend(faults.into_iter().map(fault_occurs));
+    properties.extend(scenario.goals.iter().copied().map(goal_is_reached));
+    properties
+}
+
+/// Whether each replica that would obey a leader has the leader's entries up to `index`.
+fn followers_agree(
+    scenario: &Scenario,
+    cluster: &Cluster,
+    index: fn(leader: &RaftReplica, follower: &RaftReplica) -> usize,
+) -> bool {
+    cluster.replicas.iter().filter(|replica| replica.is_leader()).all(|leader| {
+        leader.peers().all(|peer| {
+            let follower = cluster.replica(peer);
+            let entries = follower.log.get(..index(leader, follower));
+            follower.term > leader.term
+                || entries.is_some_and(|entries| leader.log.starts_with(entries))
+                || !follower.obeys(leader.member(), leader.stamp_for(peer), scenario)
+        })
+    })
+}
+
+fn fault_occurs(fault: Fault) -> Property<Scenario> {
+    // A condition is a function pointer, which cannot capture the fault.
+    macro_rules! occurs {
+        ($fault:path) => {
+            Property::sometimes(stringify!($fault), |_, cluster: &Cluster| {
+                cluster.faults.past.contains(&$fault)
+            })
+        };
+    }
+    match fault {
+        Fault::WipeAndJoin => occurs!(Fault::WipeAndJoin),
+        Fault::WipeAndCreate => occurs!(Fault::WipeAndCreate),
+        Fault::DeleteAndJoin => occurs!(Fault::DeleteAndJoin),
+        Fault::DeleteAndCreate => occurs!(Fault::DeleteAndCreate),
+        Fault::Restore => occurs!(Fault::Restore),
+        Fault::Clone => occurs!(Fault::Clone),
+        Fault::Return => occurs!(Fault::Return),
+    }
+}
+
+fn goal_is_reached(goal: Goal) -> Property<Scenario> {
+    match goal {
+        Goal::Reregistered => Property::sometimes("a new replica is registered", |_, cluster: &Cluster| {
+            cluster.replicas.iter().any(|replica| is_reregistered(replica))
+        }),
+        Goal::NewReplicaLeads => Property::sometimes("a new replica leads", |_, cluster: &Cluster| {
+            cluster.replicas.iter().any(|replica| replica.is_leader() && is_reregistered(replica))
+        }),
+        Goal::NewTimeline => Property::sometimes("a new timeline begins", |_, cluster: &Cluster| {
+            let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.credentials.registry);
+            registries.any(|registry| registry.timeline() != registry.parent())
+        }),
+        Goal::OldTimelineRefused => {
+            Property::sometimes("an old timeline is refused", |_, cluster: &Cluster| {
+                let mut leaders = cluster.replicas.iter().filter(|replica| replica.is_leader());
+                leaders.any(|leader| {
+                    let announcement = |peer| cluster.replica(peer).credentials.announcement();
+                    leader.lineage == Lineage::Restored
+                        && leader.peers().any(|peer| !leader.credentials.shares_timeline(announcement(peer)))
+                })
+            })
+        }
+        Goal::MembersChanged => Property::sometimes("all members have changed", are_members_changed),
+    }
+}
+
+/// The first replica of each member has the member's id.
+fn is_reregistered(replica: &RaftReplica) -> bool {
+    replica.credentials.id.number() > SPARE && replica.lineage == Lineage::Original && replica.is_registered()
+}
+
+/// Whether a replica has applied all changes, and has a registered replica for each voter.
+fn are_members_changed(scenario: &Scenario, cluster: &Cluster) -> bool {
+    cluster.replicas.iter().any(|replica| {
+        let applied = replica.log[..replica.applied].iter();
+        applied.filter(|entry| matches!(entry.content, Content::Members(_))).count()
+            == scenario.member_changes.len()
+            && replica.voters.iter().all(|voter| replica.credentials.registered(voter).is_some())
+    })
+}

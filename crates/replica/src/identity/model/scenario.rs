@@ -1,0 +1,57 @@
+//! The bounds of one exhaustive check.
+
+use super::faults::Fault;
+use super::properties::Goal;
+
+/// The first members. Member 1 leads in term 1.
+pub(super) const FOUNDERS: [u64; 3] = [1, 2, 3];
+
+/// A host that waits to be added to the group.
+pub(super) const SPARE: u64 = 4;
+
+/// A rule of the design that a negative control breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mutant {
+    ObeysAnyAddressee,
+    CountsAnySender,
+    LeadsUnregistered,
+    ReplacesInOneEntry,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum MemberChange {
+    Add(u64),
+    Remove(u64),
+}
+
+/// One of these faults may strike one of these members.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FaultChoice {
+    pub(super) faults: &'static [Fault],
+    pub(super) members: &'static [u64],
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scenario {
+    /// They occur in this order, each at any time.
+    pub(super) faults: Vec<FaultChoice>,
+    /// Leaders propose them in this order, each at any time.
+    pub(super) member_changes: &'static [MemberChange],
+    pub(super) max_term: u8,
+    pub(super) commands: u8,
+    /// The number of messages that may be delayed or lost.
+    pub(super) delays: u8,
+    /// Whether applying a committed change is a step of its own.
+    pub(super) applies_late: bool,
+    /// Whether the group starts before its first registry.
+    pub(super) is_founding: bool,
+    pub(super) mutant: Option<Mutant>,
+    /// Each must be reached, as must each fault.
+    pub(super) goals: &'static [Goal],
+}
+
+impl Scenario {
+    pub(super) fn has(&self, mutant: Mutant) -> bool {
+        self.mutant == Some(mutant)
+    }
+}

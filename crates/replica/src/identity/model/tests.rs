@@ -1,0 +1,155 @@
+//! The scenarios that are checked. `--nocapture` shows their state counts and counterexamples.
+
+use stateright::{Checker, HasDiscoveries, Model};
+
+use super::faults::Fault::{self, *};
+use super::properties::{COMMITS_LAST, Goal, ONE_LEADER, SOUND_HEARTBEATS};
+use super::scenario::{FaultChoice, MemberChange, Mutant, SPARE, Scenario};
+
+const ANY_LOSS: &[Fault] = &[WipeAndJoin, WipeAndCreate, DeleteAndJoin, DeleteAndCreate, Restore, Clone];
+const REPLACED: &[Goal] = &[Goal::Reregistered, Goal::NewReplicaLeads];
+const MOVE: &[MemberChange] = &[MemberChange::Add(SPARE), MemberChange::Remove(3)];
+
+/// The two followers are symmetric at the start.
+const LEADER_OR_FOLLOWER: &[u64] = &[1, 3];
+
+fn strike(faults: &'static [Fault], members: &'static [u64]) -> FaultChoice {
+    FaultChoice { faults, members }
+}
+
+/// A scenario with one election after the first.
+fn scenario(faults: &[FaultChoice]) -> Scenario {
+    Scenario { faults: faults.to_vec(), max_term: 2, ..Scenario::default() }
+}
+
+/// Visits every state, and requires that all invariants hold and all goals are reached.
+fn assert_safe(scenario: Scenario) {
+    let checker = scenario.checker().threads(1).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    checker.assert_properties();
+    println!("{} states", checker.unique_state_count());
+}
+
+fn assert_violates(scenario: Scenario, invariant: &'static str) {
+    let finish = HasDiscoveries::AnyOf([invariant].into());
+    let checker = scenario.checker().threads(1).finish_when(finish).spawn_bfs().join();
+    let path = checker.assert_any_discovery(invariant);
+    let holds = checker.model().property(invariant).condition;
+    println!("a counterexample to \"{invariant}\":");
+    // The checker may report a path that continues after the first violation.
+    let steps = path.into_vec().into_iter().take_while(|(cluster, _)| holds(checker.model(), cluster));
+    steps.filter_map(|(_, next)| next).for_each(|next| println!("  {next:?}"));
+}
+
+#[test]
+fn one_loss_is_safe_with_a_delayed_message() {
+    assert_safe(Scenario { delays: 1, goals: REPLACED, ..scenario(&[strike(ANY_LOSS, LEADER_OR_FOLLOWER)]) });
+}
+
+#[test]
+fn one_loss_is_safe_if_changes_are_applied_late() {
+    let one_loss = scenario(&[strike(ANY_LOSS, LEADER_OR_FOLLOWER)]);
+    assert_safe(Scenario { commands: 1, applies_late: true, goals: REPLACED, ..one_loss });
+}
+
+#[test]
+fn an_old_directory_may_return() {
+    let faults = [strike(&[WipeAndJoin], LEADER_OR_FOLLOWER), strike(&[Return], LEADER_OR_FOLLOWER)];
+    assert_safe(Scenario { commands: 1, goals: REPLACED, ..scenario(&faults) });
+}
+
+#[test]
+fn a_restored_majority_begins_a_timeline() {
+    let goals = &[Goal::NewTimeline, Goal::OldTimelineRefused];
+    let faults = [strike(&[Restore, Clone], LEADER_OR_FOLLOWER), strike(&[Restore, Clone], &[2])];
+    assert_safe(Scenario { commands: 1, goals, ..scenario(&faults) });
+}
+
+#[test]
+fn a_member_may_be_removed_and_added_again() {
+    assert_safe(Scenario {
+        member_changes: &[MemberChange::Remove(3), MemberChange::Add(3)],
+        goals: &[Goal::MembersChanged, Goal::Reregistered],
+        ..scenario(&[strike(&[DeleteAndJoin, Restore, Clone], LEADER_OR_FOLLOWER)])
+    });
+}
+
+#[test]
+fn a_member_may_move() {
+    let wipe = scenario(&[strike(&[WipeAndJoin], &[3])]);
+    assert_safe(Scenario { member_changes: MOVE, goals: &[Goal::MembersChanged], ..wipe });
+}
+
+#[test]
+#[ignore = "visits too many states for every run"]
+fn larger_bounds_are_safe() {
+    let first = strike(ANY_LOSS, LEADER_OR_FOLLOWER);
+    let second = strike(&[WipeAndJoin, WipeAndCreate, Clone, Return], &[1, 2, 3]);
+    assert_safe(Scenario { commands: 1, goals: REPLACED, ..scenario(&[first, second]) });
+    assert_safe(Scenario { commands: 1, max_term: 3, goals: REPLACED, ..scenario(&[first]) });
+}
+
+/// Each test breaks one invariant of the design.
+mod negative_controls {
+    use super::*;
+
+    #[test]
+    fn obeying_any_addressee_is_unsafe() {
+        let wipe = scenario(&[strike(&[WipeAndJoin], &[3])]);
+        assert_violates(Scenario { mutant: Some(Mutant::ObeysAnyAddressee), ..wipe }, SOUND_HEARTBEATS);
+        let restores = scenario(&[strike(&[Restore], &[1]), strike(&[Restore], &[2])]);
+        assert_violates(Scenario { mutant: Some(Mutant::ObeysAnyAddressee), ..restores }, COMMITS_LAST);
+    }
+
+    #[test]
+    fn counting_any_sender_is_unsafe() {
+        let wipe = Scenario { commands: 1, delays: 1, ..scenario(&[strike(&[WipeAndJoin], &[3])]) };
+        assert_violates(Scenario { mutant: Some(Mutant::CountsAnySender), ..wipe }, SOUND_HEARTBEATS);
+    }
+
+    #[test]
+    fn leading_unregistered_is_unsafe() {
+        let restore = Scenario { commands: 1, ..scenario(&[strike(&[Restore], &[3])]) };
+        let broken = Scenario { mutant: Some(Mutant::LeadsUnregistered), ..restore };
+        assert_violates(broken.clone(), ONE_LEADER);
+        assert_violates(broken, COMMITS_LAST);
+    }
+
+    #[test]
+    fn replacing_in_one_entry_is_unsafe() {
+        let returns = scenario(&[strike(&[WipeAndJoin], &[3]), strike(&[Return], &[3])]);
+        let broken = Scenario { commands: 1, mutant: Some(Mutant::ReplacesInOneEntry), ..returns };
+        assert_violates(broken.clone(), ONE_LEADER);
+        assert_violates(broken, COMMITS_LAST);
+    }
+}
+
+/// Counterexamples to the design as it is. A fix turns each into a call of `assert_safe`.
+mod known_flaws {
+    use super::*;
+
+    /// A founder that has not applied the first registry counts any replica, and a replica that
+    /// starts after a deletion takes itself for a founder.
+    #[test]
+    fn a_lagging_founder_counts_the_successor_of_a_registered_replica() {
+        for faults in [&[DeleteAndCreate], &[DeleteAndJoin]] {
+            let deletion = scenario(&[strike(faults, &[2, 3])]);
+            assert_violates(Scenario { is_founding: true, max_term: 3, ..deletion }, COMMITS_LAST);
+        }
+    }
+
+    /// A restored leader reuses terms of the old timeline, so Raft takes the entries of a newer
+    /// backup for the leader's own.
+    #[test]
+    fn a_newer_backup_diverges_from_a_restored_majority() {
+        let faults = [strike(&[Restore], &[1]), strike(&[Restore], &[2]), strike(&[Clone], &[3])];
+        assert_violates(Scenario { commands: 1, ..scenario(&faults) }, COMMITS_LAST);
+    }
+
+    /// A replica that has stored a restored leader's entries is registered in the old timeline,
+    /// which has other entries with the same indexes and terms.
+    #[test]
+    fn a_restored_replica_takes_its_own_entries_into_the_old_timeline() {
+        let faults = [strike(&[Restore], &[1]), strike(&[Restore], &[2]), strike(&[Return], &[2])];
+        assert_violates(scenario(&faults), COMMITS_LAST);
+    }
+}
