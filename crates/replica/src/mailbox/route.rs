@@ -170,6 +170,11 @@ impl EventKind {
         }
     }
 
+    pub(crate) fn is_granted_pre_vote(&self) -> bool {
+        let EventKind::Raft(message) = self else { return false };
+        message.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !message.reject
+    }
+
     pub(crate) fn is_vote_request(&self) -> bool {
         let is_one = |kind| matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         matches!(self, EventKind::Raft(message) if is_one(message.get_msg_type()))

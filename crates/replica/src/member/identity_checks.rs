@@ -1,15 +1,17 @@
 //! A member's side of [`identity`](crate::identity): the stamps of frames, registration, and
 //! removal.
 
+use seawall::raft::Membership;
+
 use super::Member;
 use crate::error::Error;
 use crate::identity::{Electorate, Judgement, MessageClass};
 use crate::mailbox::route::{EventKind, FrameSender};
+use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
 use crate::wire::registry::Registry;
 use crate::wire::stamp::Addressee;
-use seawall::raft::Membership;
 
 impl Member {
     /// Must follow every change of the metadata, the members, or the replica's record.
@@ -18,6 +20,18 @@ impl Member {
         self.route.set_stamp(self.identity.stamp());
         self.outbox.set_identity(self.identity.stamp(), self.identity.credentials());
         self.update_bar();
+        if self.identity.credentials().is_only_voter && self.identity.must_leave_old_terms() {
+            self.leave_old_terms();
+        }
+    }
+
+    /// Raft takes entries with equal indexes and terms for equal. The old timeline may have used
+    /// the next terms, so a restored replica skips them before it is elected.
+    fn leave_old_terms(&mut self) {
+        let skipped = self.node.skip_to_unused_term((random_id() >> 33) as u32);
+        self.check(skipped);
+        // If the node cannot campaign now, it waits for its election timeout.
+        self.node.campaign().ok();
     }
 
     /// Raft takes a snapshot's members before the applier has loaded its registry, so the node must
@@ -58,6 +72,11 @@ impl Member {
         let class = event.class();
         let judgement = self.identity.judge(sender, class, &self.node);
         match (judgement, class) {
+            // Not earlier, because a single restored replica would disturb its group with the term.
+            (Judgement::Accept, _) if event.is_granted_pre_vote() && self.identity.must_leave_old_terms() => {
+                self.leave_old_terms();
+                return false;
+            }
             (Judgement::Accept, MessageClass::Response) => {
                 if let Some(leader) = self.leadership.own_mut() {
                     leader.record_response(sender.member, sender.stamp.sender);

@@ -38,6 +38,7 @@ pub(super) struct ReplicaIdentity {
     misaddressed_at: Option<u64>,
     /// Another replica was found registered for this member, and this one has not replaced it yet.
     is_displaced: bool,
+    has_left_old_terms: bool,
 }
 
 impl ReplicaIdentity {
@@ -66,6 +67,7 @@ impl ReplicaIdentity {
             misaddressed_ticks: 0,
             misaddressed_at: None,
             is_displaced: record.origin == Origin::Rejoining,
+            has_left_old_terms: false,
         }
     }
 
@@ -86,7 +88,15 @@ impl ReplicaIdentity {
 
     pub(super) fn may_lead(&self) -> bool {
         let is_checked = self.context.settings.enforces(Guard::DataLoss);
-        !(is_checked && self.credentials.electorate() == Electorate::None) && !self.record.is_removed
+        (!is_checked || self.credentials.electorate() != Electorate::None) && !self.record.is_removed
+    }
+
+    /// Whether the replica must skip terms before it leads, which this call counts as done. A forced
+    /// recovery has skipped them already.
+    pub(super) fn must_leave_old_terms(&mut self) -> bool {
+        let is_restored =
+            self.credentials.electorate() == Electorate::Restored && !self.credentials.is_forced;
+        is_restored && !std::mem::replace(&mut self.has_left_old_terms, true)
     }
 
     pub(super) fn is_displaced(&self) -> bool {
@@ -159,10 +169,15 @@ impl ReplicaIdentity {
         let judgement = self.credentials.judge(sender.member, sender.stamp, class);
         let is_addressed =
             class == MessageClass::Request && sender.stamp.to == Addressee::Replica(self.credentials.id);
+        let is_for_predecessor = self.record.origin == Origin::New
+            && sender.stamp.to == Addressee::Founder
+            && sender.stamp.cluster_id.is_some_and(|id| Some(id) == self.record.cluster_id);
         let enforces = |guard| self.context.settings.enforces(guard);
         match judgement {
             _ if !enforces(Guard::ClusterIdentity) => Judgement::Accept,
             _ if !enforces(Guard::DataLoss) && class != MessageClass::Other => Judgement::Accept,
+            // The sender lags behind the first registry of a group that was deleted here.
+            _ if is_for_predecessor => Judgement::Ignore,
             // Its predecessor had the same id if it was deleted before its record was durable.
             _ if is_addressed && self.record.origin == Origin::New && node.last_index() == 0 => {
                 Judgement::Misaddressed

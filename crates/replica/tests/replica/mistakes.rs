@@ -103,6 +103,7 @@ async fn a_late_backup_joins_a_restored_majority_only_if_it_is_not_newer() {
             cluster.start(id, disk, How::Open).await;
         }
         once(cluster.replica(1).clone(), 3).await.unwrap();
+        assert!(cluster.replica(1).status().await.unwrap().node.term > u64::from(u32::MAX));
         cluster.start(3, late, How::Open).await;
         match is_newer {
             true => assert_is_stranded(&cluster, 3).await,

@@ -81,6 +81,7 @@ impl Cluster {
         let restored = |mut copy: RaftReplica| {
             copy.credentials.id = id;
             copy.credentials.origin = Origin::Restored;
+            copy.credentials.recovered_index = copy.log.len() as u64;
             copy.role = Role::Follower;
             copy
         };

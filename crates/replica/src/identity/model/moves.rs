@@ -1,5 +1,6 @@
 //! The steps that are possible in each state, as the model checker sees them.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use stateright::{Model, Property};
@@ -8,8 +9,8 @@ use super::cluster::Cluster;
 use super::faults::Fault;
 use super::properties::properties;
 use super::raft_replica::{Content, RaftReplica, Role};
-use super::scenario::{MemberChange, Scenario};
-use crate::identity::Origin;
+use super::scenario::{MemberChange, Mutant, Scenario};
+use crate::identity::{Electorate, Origin};
 use crate::wire::registry::RegistryChange;
 
 /// The half of an exchange that stays in the network. It is lost if it is never delivered.
@@ -173,13 +174,21 @@ impl Scenario {
                 }));
             }
             // Rejected pre-votes teach a candidate the voter's term.
-            if let Some(term) = (replica.term + 1..=self.max_term).find(would_vote)
+            if let Some(term) = self.next_terms(replica).find(would_vote)
                 && replica.applied == replica.commit
             {
                 let delays = self.possible_delays(cluster);
                 moves.extend(delays.map(|delay| Move::Campaign { candidate, term, voter, delay }));
             }
         }
+    }
+
+    /// Restates `Member::leave_old_terms`.
+    fn next_terms(&self, replica: &RaftReplica) -> RangeInclusive<u8> {
+        if replica.credentials.electorate() == Electorate::Restored && !self.has(Mutant::ReusesTerms) {
+            return replica.term.max(self.max_term) + 1..=self.max_term + 1;
+        }
+        replica.term + 1..=self.max_term
     }
 
     fn appends(&self, cluster: &Cluster, replica: &RaftReplica, moves: &mut Vec<Move>) {

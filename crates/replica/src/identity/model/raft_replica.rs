@@ -109,6 +109,7 @@ impl RaftReplica {
                 id,
                 origin: Origin::New,
                 registry: None,
+                recovered_index: 0,
                 is_only_voter: false,
                 is_forced: false,
             },

@@ -12,6 +12,8 @@ pub(super) const SPARE: u64 = 4;
 /// A rule of the design that a negative control breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
+    /// Restored replicas elect their leader in the next term.
+    ReusesTerms,
     ObeysAnyAddressee,
     CountsAnySender,
     LeadsUnregistered,

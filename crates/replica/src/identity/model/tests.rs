@@ -64,6 +64,24 @@ fn a_restored_majority_begins_a_timeline() {
     assert_safe(Scenario { commands: 1, goals, ..scenario(&faults) });
 }
 
+/// A third member has a newer backup, or the old timeline regains its majority.
+fn meetings_of_timelines() -> [Scenario; 2] {
+    let with = |third| scenario(&[strike(&[Restore], &[1]), strike(&[Restore], &[2]), third]);
+    [Scenario { commands: 1, ..with(strike(&[Clone], &[3])) }, with(strike(&[Return], &[2]))]
+}
+
+#[test]
+fn timelines_do_not_mix_their_entries() {
+    let [newer_backup, old_majority] = meetings_of_timelines();
+    assert_safe(old_majority);
+    // Before the new registry begins, the newer backup hears a leader that lacks its committed
+    // entries. It fails then, so that one invariant does not apply.
+    let checker = newer_backup.checker().threads(1).finish_when(HasDiscoveries::AnyOf([COMMITS_LAST].into()));
+    let checker = checker.spawn_bfs().join();
+    checker.assert_no_discovery(COMMITS_LAST);
+    checker.assert_no_discovery(ONE_LEADER);
+}
+
 #[test]
 fn a_member_may_be_removed_and_added_again() {
     assert_safe(Scenario {
@@ -96,8 +114,13 @@ mod negative_controls {
     fn obeying_any_addressee_is_unsafe() {
         let wipe = scenario(&[strike(&[WipeAndJoin], &[3])]);
         assert_violates(Scenario { mutant: Some(Mutant::ObeysAnyAddressee), ..wipe }, SOUND_HEARTBEATS);
-        let restores = scenario(&[strike(&[Restore], &[1]), strike(&[Restore], &[2])]);
-        assert_violates(Scenario { mutant: Some(Mutant::ObeysAnyAddressee), ..restores }, COMMITS_LAST);
+    }
+
+    #[test]
+    fn reusing_terms_after_a_restore_is_unsafe() {
+        for meeting in meetings_of_timelines() {
+            assert_violates(Scenario { mutant: Some(Mutant::ReusesTerms), ..meeting }, COMMITS_LAST);
+        }
     }
 
     #[test]
@@ -128,28 +151,13 @@ mod known_flaws {
     use super::*;
 
     /// A founder that has not applied the first registry counts any replica, and a replica that
-    /// starts after a deletion takes itself for a founder.
+    /// starts after a deletion takes itself for a founder. `ReplicaIdentity::judge` prevents this
+    /// if the founder has applied the cluster id, which the model lacks.
     #[test]
     fn a_lagging_founder_counts_the_successor_of_a_registered_replica() {
         for faults in [&[DeleteAndCreate], &[DeleteAndJoin]] {
             let deletion = scenario(&[strike(faults, &[2, 3])]);
             assert_violates(Scenario { is_founding: true, max_term: 3, ..deletion }, COMMITS_LAST);
         }
-    }
-
-    /// A restored leader reuses terms of the old timeline, so Raft takes the entries of a newer
-    /// backup for the leader's own.
-    #[test]
-    fn a_newer_backup_diverges_from_a_restored_majority() {
-        let faults = [strike(&[Restore], &[1]), strike(&[Restore], &[2]), strike(&[Clone], &[3])];
-        assert_violates(Scenario { commands: 1, ..scenario(&faults) }, COMMITS_LAST);
-    }
-
-    /// A replica that has stored a restored leader's entries is registered in the old timeline,
-    /// which has other entries with the same indexes and terms.
-    #[test]
-    fn a_restored_replica_takes_its_own_entries_into_the_old_timeline() {
-        let faults = [strike(&[Restore], &[1]), strike(&[Restore], &[2]), strike(&[Return], &[2])];
-        assert_violates(scenario(&faults), COMMITS_LAST);
     }
 }
