@@ -46,6 +46,33 @@ fn a_trial_restore_does_not_take_over() {
 }
 
 #[test]
+fn the_last_promotion_decides_the_timeline_of_past_seconds() {
+    let world = World::new();
+    let production = world.open("production");
+    let mut archiver = world.archiver(&production);
+    world.run(&production, &mut archiver, [1]);
+    let side = world.restore_and_open("side", Moment::Latest);
+    let mut side_archiver = world.archiver(&side);
+    let mut run_both = |second| {
+        world.run(&side, &mut side_archiver, [second]);
+        world.run(&production, &mut archiver, [second + 1]);
+    };
+    run_both(10);
+    run_both(20);
+    assert_eq!(world.as_of(15).unwrap(), [1, 11]);
+
+    promote(&*world.store, 2).unwrap();
+    run_both(30);
+    run_both(40);
+    assert_eq!(world.as_of(15).unwrap(), [1, 10]);
+    assert_eq!(world.as_of(35).unwrap(), [1, 10, 20, 30]);
+
+    promote(&*world.store, 1).unwrap();
+    assert_eq!(world.as_of(15).unwrap(), [1, 11]);
+    assert_eq!(world.as_of(35).unwrap(), [1, 11, 21, 31]);
+}
+
+#[test]
 fn a_restored_log_takes_over_from_a_dead_one_but_not_silently_from_one_that_returns() {
     let world = World::new();
     let old = world.open("old");

@@ -59,7 +59,8 @@ pub(crate) enum Command {
     Restore(restore::Args),
     /// Declare which timeline is in production, when `status` shows several as contested
     ///
-    /// Nothing is deleted, and the command can be repeated with another timeline.
+    /// `restore --at` then uses this timeline for every second since it began. Nothing is deleted,
+    /// and the command can be repeated with another timeline.
     Promote {
         #[command(flatten)]
         location: Location,
