@@ -118,7 +118,8 @@ impl Stream {
     }
 
     /// The offsets in use, including those that are not yet durable. A power failure can take those
-    /// back, so a consumer that starts at the end first [waits for](Stream::wait_for) the last one.
+    /// back, so a consumer that starts at the end first [waits for](Stream::wait_for) the last one,
+    /// unless the range is empty.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
@@ -229,6 +230,9 @@ impl Stream {
     }
 
     /// Waits until this offset is durable. Returns `false` if the log was closed first.
+    ///
+    /// Like [`Stream::read`], it takes a trimmed offset to mean the stream's first record. If all
+    /// records were trimmed, it therefore waits for the next append.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the log fails, or the stream was removed.

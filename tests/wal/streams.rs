@@ -245,3 +245,23 @@ fn a_consumer_is_woken_for_its_message_and_for_no_other() {
     assert!(woken.0.load(Ordering::Relaxed) > before, "the end of the log is worth knowing");
     assert!(matches!(never.as_mut().poll(&mut context), Poll::Ready(Ok(false))));
 }
+
+/// A consumer that alternates between `wait_for` and `read` must not spin on an empty stream.
+#[test]
+fn waiting_for_a_trimmed_offset_of_an_empty_stream_ends_with_the_next_append() {
+    let place = Place::new();
+    let streams = place.open();
+    let stream = streams.stream("expired").unwrap();
+    let offset = stream.append(b"old").unwrap();
+    place.clock.fetch_add(100, Ordering::Relaxed);
+    streams.trim(|_| Keep::all().for_at_most(Duration::from_secs(10))).unwrap();
+    assert_eq!(stream.offsets().unwrap(), 1..1);
+
+    let waker = Arc::new(Woken::default()).into();
+    let mut context = Context::from_waker(&waker);
+    let mut message = pin!(stream.wait_for_async(offset));
+    assert!(message.as_mut().poll(&mut context).is_pending());
+    stream.append(b"new").unwrap();
+    assert!(matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true))));
+    assert_eq!(stream.read(offset, u64::MAX).unwrap()[0].offsets, 1..2);
+}
