@@ -1,10 +1,11 @@
 //! The simulator's commands.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::{Args, Parser, ValueEnum as _};
+use clap::{Args, Parser, ValueEnum as _, value_parser};
 
 use crate::operator::Action;
 use crate::product_events::Verbosity;
@@ -17,22 +18,24 @@ use crate::search::{CHILD_ARGUMENT, Search, perform, shrink};
 enum Command {
     /// Runs many seeds, and explains the first failure.
     Search {
-        #[arg(long, default_value_t = 0)]
+        /// The seeds count up from this one.
+        #[arg(long, default_value_t = 0, value_parser = value_parser!(u64).range(..1 << 62))]
         first_seed: u64,
-        #[arg(long, default_value_t = 1000)]
+        /// The number of runs.
+        #[arg(long, default_value_t = 1000, value_parser = value_parser!(u64).range(1..))]
         seeds: u64,
         /// Starts no run after this time.
-        #[arg(long)]
-        minutes: Option<f64>,
+        #[arg(long, value_parser = parse_minutes)]
+        minutes: Option<Duration>,
         /// Ends after this many failures. With more than one, they are only listed.
-        #[arg(long, default_value_t = 1)]
-        max_failures: usize,
-        /// Goes on until one of these properties is violated, whatever else fails.
+        #[arg(long, default_value = "1")]
+        max_failures: NonZeroUsize,
+        /// Goes on until one of these properties is violated, and only lists the failures.
         #[arg(long, value_delimiter = ',')]
         until: Vec<Property>,
         /// Concurrent runs; by default one for each core.
         #[arg(long)]
-        jobs: Option<usize>,
+        jobs: Option<NonZeroUsize>,
         /// Lists the actions, calls and states that were reached.
         #[arg(long)]
         coverage: bool,
@@ -41,6 +44,7 @@ enum Command {
     },
     /// Runs one seed, and prints its timeline.
     Replay {
+        /// Give it the same `--only` and `--without` as the search.
         seed: u64,
         /// Performs only the steps with these numbers.
         #[arg(long, value_delimiter = ',', num_args = 0..)]
@@ -57,18 +61,24 @@ enum Command {
 
 #[derive(Args)]
 struct RunOptions {
-    /// Draws faults only from these actions.
+    /// Draws faults only from these actions. The actions of clients stay.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Action>,
     /// Never draws these actions.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Action>,
     /// Turns off a check of the product, as a negative control.
     #[arg(long)]
     disable: Option<DisabledGuard>,
-    /// Also takes volumes from groups that have no registry yet, and creates such groups again.
+    /// Also takes volumes from groups whose members have not all met in protocol 3, and creates
+    /// such groups again.
     #[arg(long)]
     unprotected: bool,
+}
+
+fn parse_minutes(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse().ok().and_then(|minutes: f64| Duration::try_from_secs_f64(60.0 * minutes).ok());
+    time.filter(|time| !time.is_zero()).ok_or("not a positive number")
 }
 
 impl RunOptions {
@@ -137,14 +147,14 @@ pub fn main() -> ExitCode {
     }
     let has_failed = match Command::parse() {
         Command::Search { first_seed, seeds, minutes, max_failures, until, jobs, coverage, options } => {
-            let max_failures = if until.is_empty() { max_failures } else { usize::MAX };
+            let max_failures = if until.is_empty() { max_failures.get() } else { usize::MAX };
             let search = Search {
                 template: options.run(first_seed),
                 seeds: first_seed..first_seed.saturating_add(seeds),
-                time_limit: minutes.map(|minutes| Duration::from_secs_f64(60.0 * minutes)),
+                time_limit: minutes,
                 max_failures,
                 until,
-                jobs: jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from)),
+                jobs: jobs.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from),
             };
             let started = Instant::now();
             let findings = search.run();
@@ -170,6 +180,11 @@ pub fn main() -> ExitCode {
         }
         Command::Replay { seed, steps, shrink: must_shrink, show, options } => {
             let mut run = Run { steps: steps.map(BTreeSet::from_iter), verbosity: show, ..options.run(seed) };
+            let count = run.schedule().steps.len();
+            if run.steps.iter().flatten().any(|step| *step >= count) {
+                eprintln!("error: the steps of seed {seed} are numbered from 0 to {}", count - 1);
+                return ExitCode::from(2);
+            }
             if must_shrink && let Some(violation) = perform(&run).violation {
                 run = shrink(&run, violation.property);
             }

@@ -47,6 +47,8 @@ pub enum Property {
     CatchesUp,
     /// A healthy member serves commands, reads and leader transfers.
     Serves,
+    /// A command whose proposal is kept gets an outcome once its member serves.
+    CommandsFinish,
     /// A healthy member serves again soon after a restart.
     QuickRestart,
     /// Disk space is bounded by the live data.

@@ -4,12 +4,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall_replica::{Error, Proposal};
+use tokio::time::sleep;
 
 use super::journal::{Command, Journal};
 use super::{CommandKind, Handle};
 use crate::kernel;
 use crate::oracle::Position;
 use crate::report::{self, Property, fail};
+
+/// Keeps a run short if a group elects without end.
+const MAX_ELECTIONS: u32 = 20;
 
 /// The longest time, in microseconds, that any state machine has needed for one command.
 static SLOWEST_APPLY: AtomicU64 = AtomicU64::new(0);
@@ -65,8 +69,8 @@ fn check_refusal(handle: &Handle, backlog: u64, message: &str) {
     let each =
         Duration::from_micros(SLOWEST_APPLY.load(Ordering::Relaxed)).saturating_add(scenario.sync_time);
     let wait = each.saturating_mul(backlog as u32);
-    if message.contains("apply") && wait < scenario.timeout / 10 {
-        let timeout = scenario.timeout;
+    if message.contains("apply") && wait < handle.timeout / 10 {
+        let timeout = handle.timeout;
         fail(
             Property::JustifiedRefusal,
             format!("a backlog of {wait:?}, with a timeout of {timeout:?}: {message}"),
@@ -104,6 +108,43 @@ pub fn submit(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Submis
         Err(e) => {
             call.end(&Err(e.clone()));
             Err(e)
+        }
+    }
+}
+
+/// Submits a command, and waits for its outcome through any number of timeouts.
+pub async fn insist(handle: &Handle, padding: u64) {
+    let Ok(Submission { mut proposal, call }) = submit(handle, CommandKind::Plain, padding) else { return };
+    handle.insisting.fetch_add(1, Ordering::Relaxed);
+    loop {
+        match proposal.answer().await {
+            Err(e) if e.is_transient() => sleep(Duration::from_millis(100)).await,
+            outcome => break call.end(&outcome),
+        }
+    }
+    drop(proposal);
+    handle.insisting.fetch_sub(1, Ordering::Relaxed);
+}
+
+/// Reads and proposes at once, and then whenever the member's leader changes.
+pub async fn call_at_elections(handle: &Handle, short_timeout: Duration) {
+    let mut view = handle.replica.watch();
+    let hasty = handle.within(short_timeout);
+    for _ in 0..MAX_ELECTIONS {
+        let leader = view.borrow().leader;
+        let reading = async {
+            for _ in 0..3 {
+                drop(read(handle, Duration::ZERO).await);
+            }
+        };
+        let change = async { view.wait_for(|view| view.leader != leader).await.is_ok() };
+        let late_read = async {
+            sleep(handle.boot.scenario.latency).await;
+            read(handle, Duration::ZERO).await
+        };
+        let calls = async { tokio::join!(reading, late_read, propose(&hasty, CommandKind::Plain, 0)) };
+        if !tokio::join!(change, calls).0 {
+            return;
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A running replica, and the task that shows its statuses and its end to the oracle.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -59,6 +60,10 @@ impl Cause {
 
 #[derive(Clone)]
 pub struct Handle {
+    /// That of the replica's calls.
+    pub timeout: Duration,
+    /// The number of clients that insist on an outcome, and have none yet.
+    pub insisting: Arc<AtomicU64>,
     pub boot: &'static Boot,
     pub incarnation: &'static Incarnation,
     pub replica: Replica<Journal>,
@@ -85,7 +90,19 @@ impl Handle {
         // A late founder starts with the first configuration, and may have been removed since.
         let is_joining = is_empty && replica.watch().borrow().voters.is_empty();
         let empty_at = if is_joining { kernel::now() } else { Duration::ZERO };
-        Handle { boot, incarnation, replica, proposer, empty_at }
+        Handle {
+            insisting: Arc::default(),
+            timeout: boot.scenario.timeout,
+            boot,
+            incarnation,
+            replica,
+            proposer,
+            empty_at,
+        }
+    }
+
+    pub fn within(&self, timeout: Duration) -> Handle {
+        Handle { timeout, replica: self.replica.within(timeout), ..self.clone() }
     }
 
     pub async fn status(&self) -> Option<Status> {

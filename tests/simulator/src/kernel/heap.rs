@@ -5,7 +5,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::scheduler::{Pid, current_process, replace_current_process};
+use super::arena;
+use super::scheduler::{Pid, current_process, current_thread, replace_current_process};
 
 const MAX_PROCESSES: usize = 1 << 14;
 
@@ -39,11 +40,13 @@ fn with_header(layout: Layout) -> Option<Layout> {
 }
 
 // SAFETY: the header is a multiple of the alignment, so the caller gets an aligned block of the
-// requested size, inside a block of the system's allocator that is freed with its own layout.
+// requested size, inside a block of the arena or the system that is freed with its own layout.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        let Some(whole) = with_header(layout) else { return std::ptr::null_mut() };
+        let small = current_thread().and_then(|_| arena::allocate(whole));
         // SAFETY: a layout with a header is not empty.
-        let block = with_header(layout).map_or(std::ptr::null_mut(), |whole| unsafe { System.alloc(whole) });
+        let block = small.unwrap_or_else(|| unsafe { System.alloc(whole) });
         if block.is_null() {
             return block;
         }
@@ -61,7 +64,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
         unsafe {
             let block = pointer.sub(header_size(layout));
             BYTES[block.cast::<Pid>().read().0].fetch_sub(layout.size(), Ordering::Relaxed);
-            System.dealloc(block, with_header(layout).unwrap_unchecked());
+            let whole = with_header(layout).unwrap_unchecked();
+            if !arena::contains(block) {
+                System.dealloc(block, whole);
+            } else if current_thread().is_some() {
+                arena::free(block, whole);
+            }
         }
     }
 }

@@ -7,13 +7,14 @@
 //! * [`libc_hooks`] replaces the C library's clocks, random numbers, sleeps, futexes and threads.
 //! * [`scheduler`] runs one thread at a time, until it blocks. The seed picks the next thread.
 //!   When all are blocked, time jumps to the next timeout.
-//! * [`heap`] counts the memory of each process.
+//! * [`heap`] counts the memory of each process, and [`arena`] gives it repeatable addresses.
 //!
 //! A process dies as a real one does: its threads never run again, and no destructor runs.
 //!
 //! **Invariant.** The simulator never blocks while it holds a lock that several processes share.
 //! A process may die whenever it is blocked, and would take the lock with it.
 
+mod arena;
 mod heap;
 mod libc_hooks;
 mod scheduler;
@@ -22,8 +23,14 @@ use std::time::Duration;
 
 pub use self::heap::{heap_bytes, unaccounted};
 pub use self::libc_hooks::{disable_address_randomization, exit, pin_to_one_cpu};
+pub use self::scheduler::Pid;
 use self::scheduler::with_scheduler;
-pub use self::scheduler::{Pid, boot};
+
+/// Makes the calling thread the first simulated one.
+pub fn boot(seed: u64) {
+    arena::map();
+    scheduler::boot(seed);
+}
 
 /// The simulated time since the start of the run.
 pub fn now() -> Duration {

@@ -9,6 +9,7 @@
 //! Meanwhile the operator does only what an error or a status asks for.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use seawall::io::sim::FaultPlan;
@@ -20,7 +21,7 @@ use super::assessment::{Assessment, assess, observe};
 use super::runbooks;
 use super::server::Server;
 use super::world::{World, with_replica};
-use crate::application::{Cause, CommandKind, Process, clients};
+use crate::application::{Cause, CommandKind, Handle, Process, clients};
 use crate::environment::Conditions;
 use crate::environment::network::{self, Death, Link, NetworkFaults};
 use crate::kernel;
@@ -310,6 +311,7 @@ async fn check_service(
         let served = with_replica(process, group, move |handle| async move {
             retry(|| clients::propose(&handle, CommandKind::Plain, 0)).await?;
             retry(|| clients::read(&handle, Duration::ZERO)).await?;
+            check_pending_commands(&handle).await;
             match new_leader {
                 Some(id) => retry(|| handle.replica.transfer_leader(id)).await,
                 None => Ok(()),
@@ -329,6 +331,18 @@ async fn check_service(
         fail(Property::Serves, format!("member {member}: {why}{}", statuses.collect::<String>()));
     }
     true
+}
+
+/// Checks that a member that serves new commands also finishes the earlier ones.
+async fn check_pending_commands(handle: &Handle) {
+    let deadline = kernel::now() + SOON;
+    while handle.insisting.load(Ordering::Relaxed) > 0 {
+        if kernel::now() > deadline {
+            let what = format!("{}: a command on {} has no outcome", handle.incarnation, handle.boot.site);
+            fail(Property::CommandsFinish, what);
+        }
+        sleep(POLL).await;
+    }
 }
 
 async fn retry<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<(), Error> {

@@ -20,7 +20,8 @@ pub fn perform(run: &Run) -> Report {
     let mut command = Command::new("/proc/self/exe");
     command.arg(CHILD_ARGUMENT).arg(serde_json::to_string(run).unwrap());
     command.env_clear().stdout(Stdio::piped());
-    // One arena that keeps its memory makes addresses repeatable, and saves page faults.
+    command.envs(std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"SEAWALL_")));
+    // One arena that keeps its memory saves page faults.
     command.env("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824");
     kernel::disable_address_randomization(&mut command);
     let mut child = command.spawn().expect("the simulator can start itself");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Step, cancellable};
 use crate::application::{CommandKind, Handle, clients};
@@ -93,6 +93,41 @@ impl Step {
             tasks.join_all().await;
         })
         .await
+    }
+
+    pub(super) fn insist(&mut self) -> Option<()> {
+        let group = self.world.pick_group(&mut self.random)?;
+        self.begin(group);
+        for process in self.world.processes().filter(|process| process.replicas.runs(group)) {
+            let handle = process.replicas.handle(group.group)?;
+            let padding = self.draw_padding();
+            let delay = self.random.millis(1..=1000);
+            process.spawn(async move {
+                sleep(delay).await;
+                clients::insist(&handle, padding).await;
+            });
+        }
+        Some(())
+    }
+
+    pub(super) async fn call_at_elections(&mut self) -> Option<()> {
+        let group = self.world.pick_group(&mut self.random)?;
+        self.begin(group);
+        let mut tasks = JoinSet::new();
+        for server in &self.world.servers {
+            let haste = self.random.millis(10..=3000);
+            tasks.spawn(async move {
+                loop {
+                    if let Some(process) = server.process() {
+                        let calling =
+                            move |handle| async move { clients::call_at_elections(&handle, haste).await };
+                        with_replica(process, group, calling).await;
+                    }
+                    sleep(Duration::from_millis(200)).await;
+                }
+            });
+        }
+        timeout(self.random.millis(3000..=30_000), tasks.join_all()).await.ok().map(|_: Vec<()>| ())
     }
 
     pub(super) async fn flood(&mut self) -> Option<()> {

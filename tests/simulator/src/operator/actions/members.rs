@@ -3,6 +3,7 @@
 use tokio::time::sleep;
 
 use super::{Step, cancellable};
+use crate::application::{CommandKind, clients};
 use crate::operator::membership_calls::{Insistence, request};
 use crate::operator::runbooks;
 use crate::operator::world::with_replica;
@@ -15,6 +16,9 @@ struct Target {
     group: &'static Incarnation,
     id: u64,
 }
+
+/// More than a group remembers.
+const SESSIONS: usize = 66;
 
 impl Step {
     /// Picks a group and one of the hosts that `is_suitable` accepts, and begins the action there.
@@ -112,6 +116,27 @@ impl Step {
         cancellable(self.patience(), process.call(process.stop_replica(group.group))).await;
         self.fault_lasts().await;
         cancellable(self.patience(), runbooks::start_replica(server, group)).await.map(drop)
+    }
+
+    pub(super) async fn churn_sessions(&mut self) -> Option<()> {
+        let Target { group, id } = self.hit(Incarnation::is_placed_on)?;
+        let server = self.world.server(id);
+        let propose = |process| {
+            with_replica(process, group, |handle| async move {
+                drop(clients::propose(&handle, CommandKind::Plain, 0).await)
+            })
+        };
+        for process in self.world.processes().collect::<Vec<_>>() {
+            propose(process).await;
+        }
+        for _ in 0..SESSIONS {
+            let process = server.process()?;
+            process.call(process.stop_replica(group.group)).await;
+            runbooks::start_replica(server, group).await.then_some(())?;
+            propose(process).await;
+        }
+        report::reached("a group evicts sessions");
+        Some(())
     }
 
     pub(super) async fn delete_replica(&mut self) -> Option<()> {

@@ -31,6 +31,10 @@ pub enum Action {
     ReadWithin,
     /// Clients that each wait for their answer before they send the next command.
     Clients,
+    /// On each member, a command whose client waits for ever, also after the faults have stopped.
+    Insist,
+    /// On each member, reads and a hasty command at every start and every change of the leader.
+    CallAtElections,
     Flood,
 
     AddLearner,
@@ -41,6 +45,8 @@ pub enum Action {
     MoveReplica,
     ReplaceMember,
     StopGroup,
+    /// Restarts a replica so often that the group forgets the sessions of its other members.
+    ChurnSessions,
     /// Deletes a member's replica without removing the member, and joins again.
     DeleteReplica,
     DeleteGroup,
@@ -110,8 +116,10 @@ impl Action {
     /// Whether the action can keep two running hosts from meeting, or from remembering that.
     fn hides_hosts(self) -> bool {
         use Action::*;
-        let of_processes =
-            matches!(self, Pause | DropHost | Shutdown | StopGroup | DeleteReplica | MissingVolume);
+        let of_processes = matches!(
+            self,
+            Pause | DropHost | Shutdown | StopGroup | ChurnSessions | DeleteReplica | MissingVolume
+        );
         of_processes || self >= FullDisk
     }
 
@@ -129,6 +137,9 @@ impl Action {
             Action::Read => step.read(Duration::ZERO).await,
             Action::ReadWithin => step.read_within().await,
             Action::Clients => step.clients().await,
+            Action::Insist => step.insist(),
+            Action::CallAtElections => step.call_at_elections().await,
+            Action::ChurnSessions => step.churn_sessions().await,
             Action::Flood => step.flood().await,
             Action::AddLearner => step.add_learner().await,
             Action::Promote => step.promote().await,
