@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The arguments of a run, and the property that it violates because of a fault that is still open.
+/// The runs that fail because of faults that are still open.
 const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
 
 fn simulator(arguments: &str) -> String {

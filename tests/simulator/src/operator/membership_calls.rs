@@ -97,7 +97,8 @@ impl Before {
                 .state()
                 .stopped_at
                 .is_some_and(|at| at + Duration::from_secs(3) < self.at);
-            !was_down && !(self.emptied.contains(&voter) && is_emptied(world, group, voter))
+            let was_empty = self.emptied.contains(&voter) && is_emptied(world, group, voter);
+            !was_down && !was_empty
         };
         // After a restore, the oracle knows no voters until a status shows them.
         let is_known = !self.configuration.voters.is_empty() && !after.voters.is_empty();
