@@ -152,7 +152,8 @@ fn outlives(catalog: &Catalog<'_>, side: u32, other: u32) -> bool {
 
 /// Declares that `timeline` is the one in production: [`Moment::Latest`](crate::Moment::Latest)
 /// refers to it from now on, and all other existing timelines become side branches or history.
-/// [`Moment::At`](crate::Moment::At) uses it for every second since it began, even before this call.
+/// [`Moment::At`](crate::Moment::At) uses it for every second since it began, even before this
+/// call.
 ///
 /// This resolves [`Error::Contested`]. It deletes nothing, and can be repeated with another
 /// timeline.

@@ -22,7 +22,8 @@ pub enum Moment {
     #[default]
     Latest,
     /// The records that were durable at the end of this second, by the log's clock, on the timeline
-    /// that was current then. A [promoted](crate::promote) timeline counts as current since it began.
+    /// that was current then. A [promoted](crate::promote) timeline counts as current since it
+    /// began.
     ///
     /// If the archiver ran during that second and the records after its run cannot be restored, as
     /// at the end of the archive, this is the state that the run saved. A batch from `Wal::write`

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
-//! [quiescent](crate::member::quiescence) members, apart from a few that are checked in rotation, and all
-//! of them when a peer or the log has changed.
+//! [quiescent](crate::member::quiescence) members, apart from a few that are checked in rotation,
+//! and all of them when a peer or the log has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -24,8 +24,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Enables a random subset of the `allowed` faults (swarm testing). With only a few kinds, a run
-    /// repeats and combines each of them, and no fault hides the others.
+    /// Enables a random subset of the `allowed` faults (swarm testing). With only a few kinds, a
+    /// run repeats and combines each of them, and no fault hides the others.
     pub fn draw(random: &mut Random, allowed: &BTreeSet<Action>) -> Schedule {
         let (clients, faults): (Vec<_>, Vec<_>) =
             Action::value_variants().iter().copied().partition(|it| it.is_client());

@@ -117,9 +117,9 @@ impl HostOptions {
     }
 
     /// The highest protocol version to speak; by default the newest, which is 3. A group switches
-    /// to a protocol for good as soon as all its members are up and speak it. Set the old one during
-    /// an upgrade to keep a rollback possible. Stored addresses, application versions, digests and
-    /// the repair of corruption need protocol 2, and replica ids protocol 3.
+    /// to a protocol for good as soon as all its members are up and speak it. Set the old one
+    /// during an upgrade to keep a rollback possible. Stored addresses, application versions,
+    /// digests and the repair of corruption need protocol 2, and replica ids protocol 3.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.settings.max_protocol = Protocol(version);
         self
@@ -142,8 +142,8 @@ impl HostOptions {
     }
 
     /// Limits the time that a busy state machine needs to apply its backlog. New commands start to
-    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. The default is four
-    /// fifths of the command's [timeout](HostOptions::timeout).
+    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. The default
+    /// is four fifths of the command's [timeout](HostOptions::timeout).
     pub fn max_backlog(mut self, time: Duration) -> Self {
         self.settings.max_backlog = Some(time);
         self

@@ -1,5 +1,6 @@
 //! The replicated state of one group: the application's state machine plus the library's own state.
-//! Everything here is synchronous; the [applier](crate::apply::applier) decides on which thread it runs.
+//! Everything here is synchronous; the [applier](crate::apply::applier) decides on which thread it
+//! runs.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -60,7 +61,8 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 impl<M: StateMachine> ReplicatedState<M> {
-    /// Recovers what a durable state machine has stored. [`ReplicatedState::restore`] completes the start.
+    /// Recovers what a durable state machine has stored. [`ReplicatedState::restore`] completes the
+    /// start.
     pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, ApplyError> {
         let stored = machine.durable().map(|durable| durable.position()).transpose()?;
         let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);

@@ -278,8 +278,8 @@ impl QueuedRequest {
     }
 }
 
-/// Whether a voter that responds also has the log up to `index`, and applies it. A lag that is small
-/// in entries may be minutes long in bytes.
+/// Whether a voter that responds also has the log up to `index`, and applies it. A lag that is
+/// small in entries may be minutes long in bytes.
 fn can_commit(group: &LedGroup<'_>, id: u64, index: u64) -> bool {
     let is_current = group.node.status().peers.iter().any(|peer| peer.id == id && peer.matched >= index);
     id == group.node.id() || (is_current && !group.liveness.is_hanging(id, group.now))

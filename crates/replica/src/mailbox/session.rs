@@ -3,8 +3,8 @@
 //! Every replica applies every command, its own included, so the answer comes from the local state
 //! machine and cannot be lost on the network. The [`Session`], which numbers and tracks these
 //! commands, only has to get each command into the log: it sends the command to the leader, and
-//! resends it whenever it may not have arrived. [Deduplication](crate::wire::dedup) makes sure that only
-//! one copy takes effect.
+//! resends it whenever it may not have arrived. [Deduplication](crate::wire::dedup) makes sure that
+//! only one copy takes effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -66,7 +66,8 @@ impl Leadership {
         (now < arrived + ACTIVE_TICKS).then(|| Message::clone(request))
     }
 
-    /// Follows the node, whose leader is `leader`. After a change, a leader starts with a new state.
+    /// Follows the node, whose leader is `leader`. After a change, a leader starts with a new
+    /// state.
     pub(super) fn update(&mut self, node: &Node, leader: Option<u64>, now: u64) -> Option<LeaderChange> {
         let current = (leader, self.term);
         let (previous, _) = self.checked;

@@ -453,8 +453,8 @@ impl Member {
     fn step(&mut self, message: Message) {
         let kind = message.get_msg_type();
         let term = message.term;
-        // A read request keeps its original sender when it is forwarded, and any replica of a member
-        // may ask for votes.
+        // A read request keeps its original sender when it is forwarded, and any replica of a
+        // member may ask for votes.
         if !matches!(
             kind,
             MessageType::MsgReadIndex | MessageType::MsgRequestVote | MessageType::MsgRequestPreVote

@@ -91,8 +91,8 @@ impl ReplicaIdentity {
         (!is_checked || self.credentials.electorate() != Electorate::None) && !self.record.is_removed
     }
 
-    /// Whether the replica must skip terms before it leads, which this call counts as done. A forced
-    /// recovery has skipped them already.
+    /// Whether the replica must skip terms before it leads, which this call counts as done. A
+    /// forced recovery has skipped them already.
     pub(super) fn must_leave_old_terms(&mut self) -> bool {
         let is_restored =
             self.credentials.electorate() == Electorate::Restored && !self.credentials.is_forced;
@@ -141,7 +141,7 @@ impl ReplicaIdentity {
             |forced: &ForcedConf| forced.index > registry_index && forced.after.voters.len() == voters.len();
         self.credentials.is_forced = self.forced.as_ref().is_some_and(is_current);
         if self.credentials.is_forced {
-            // The members that removed this one are the majority that the operator has given up.
+            // A forced recovery discards the history in which this member was removed.
             self.set_removed(false);
         }
         if self.credentials.electorate() == Electorate::Registered {

@@ -54,7 +54,8 @@ async fn receive(stream: &mut Connection, max_length: u32) -> io::Result<Vec<u8>
     Ok(body)
 }
 
-/// A full or stalled disk must not disconnect this member, so the write may also fail or come later.
+/// A full or stalled disk must not disconnect this member, so the write may also fail or come
+/// later.
 async fn try_to_sync(network: &Network) {
     drop(timeout(SYNC_PATIENCE, network.context().sync_identity()).await);
 }

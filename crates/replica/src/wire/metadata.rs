@@ -66,7 +66,8 @@ impl Metadata {
         }
     }
 
-    /// Whether all members are known to speak this protocol, so that the group requires it for good.
+    /// Whether all members are known to speak this protocol, so that the group requires it for
+    /// good.
     pub(crate) fn all_speak(&self, protocol: Protocol) -> bool {
         self.protocol().includes(protocol)
     }

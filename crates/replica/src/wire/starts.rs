@@ -3,7 +3,7 @@
 use super::cursor::{Cursor, put_u64};
 
 /// The number of starts that a directory remembers.
-const MAX_RUNS: usize = 16;
+const REMEMBERED_STARTS: usize = 16;
 
 /// One start of a host on a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Starts {
 
     pub(crate) fn add(&mut self, run: u64) {
         self.earlier.insert(0, std::mem::replace(&mut self.latest.run, run));
-        self.earlier.truncate(MAX_RUNS);
+        self.earlier.truncate(REMEMBERED_STARTS);
         self.latest.count = self.latest.count.saturating_add(1);
     }
 
@@ -82,7 +82,7 @@ mod tests {
         let seen = original.latest();
         let mut restored = image.clone();
         assert!(restored.has_forgotten(seen));
-        for run in 200..200 + MAX_RUNS as u64 {
+        for run in 200..200 + REMEMBERED_STARTS as u64 {
             restored.add(run);
             original.add(run);
             assert!(restored.has_forgotten(seen));

@@ -23,8 +23,9 @@ pub struct Volume {
     pub incarnations: BTreeMap<u64, usize>,
     /// By group, the last transaction of a durable state machine.
     pub databases: BTreeMap<u64, Vec<u8>>,
-    /// The groups in which this volume pretends to have kept its member's promises: it is a restored
-    /// copy, or `create` is called on it again. A majority of such volumes would be a new cluster.
+    /// The groups in which this volume pretends to have kept its member's promises: it is a
+    /// restored copy, or `create` is called on it again. A majority of such volumes would be a new
+    /// cluster.
     pub impersonates: BTreeSet<u64>,
     pub has_bit_rot: bool,
     /// Whether the machine has ever run on another volume.

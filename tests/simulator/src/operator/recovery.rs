@@ -108,7 +108,8 @@ async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random)
     sleep(random.millis(500..=1000)).await;
 }
 
-/// Whether a process has the present configuration. An interrupted runbook may have left it without.
+/// Whether a process has the present configuration. An interrupted runbook may have left it
+/// without.
 fn is_configured(world: &'static World, process: &Process, server: &'static Server) -> bool {
     let boot = world.boot(server);
     process.boot.addresses == boot.addresses
@@ -309,9 +310,9 @@ async fn check_service(
         let Some(process) = world.server(member).process() else { return false };
         let new_leader = new_leader.filter(|_| Some(&member) == members.last());
         let served = with_replica(process, group, move |handle| async move {
+            check_pending_commands(&handle).await;
             retry(|| clients::propose(&handle, CommandKind::Plain, 0)).await?;
             retry(|| clients::read(&handle, Duration::ZERO)).await?;
-            check_pending_commands(&handle).await;
             match new_leader {
                 Some(id) => retry(|| handle.replica.transfer_leader(id)).await,
                 None => Ok(()),
@@ -333,7 +334,7 @@ async fn check_service(
     true
 }
 
-/// Checks that a member that serves new commands also finishes the earlier ones.
+/// Checks that the earlier commands of a member finish without the help of a new one.
 async fn check_pending_commands(handle: &Handle) {
     let deadline = kernel::now() + SOON;
     while handle.insisting.load(Ordering::Relaxed) > 0 {

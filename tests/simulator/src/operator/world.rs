@@ -18,7 +18,8 @@ use crate::scenario::Scenario;
 pub struct World {
     pub scenario: Scenario,
     pub(super) servers: Vec<Server>,
-    /// The hosts of another cluster with the same member ids and group id, once it has been started.
+    /// The hosts of another cluster with the same member ids and group id, once it has been
+    /// started.
     pub(super) foreign: Vec<Server>,
     /// The latest incarnation of each group.
     groups: Mutex<BTreeMap<u64, &'static Incarnation>>,

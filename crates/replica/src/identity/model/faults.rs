@@ -51,7 +51,8 @@ impl Cluster {
             _ if scenario.is_founding && !self.replica(member).is_registered() => false,
             Fault::Return => self.faults.unmounted.iter().any(|replica| replica.member() == member),
             Fault::Clone => !self.replica(member).log.is_empty(),
-            // A majority that is created again is a new group, which no rule can tell from the first.
+            // A majority that is created again is a new group, which no rule can tell from the
+            // first.
             Fault::WipeAndCreate | Fault::DeleteAndCreate => {
                 !self.faults.past.iter().any(|past| past.creates())
             }

@@ -119,7 +119,8 @@ impl Step {
         }
     }
 
-    /// Gives the leader of another cluster, which has a higher term, the address of one of our hosts.
+    /// Gives the leader of another cluster, which has a higher term, the address of one of our
+    /// hosts.
     pub(super) async fn cross_address(&mut self) -> Option<()> {
         let world = self.world;
         let victim = self.pick_server();
