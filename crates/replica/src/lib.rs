@@ -15,10 +15,8 @@
 //! #     type Command = u64;
 //! #     type Answer = u64;
 //! #     fn apply(&mut self, add: u64) -> u64 { self.0 += add; self.0 }
-//! #     fn save(&self, to: &mut dyn Write) -> io::Result<()> { to.write_all(&self.0.to_le_bytes())
-//! }
-//! #     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> { self.0 = 0; let _ = from;
-//! Ok(()) }
+//! #     fn save(&self, to: &mut dyn Write) -> io::Result<()> { to.write_all(&self.0.to_le_bytes()) }
+//! #     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> { self.0 = 0; let _ = from; Ok(()) }
 //! # }
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -126,8 +126,9 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// ```
     /// # use seawall_replica::{Error, Replica, StateMachine};
-    /// # async fn example<M: StateMachine<Command = u64, Answer = u64>>(counter: Replica<M>) ->
-    /// Result<u64, Error> { let mut proposal = counter.submit(5)?; loop {
+    /// # async fn example<M: StateMachine<Command = u64, Answer = u64>>(counter: Replica<M>) -> Result<u64, Error> {
+    /// let mut proposal = counter.submit(5)?;
+    /// loop {
     ///     match proposal.answer().await {
     ///         Err(e) if e.is_transient() => println!("still trying: {e}"),
     ///         done => return done,
