@@ -172,7 +172,13 @@ impl Handle {
             Error::Removed { .. } => {
                 note(&what);
                 report::reached("a replica learns of its removal");
-                if !self.incarnation.membership().may_be_removed_after(self.boot.id, self.empty_at) {
+                // Before protocol 3 a member cannot ask its peers whether a removal is history.
+                let scenario = self.boot.scenario;
+                let can_ask = scenario.is_unprotected
+                    || scenario.first_release.old_protocol.is_none()
+                    || self.incarnation.membership().is_established();
+                if can_ask && !self.incarnation.membership().may_be_removed_after(self.boot.id, self.empty_at)
+                {
                     fail(Property::Removal, format!("{what}, but nobody has removed it since it joined"));
                 }
             }
