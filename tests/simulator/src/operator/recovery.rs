@@ -404,8 +404,8 @@ fn space_bound(world: &World, server: &Server) -> u64 {
     let live = world.groups_on(server).into_iter().map(|group| {
         let history = group.history();
         let overhead = 8192 + 200 * history.len();
-        let in_log = history
-            .submitted_bytes()
+        // A command that was sent again after a change of the leader may be in the log twice.
+        let in_log = (2 * history.submitted_bytes())
             .min(LOG_ALLOWANCE.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
         overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
     });
