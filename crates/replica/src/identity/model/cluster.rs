@@ -40,6 +40,10 @@ pub(super) fn founder(member: u64, scenario: &Scenario) -> RaftReplica {
     replica
 }
 
+fn position(member: u64) -> usize {
+    usize::try_from(member - 1).unwrap()
+}
+
 impl Cluster {
     pub(super) fn new(scenario: &Scenario) -> Cluster {
         let mut replicas: Vec<_> = FOUNDERS.into_iter().map(|member| founder(member, scenario)).collect();
@@ -65,11 +69,11 @@ impl Cluster {
     }
 
     pub(super) fn replica(&self, member: u64) -> &RaftReplica {
-        &self.replicas[member as usize - 1]
+        &self.replicas[position(member)]
     }
 
     pub(super) fn replica_mut(&mut self, member: u64) -> &mut RaftReplica {
-        Arc::make_mut(&mut self.replicas[member as usize - 1])
+        Arc::make_mut(&mut self.replicas[position(member)])
     }
 
     /// Starts a campaign in this term. The candidate votes for itself.
@@ -87,7 +91,7 @@ impl Cluster {
             return self.delayed.push(packet);
         }
         let to = packet.to;
-        let receiver = Arc::make_mut(&mut self.replicas[to as usize - 1]);
+        let receiver = Arc::make_mut(&mut self.replicas[position(to)]);
         let response = receiver.receive(packet, scenario, &mut self.history);
         self.advance(to, scenario);
         match response {
@@ -101,7 +105,7 @@ impl Cluster {
     }
 
     pub(super) fn advance(&mut self, member: u64, scenario: &Scenario) {
-        let replica = Arc::make_mut(&mut self.replicas[member as usize - 1]);
+        let replica = Arc::make_mut(&mut self.replicas[position(member)]);
         replica.advance(scenario);
         self.history.record_commit(replica.lineage, &replica.log[..replica.commit]);
     }
