@@ -182,6 +182,13 @@ impl HostOptions {
         self
     }
 
+    #[cfg(feature = "test-hooks")]
+    #[doc(hidden)]
+    pub fn tiny_limits(mut self) -> Self {
+        self.settings.limits = crate::context::limits::Limits::TINY;
+        self
+    }
+
     /// Starts the host with these options, like [`Host::start`].
     ///
     /// # Errors
@@ -339,6 +346,7 @@ impl Host {
         let stamp = self.runtime.stop_group(group).await.ok_or_else(not_started)?.stamp();
         let has_registry = context.incarnations.has_met_registry(group);
         context.directories.mark_deleted(group, stamp.cluster_id.filter(|_| !has_registry));
+        context.incarnations.mark_deleted(group);
         // A full disk must not prevent the deletion that frees it. The write is repeated later.
         context.sync_identity().await.ok();
         let removed = context.tasks.block(move || log.remove_group(group)).await;

@@ -254,7 +254,7 @@ impl<M: StateMachine> Replica<M> {
     /// Makes a voter the leader, for example before maintenance on the current one.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`].
+    /// [`Error::Refused`] if it is not a voter, or has diverged; [`Error::Undecided`].
     pub async fn transfer_leader(&self, id: u64) -> Result<(), Error> {
         self.administer(Request::new(Operation::TransferLeader, id)).await
     }

@@ -27,10 +27,6 @@ use crate::wire::protocol::Protocol;
 /// The interval at which the log is purged, if that may free something.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Bytes of committed entries that the node hands to the applier at a time, and in total.
-const MAX_APPLY_BYTES: u64 = 1 << 20;
-const MAX_UNAPPLIED_BYTES: u64 = 16 << 20;
-
 /// An entry's bytes besides the command: the envelope and the node's context.
 const ENTRY_ENVELOPE_BYTES: u64 = COMMAND_OVERHEAD as u64 + 82;
 
@@ -116,8 +112,8 @@ impl RunningHost {
         let has_digest = state.digest().map_err(failed)?.is_some();
         let config = NodeConfig::new(context.id)
             .repair_from_peers(repairs)
-            .max_apply_size(MAX_APPLY_BYTES)
-            .max_unapplied_size(MAX_UNAPPLIED_BYTES)
+            .max_apply_size(context.settings.limits.apply_batch_bytes)
+            .max_unapplied_size(context.settings.limits.unapplied_bytes)
             .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
             .applied(applied, term);
         let is_empty = storage.recovered().last_index == 0;

@@ -1,6 +1,7 @@
 //! The services that all groups and connections of a host share.
 
 pub(crate) mod byte_budget;
+pub(crate) mod limits;
 pub(crate) mod settings;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;

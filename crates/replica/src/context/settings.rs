@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::limits::Limits;
 use crate::wire::protocol::Protocol;
 
 /// Entries kept in the log below a snapshot, so that a follower that lags a little needs no
@@ -49,6 +50,7 @@ pub(crate) struct Settings {
     pub(crate) scrub_interval: Duration,
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,
+    pub(crate) limits: Limits,
     pub(crate) disabled_guard: Option<Guard>,
 }
 
@@ -72,6 +74,7 @@ impl Default for Settings {
             scrub_rate: 8 << 20,
             scrub_interval: Duration::from_secs(3600),
             skipped: BTreeSet::new(),
+            limits: Limits::DEFAULT,
             disabled_guard: None,
         }
     }

@@ -114,6 +114,14 @@ impl Credentials {
         }
     }
 
+    /// Like [`Credentials::shares_timeline`], but the replica may also have entries without a
+    /// cluster id. Those belong to this group only if they are older than its registry.
+    pub(crate) fn shares_history(&self, stamp: Stamp, announcement: Announcement) -> bool {
+        let fork_index = self.registry.as_ref().map(Registry::fork_index);
+        let is_old_enough = announcement.restored_index <= fork_index;
+        self.shares_timeline(announcement) && (stamp.cluster_id.is_some() || is_old_enough)
+    }
+
     /// Whether an announced replica's committed entries are a prefix of this one's log.
     pub(crate) fn shares_timeline(&self, announcement: Announcement) -> bool {
         let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.timeline) else { return true };

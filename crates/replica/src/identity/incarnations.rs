@@ -144,6 +144,16 @@ impl Incarnations {
         self.record(group).is_some_and(|record| record.origin != Origin::New && record.cluster_id.is_some())
     }
 
+    /// Whether the replica of a group is older than the directory's id, and is not registered yet.
+    pub(crate) fn is_restored(&self, group: u64) -> bool {
+        self.record(group).is_some_and(|record| matches!(record.origin, Origin::Restored | Origin::Rejoining))
+    }
+
+    /// Notes that the group is about to be deleted, so that the next replica gets another id.
+    pub(crate) fn mark_deleted(&self, group: u64) {
+        self.set_record(group, self.record(group).unwrap_or_default());
+    }
+
     /// Gives a replica that starts without entries another id than its predecessor had. Returns
     /// whether there was one; the file must then be synced before the replica starts.
     pub(crate) fn start_empty(&self, group: u64) -> bool {

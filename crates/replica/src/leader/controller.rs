@@ -101,7 +101,7 @@ impl Controller {
 
     fn propose_updates(&mut self, group: &mut LedGroup<'_>, registrar: &mut Registrar) -> NodeResult<()> {
         let generation = group.network.generation();
-        let mut is_stale = self.reviewed.replace(generation) != Some(generation);
+        let is_stale = self.reviewed.replace(generation) != Some(generation);
         if is_stale {
             let upgrade = common_protocol(group).filter(|protocol| !group.metadata.all_speak(*protocol));
             if std::mem::replace(&mut self.upgrade, upgrade) != upgrade {
@@ -112,17 +112,19 @@ impl Controller {
         // were upgraded may be down for a rollback.
         let upgrade = self.upgrade.filter(|_| registrar.have_all_responded(group));
         if !group.metadata.all_speak(Protocol::V2) {
-            if upgrade.is_none() {
+            if upgrade.is_none() || !group.have_all_stored(1) {
                 return Ok(());
             }
             self.propose(group.node, Control::SetClusterId(ClusterId::random()))?;
-            is_stale = true;
+            return missing_updates(group)
+                .into_iter()
+                .try_for_each(|control| self.propose(group.node, control));
         }
         if is_stale {
             missing_updates(group).into_iter().try_for_each(|control| self.propose(group.node, control))?;
         }
         let change = match group.credentials.electorate() {
-            Electorate::Founders if upgrade == Some(Protocol::V3) => registrar.begin(group),
+            Electorate::Founders if upgrade == Some(Protocol::V3) => registrar.found(group)?,
             Electorate::Restored => registrar.begin(group),
             Electorate::Registered if registrar.has_announcements() => registrar.next_change(group),
             _ => None,

@@ -22,3 +22,10 @@ pub(crate) struct LedGroup<'a> {
     pub(crate) applied: u64,
     pub(crate) now: u64,
 }
+
+impl LedGroup<'_> {
+    /// Whether every other member has the log up to this index.
+    pub(super) fn have_all_stored(&self, index: u64) -> bool {
+        self.node.status().peers.iter().all(|peer| peer.matched >= index || peer.id == self.node.id())
+    }
+}

@@ -10,6 +10,7 @@ use std::collections::{HashSet, VecDeque};
 use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
 
+use crate::context::limits::Limits;
 use crate::context::telemetry::Metrics;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
@@ -17,11 +18,6 @@ use crate::leader::led_group::LedGroup;
 use crate::leader::registrar::Registrar;
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::stamp::ReplicaId;
-
-/// Bytes of commands that may be appended and not yet applied here. Each proposing replica limits
-/// its own commands to less, so this limit is reached only with many members, commands that their
-/// proposers have abandoned, or old followers.
-const MAX_APPENDED_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CommandId {
@@ -44,6 +40,7 @@ pub(crate) struct Leader {
     /// The commands appended in this term and not yet applied.
     unapplied: VecDeque<AppendedCommand>,
     unapplied_bytes: u64,
+    max_unapplied_bytes: u64,
     forwarded: HashSet<CommandId>,
     /// One uncommitted entry whose commit latency is being measured.
     sample: Option<(u64, Instant)>,
@@ -58,13 +55,14 @@ pub(crate) enum Rejection {
 }
 
 impl Leader {
-    pub(crate) fn new(last_index: u64, now: u64) -> Leader {
+    pub(crate) fn new(last_index: u64, limits: &Limits, now: u64) -> Leader {
         Leader {
             controller: Controller::new(last_index, now),
             registrar: Registrar::default(),
             admin: AdminQueue::default(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
+            max_unapplied_bytes: limits.appended_bytes,
             forwarded: HashSet::new(),
             sample: None,
         }
@@ -80,7 +78,7 @@ impl Leader {
         if forwarded.is_some_and(|id| self.forwarded.contains(&id)) {
             return Ok(());
         }
-        if self.unapplied_bytes >= MAX_APPENDED_BYTES {
+        if self.unapplied_bytes >= self.max_unapplied_bytes {
             return Err(Rejection::Busy);
         }
         let bytes = entry.len() as u64;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use seawall::raft::NodeResult;
+
 use super::led_group::LedGroup;
 use crate::health::liveness::ACTIVE_TICKS;
 use crate::identity::Electorate;
@@ -15,6 +17,8 @@ pub(super) struct Registrar {
     responders: BTreeMap<u64, Option<ReplicaId>>,
     /// By member, the unregistered replica that answers at its address.
     announced: BTreeMap<u64, Announced>,
+    /// The index of the entry that [`Registrar::found`] waits for.
+    fence: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -36,6 +40,17 @@ impl Registrar {
 
     pub(super) fn have_all_responded(&self, group: &LedGroup<'_>) -> bool {
         group.peers.iter().all(|peer| self.responders.contains_key(peer))
+    }
+
+    /// The first registry of a group. It waits until every member has stored an entry that was
+    /// appended after the cluster id was committed, and with it that commit index. A member that
+    /// then misses the registry still shows the cluster id, and no empty replica elects it.
+    pub(super) fn found(&mut self, group: &mut LedGroup<'_>) -> NodeResult<Option<RegistryChange>> {
+        let fence = match self.fence {
+            Some(fence) => fence,
+            None => *self.fence.insert(group.node.propose_untracked(Vec::new())?),
+        };
+        Ok(group.have_all_stored(fence).then(|| self.begin(group)).flatten())
     }
 
     pub(super) fn record_announcement(&mut self, member: u64, replica: ReplicaId, tick: u64) {

@@ -127,7 +127,7 @@ impl Drop for FailOnDrop {
 impl Mailbox {
     pub(crate) fn new(group: u64, context: &Arc<Context>, wakeup: Arc<Wakeup>, applied: u64) -> Arc<Mailbox> {
         let inner = Inner {
-            session: Session::new(),
+            session: Session::new(&context.settings.limits),
             admission: Admission::default(),
             last_index: applied,
             lag: Duration::ZERO,

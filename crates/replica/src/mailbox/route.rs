@@ -175,6 +175,11 @@ impl EventKind {
         message.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !message.reject
     }
 
+    /// Whether only a leader sends such an event.
+    pub(crate) fn is_from_leader(&self) -> bool {
+        self.class() == MessageClass::Request && !self.is_vote_request()
+    }
+
     pub(crate) fn is_vote_request(&self) -> bool {
         let is_one = |kind| matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         matches!(self, EventKind::Raft(message) if is_one(message.get_msg_type()))

@@ -6,11 +6,12 @@
 //! resends it whenever it may not have arrived. [Deduplication](crate::wire::dedup) makes sure that
 //! only one copy takes effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tokio::sync::oneshot;
 
 use crate::context::byte_budget::Reservation;
+use crate::context::limits::Limits;
 use crate::error::Error;
 use crate::util::random::random_id;
 use crate::wire::dedup::{CommandHeader, Dedup, WINDOW};
@@ -18,10 +19,6 @@ use crate::wire::envelope::Payload;
 
 /// Ticks until a forwarded command is resent. The delay doubles with each resend.
 const RESEND_TICKS: u64 = 10;
-
-/// Bytes of commands that may be sent and not yet applied here. The limit is per session, so one
-/// member cannot fill the leader's memory and starve the others.
-const MAX_SENT_BYTES: u64 = 16 << 20;
 
 /// The approximate limit on the bytes of commands that one call of [`Session::take_queued`] copies.
 const BATCH_BYTES: u64 = 256 << 10;
@@ -48,7 +45,19 @@ pub(crate) struct Session {
     /// The bytes of all pending commands, and of those that are not queued.
     bytes: u64,
     sent_bytes: u64,
+    max_sent_bytes: u64,
     pause: Option<Pause>,
+    /// In the order of their withdrawal. The first one is above the lowest pending command.
+    withdrawn: VecDeque<Withdrawn>,
+}
+
+/// A command that may still reach the log, although nobody waits for it. The group ignores it only
+/// after a command that was sent when no lower one was pending, so later commands wait for that.
+#[derive(Debug)]
+struct Withdrawn {
+    number: u64,
+    /// The number of the first command that was submitted after the withdrawal.
+    successor: u64,
 }
 
 /// The reason why sending is paused. Retrying on every iteration of the driver's loop would copy
@@ -77,9 +86,19 @@ fn new_id() -> u128 {
 }
 
 impl Session {
-    pub(crate) fn new() -> Self {
-        let (pending, queued) = Default::default();
-        Session { id: new_id(), opened: 0, next: 1, pending, queued, bytes: 0, sent_bytes: 0, pause: None }
+    pub(crate) fn new(limits: &Limits) -> Self {
+        Session {
+            id: new_id(),
+            opened: 0,
+            next: 1,
+            pending: BTreeMap::new(),
+            queued: BTreeSet::new(),
+            bytes: 0,
+            sent_bytes: 0,
+            max_sent_bytes: limits.sent_bytes,
+            pause: None,
+            withdrawn: VecDeque::new(),
+        }
     }
 
     pub(crate) fn id(&self) -> u128 {
@@ -130,6 +149,9 @@ impl Session {
         if !self.queued.remove(&number) {
             self.sent_bytes -= pending.command.reservation.bytes();
         }
+        while self.withdrawn.front().is_some_and(|first| first.number < self.lowest_pending()) {
+            self.withdrawn.pop_front();
+        }
         Some(pending)
     }
 
@@ -144,7 +166,11 @@ impl Session {
 
     /// Stops sending a command. Returns true if it certainly is not in the log and never will be.
     pub(crate) fn withdraw(&mut self, number: u64) -> bool {
-        self.remove(number).is_some_and(|pending| pending.copies == 0)
+        let Some(pending) = self.remove(number) else { return false };
+        if pending.copies > 0 && number > self.lowest_pending() {
+            self.withdrawn.push_back(Withdrawn { number, successor: self.next });
+        }
+        pending.copies == 0
     }
 
     fn lowest_pending(&self) -> u64 {
@@ -153,7 +179,10 @@ impl Session {
 
     /// Whether [`Session::take_queued`] would return anything.
     pub(crate) fn can_send(&self) -> bool {
-        self.pause.is_none() && self.sent_bytes < MAX_SENT_BYTES && !self.queued.is_empty()
+        let is_free = |number: &u64| self.withdrawn.front().is_none_or(|first| *number < first.successor);
+        self.pause.is_none()
+            && self.sent_bytes < self.max_sent_bytes
+            && self.queued.first().is_some_and(is_free)
     }
 
     /// The numbers and entry data of the next commands to send.
@@ -283,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_command_is_resent_until_it_has_an_outcome() {
-        let mut session = Session::new();
+        let mut session = Session::new(&Limits::DEFAULT);
         let (first, mut outcome) = session.submit(0, command(3)).unwrap();
         let (second, _outcome) = session.submit(0, command(3)).unwrap();
         assert_eq!(headers(&session.take_queued(5, false)), [(1, 1), (2, 1)]);
@@ -308,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_rejected_command_waits_for_a_tick_and_has_no_effect() {
-        let mut session = Session::new();
+        let mut session = Session::new(&Limits::DEFAULT);
         let (number, _outcome) = session.submit(0, command(3)).unwrap();
         session.take_queued(1, false);
         session.reject(number, Pause::Remote);
@@ -321,8 +350,21 @@ mod tests {
     }
 
     #[test]
+    fn the_successor_of_a_withdrawn_command_makes_the_group_ignore_it() {
+        let mut session = Session::new(&Limits::DEFAULT);
+        let _outcomes = [session.submit(0, command(3)), session.submit(0, command(3))];
+        session.take_queued(1, false);
+        session.withdraw(2);
+        let _outcome = session.submit(0, command(3));
+        session.resend_all();
+        assert_eq!(headers(&session.take_queued(1, false)), [(1, 1)]);
+        session.complete(1, Ok(Vec::new()));
+        assert_eq!(headers(&session.take_queued(1, false)), [(3, 3)]);
+    }
+
+    #[test]
     fn the_bytes_in_flight_are_limited() {
-        let mut session = Session::new();
+        let mut session = Session::new(&Limits::DEFAULT);
         let _outcomes: Vec<_> = (0..20).map(|_| session.submit(0, command(1 << 20))).collect();
         assert_eq!((0..100).map(|_| session.take_queued(1, true).len()).sum::<usize>(), 16);
         session.complete(1, Ok(Vec::new()));
@@ -331,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_provides_the_outcomes() {
-        let mut session = Session::new();
+        let mut session = Session::new(&Limits::DEFAULT);
         let (first, mut applied) = session.submit(0, command(3)).unwrap();
         let (_, mut pending) = session.submit(0, command(3)).unwrap();
         let entries = session.take_queued(1, false);
@@ -356,7 +398,7 @@ mod tests {
 
     #[test]
     fn pending_commands_stay_within_the_deduplication_window() {
-        let mut session = Session::new();
+        let mut session = Session::new(&Limits::DEFAULT);
         let budget = Context::for_test().pending_bytes.clone();
         let command = || AdmittedCommand {
             bytes: Vec::new(),

@@ -8,19 +8,11 @@ use seawall::raft::Apply;
 use seawall::raft::raft::eraftpb::EntryType;
 
 use crate::apply::applier::AnyApplier;
+use crate::context::limits::Limits;
 use crate::mailbox::Activity;
-
-/// If a batch of committed entries exceeds this many bytes, the Raft node may have held more of
-/// them back, so the driver is woken again once the batch is applied.
-const LARGE_BATCH: u64 = 64 << 10;
 
 /// The memory of an entry besides its data.
 const ENTRY_MEMORY: u64 = 128;
-
-/// A follower drops appends while its applier's queue holds more than this many bytes. The Raft
-/// node's own limit on unapplied bytes is not enough, because the node hands out one more committed
-/// entry for every append even beyond that limit.
-const MAX_QUEUED_BYTES: u64 = 32 << 20;
 
 pub(super) struct ApplyQueue {
     applier: Arc<dyn AnyApplier>,
@@ -69,6 +61,10 @@ impl ApplyQueue {
         }
     }
 
+    fn limits(&self) -> &Limits {
+        &self.activity.0.context().settings.limits
+    }
+
     pub(super) fn applied(&self) -> u64 {
         self.applied
     }
@@ -78,7 +74,7 @@ impl ApplyQueue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes > MAX_QUEUED_BYTES
+        self.bytes > self.limits().apply_queue_bytes
     }
 
     /// The whole ticks for which the oldest batch has waited.
@@ -116,7 +112,9 @@ impl ApplyQueue {
         self.batches.push_back(QueuedBatch { last_index, bytes, arrived: now });
         self.bytes += bytes;
         let index = Arc::clone(&self.applier).apply(work, &self.activity)?;
-        Some(AppliedInline { index, needs_turn: bytes > LARGE_BATCH || change.is_some() })
+        // After a large batch, the node may have held more entries back.
+        let is_large = bytes > self.limits().apply_batch_bytes / 16;
+        Some(AppliedInline { index, needs_turn: is_large || change.is_some() })
     }
 
     /// Records the applier's progress. Returns whether the members may have changed.

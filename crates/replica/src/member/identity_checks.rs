@@ -4,6 +4,7 @@
 use seawall::raft::Membership;
 
 use super::Member;
+use crate::context::settings::Guard;
 use crate::error::Error;
 use crate::identity::{Electorate, Judgement, MessageClass};
 use crate::mailbox::route::{EventKind, FrameSender};
@@ -65,6 +66,14 @@ impl Member {
     /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
         self.check_data_loss();
+        self.outbox.record_sender(sender);
+        if sender.stamp.last_heard.is_some_and(|replica| replica != self.identity.credentials().id) {
+            self.outbox.answer(sender, Registration::Replaced);
+            return false;
+        }
+        if event.is_from_leader() && self.identity.follow_leader(sender.stamp, self.now) {
+            self.update_identity();
+        }
         if let EventKind::Registration(message) = event {
             self.receive_registration(sender, *message);
             return false;
@@ -83,9 +92,7 @@ impl Member {
                 }
             }
             (Judgement::Accept, MessageClass::Request) if event.is_vote_request() => {
-                // A replica that waits to be added may have the id of a member that was removed.
-                return sender.stamp.to != Addressee::Founder
-                    || !self.mailbox.view().borrow().voters.is_empty();
+                return sender.stamp.to != Addressee::Founder || self.may_elect_founder(sender);
             }
             (Judgement::Accept, MessageClass::Request) if self.identity.is_removed() => {
                 self.identity.set_removed(false);
@@ -102,6 +109,14 @@ impl Member {
             _ => {}
         }
         judgement == Judgement::Accept
+    }
+
+    fn may_elect_founder(&self, candidate: FrameSender) -> bool {
+        // A replica that waits to be added may have the id of a member that was removed.
+        let is_founder = !self.mailbox.view().borrow().voters.is_empty();
+        // A group gets its cluster id only when all members have stored an entry.
+        let has_lost_entries = candidate.stamp.cluster_id.is_some() && self.node.last_index() == 0;
+        is_founder && !(has_lost_entries && self.context().settings.enforces(Guard::DataLoss))
     }
 
     fn announce(&mut self, requester: FrameSender) {
@@ -131,7 +146,7 @@ impl Member {
             (Registration::Announce(announcement), Some(replica)) if self.peers.contains(sender.member) => {
                 self.unregistered.record(sender.member, self.now);
                 match self.leadership.own_mut() {
-                    Some(leader) if credentials.shares_timeline(announcement) => {
+                    Some(leader) if credentials.shares_history(sender.stamp, announcement) => {
                         leader.record_announcement(sender.member, replica, self.now);
                     }
                     Some(_) => self.outbox.answer(sender, Registration::OtherTimeline),
@@ -148,11 +163,12 @@ impl Member {
                 self.mailbox.end(&Error::Removed { group: self.node.group() });
             }
             (Registration::OtherTimeline, _) if is_addressed => self.mailbox.fail(format_args!(
-                "member {} leads the group from a restored backup, and this replica may have entries that the \
-                 backup lacks. Keep a copy of its directory, then call `Host::delete_group` and `Host::join`",
+                "member {} leads the group from a restored backup, or has created it anew, and this replica may \
+                 have entries that the group lacks. Keep a copy of its directory, then call `Host::delete_group` \
+                 and `Host::join`",
                 sender.member
             )),
-            (Registration::NotAMember | Registration::OtherTimeline, _) => {}
+            (Registration::NotAMember | Registration::OtherTimeline | Registration::Replaced, _) => {}
         }
     }
 

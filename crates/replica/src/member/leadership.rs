@@ -4,6 +4,7 @@ use seawall::raft::Node;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::time::Instant;
 
+use crate::context::limits::Limits;
 use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::Leader;
 
@@ -68,14 +69,20 @@ impl Leadership {
 
     /// Follows the node, whose leader is `leader`. After a change, a leader starts with a new
     /// state.
-    pub(super) fn update(&mut self, node: &Node, leader: Option<u64>, now: u64) -> Option<LeaderChange> {
+    pub(super) fn update(
+        &mut self,
+        node: &Node,
+        leader: Option<u64>,
+        limits: &Limits,
+        now: u64,
+    ) -> Option<LeaderChange> {
         let current = (leader, self.term);
         let (previous, _) = self.checked;
         if std::mem::replace(&mut self.checked, current) == current {
             return None;
         }
         self.handover = None;
-        self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), now)));
+        self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), limits, now)));
         if leader == previous {
             return Some(LeaderChange::Term);
         }

@@ -225,7 +225,8 @@ impl Member {
 
     fn check_leader(&mut self) {
         let leader = self.node.leader().filter(|_| self.restart_at.is_none());
-        let Some(change) = self.leadership.update(&self.node, leader, self.now) else { return };
+        let limits = &self.network.context().settings.limits;
+        let Some(change) = self.leadership.update(&self.node, leader, limits, self.now) else { return };
         self.quiescence.reset(&self.outbox);
         if leader.is_some() {
             self.mailbox.leader_changed();
@@ -397,6 +398,11 @@ impl Member {
             }
             EventKind::Admin { responder, .. } if !self.leadership.is_own() => {
                 responder(Reply::Retry(format!("member {} does not lead", self.node.id())));
+            }
+            EventKind::Admin { request, responder }
+                if request.operation == Operation::TransferLeader && self.is_outvoted(request.member) =>
+            {
+                responder(Reply::Refused(format!("the state of member {} has diverged", request.member)));
             }
             EventKind::Admin { request, responder } => {
                 self.as_leader(|leader, group| leader.request(group, request, responder))

@@ -17,7 +17,7 @@ use crate::network::Network;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::registration::Registration;
-use crate::wire::stamp::{Addressee, Stamp};
+use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 
 pub(crate) struct Outbox {
     network: Arc<Network>,
@@ -25,6 +25,8 @@ pub(crate) struct Outbox {
     /// The stamp of a frame to no replica in particular.
     stamp: Stamp,
     credentials: Credentials,
+    /// By member, the replica that has sent the latest frame, while the group has no registry.
+    last_heard: BTreeMap<u64, ReplicaId>,
     /// At most one for each follower.
     notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is
@@ -39,6 +41,7 @@ impl Outbox {
             group,
             stamp: Stamp::default(),
             credentials,
+            last_heard: BTreeMap::new(),
             notices: Vec::new(),
             awaited: BTreeMap::new(),
         }
@@ -52,7 +55,18 @@ impl Outbox {
     }
 
     pub(crate) fn stamp_for(&self, member: u64) -> Stamp {
-        Stamp { to: self.credentials.addressee(member), ..self.stamp }
+        let to = self.credentials.addressee(member);
+        let last_heard = self.last_heard.get(&member).copied().filter(|_| to == Addressee::Founder);
+        Stamp { to, last_heard, ..self.stamp }
+    }
+
+    pub(crate) fn record_sender(&mut self, sender: FrameSender) {
+        if self.stamp.to == Addressee::Founder {
+            match sender.stamp.sender {
+                Some(replica) => self.last_heard.insert(sender.member, replica),
+                None => self.last_heard.remove(&sender.member),
+            };
+        }
     }
 
     /// Answers the replica that has sent a frame, even if it is not registered.

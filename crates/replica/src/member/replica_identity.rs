@@ -18,7 +18,8 @@ use crate::wire::registration::Announcement;
 use crate::wire::stamp::{Addressee, Stamp};
 
 /// Frames of a deleted group may still be in flight when it is created again. The new replica
-/// believes that the old group lives on only after hearing from it in this many ticks.
+/// believes that the old group lives on only after hearing from it in this many ticks, and that it
+/// is gone after a silence of as many.
 const PROOF_OF_LIFE_TICKS: u64 = 10;
 
 pub(super) struct ReplicaIdentity {
@@ -39,6 +40,9 @@ pub(super) struct ReplicaIdentity {
     /// Another replica was found registered for this member, and this one has not replaced it yet.
     is_displaced: bool,
     has_left_old_terms: bool,
+    /// While the replica is empty and not registered, the tick at which it has last heard from the
+    /// group that it waits for.
+    waits_since: Option<u64>,
 }
 
 impl ReplicaIdentity {
@@ -68,6 +72,7 @@ impl ReplicaIdentity {
             misaddressed_at: None,
             is_displaced: record.origin == Origin::Rejoining,
             has_left_old_terms: false,
+            waits_since: (record.origin == Origin::Joining && node.last_index() == 0).then_some(0),
         }
     }
 
@@ -77,12 +82,14 @@ impl ReplicaIdentity {
 
     /// The stamp of a frame to no replica in particular.
     pub(super) fn stamp(&self) -> Stamp {
-        let met = self.record.cluster_id.filter(|_| self.record.origin != Origin::New);
+        let is_bound = self.record.origin != Origin::New && self.waits_since.is_none();
+        let met = self.record.cluster_id.filter(|_| is_bound);
         // No member has the id 0.
         Stamp {
             cluster_id: self.cluster_id.or(met),
             sender: Some(self.credentials.id),
             to: self.credentials.addressee(0),
+            last_heard: None,
         }
     }
 
@@ -186,6 +193,25 @@ impl ReplicaIdentity {
         }
     }
 
+    /// Takes a leader's request, which ends the wait of an empty replica if it is addressed to it,
+    /// or shows that the group has been created anew. Returns whether it does.
+    pub(super) fn follow_leader(&mut self, stamp: Stamp, now: u64) -> bool {
+        if stamp.to == Addressee::Founder && self.may_turn_to(stamp, now) {
+            self.is_displaced = false;
+            self.store(ReplicaRecord { origin: Origin::New, ..self.record });
+        } else if stamp.to != Addressee::Replica(self.credentials.id) {
+            return false;
+        }
+        self.waits_since.take().is_some()
+    }
+
+    /// Whether this frame is of another group than the one that has fallen silent while this
+    /// replica was waiting for it.
+    fn may_turn_to(&self, stamp: Stamp, now: u64) -> bool {
+        stamp.cluster_id != self.record.cluster_id
+            && self.waits_since.is_some_and(|since| now >= since + PROOF_OF_LIFE_TICKS)
+    }
+
     /// Takes a request for another replica of this member. Returns the announcement to answer with,
     /// at most once in a tick.
     pub(super) fn misaddressed(&mut self, stamp: Stamp, node: &Node, now: u64) -> Option<Announcement> {
@@ -194,22 +220,20 @@ impl ReplicaIdentity {
         }
         self.misaddressed_ticks += 1;
         let is_empty = node.last_index() == 0;
-        let is_same_group = is_empty || self.stamp().cluster_id == stamp.cluster_id;
-        let is_deleted_group =
-            self.record.origin == Origin::New && self.record.cluster_id == stamp.cluster_id;
-        if !is_same_group || (is_deleted_group && self.misaddressed_ticks < PROOF_OF_LIFE_TICKS) {
-            return None;
+        let may_be_late = self.misaddressed_ticks < PROOF_OF_LIFE_TICKS;
+        if !is_empty && self.stamp().cluster_id.is_none() {
+            // Only the leader can tell whether these entries are of its group.
+            let announcement = Announcement { timeline: None, restored_index: Some(node.last_index()) };
+            return (!may_be_late).then_some(announcement);
         }
         let cluster_id = stamp.cluster_id;
+        let is_known_group = self.record.cluster_id == cluster_id;
         match self.record.origin {
-            Origin::New if is_empty => {
-                self.store(ReplicaRecord {
-                    nonce: random_id(),
-                    origin: Origin::Joining,
-                    cluster_id,
-                    ..self.record
-                });
-            }
+            Origin::New if is_known_group && may_be_late => return None,
+            Origin::New if is_empty => self.wait_for(cluster_id, now),
+            _ if self.may_turn_to(stamp, now) => self.wait_for(cluster_id, now),
+            _ if self.waits_since.is_some() && is_known_group => self.waits_since = Some(now),
+            _ if self.waits_since.is_some() => return None,
             Origin::New => self.store(ReplicaRecord { origin: Origin::Joining, cluster_id, ..self.record }),
             Origin::Restored if !self.credentials.is_only_voter => {
                 self.store(ReplicaRecord { origin: Origin::Rejoining, cluster_id, ..self.record });
@@ -221,5 +245,11 @@ impl ReplicaIdentity {
         // The id must survive a restart before the replica stores entries under it.
         let is_durable = self.context.incarnations.has_synced(self.record_generation);
         is_durable.then(|| self.credentials.announcement())
+    }
+
+    /// Makes an empty replica wait to be registered, under an id that has made no promises.
+    fn wait_for(&mut self, cluster_id: Option<ClusterId>, now: u64) {
+        self.waits_since = Some(now);
+        self.store(ReplicaRecord { nonce: random_id(), origin: Origin::Joining, cluster_id, ..self.record });
     }
 }

@@ -137,6 +137,10 @@ impl Member {
 
     /// Whether this member should leave the current election to a member that applies faster.
     fn defers_campaign(&self) -> bool {
+        // Its voters must see the cluster id, which the applier may not have reached yet.
+        if self.metadata.cluster_id.is_none() && self.queue.applied() < self.node.status().commit {
+            return true;
+        }
         let settings = &self.context().settings;
         self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1))
             && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)

@@ -27,12 +27,6 @@ use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
 use crate::wire::starts::Start;
 
-/// The maximum number of snapshots that a host sends at the same time.
-const MAX_SNAPSHOTS: usize = 8;
-
-/// Bytes of received frames that may wait for the drivers. Beyond that, connections are not read.
-const MAX_INBOUND_BYTES: usize = 32 << 20;
-
 /// How a host opens and accepts connections.
 pub(crate) struct Link {
     pub(crate) transport: Arc<dyn AnyTransport>,
@@ -88,8 +82,8 @@ impl Network {
             generation: Arc::default(),
             routes: RwLock::default(),
             requests: Mutex::default(),
-            snapshot_permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
-            inbound_bytes: Arc::new(Semaphore::new(MAX_INBOUND_BYTES)),
+            snapshot_permits: Arc::new(Semaphore::new(context.settings.limits.snapshot_transfers)),
+            inbound_bytes: Arc::new(Semaphore::new(context.settings.limits.inbound_bytes as usize)),
             has_heartbeats: AtomicBool::new(false),
             ticked: Mutex::default(),
         })
@@ -129,10 +123,11 @@ impl Network {
         drop(log);
     }
 
-    /// Whether no group in the log, running or not, has an entry.
+    /// Whether no group in the log, running or not, has entries that were made in this directory.
     pub(super) fn is_blank(&self) -> bool {
         let Some(log) = self.log.lock().clone() else { return false };
-        log.groups().into_iter().filter_map(|id| log.group(id)).all(|group| group.last_index() == Ok(0))
+        let is_empty = |id: u64| log.group(id).is_none_or(|group| group.last_index() == Ok(0));
+        log.groups().into_iter().all(|id| self.context.incarnations.is_restored(id) || is_empty(id))
     }
 
     /// The groups in the log, running or not, that have this member, entries and no registry.
@@ -203,7 +198,13 @@ impl Network {
             return peer.set_address(address, source);
         }
         let unreachable = self.context.metrics.peer_unreachable(id);
-        let (peer, queues) = Peer::new(id, (address, source), Arc::clone(&self.generation), unreachable);
+        let (peer, queues) = Peer::new(
+            id,
+            (address, source),
+            Arc::clone(&self.generation),
+            unreachable,
+            &self.context.settings.limits,
+        );
         peers.insert(id, Arc::clone(&peer));
         drop(peers);
         self.generation.fetch_add(1, Ordering::Release);

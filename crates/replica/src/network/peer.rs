@@ -9,16 +9,15 @@ use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::heartbeat_channel::HeartbeatChannel;
+use crate::context::limits::Limits;
 use crate::context::telemetry::{Gauge, event};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::protocol::Protocol;
 use crate::wire::starts::Start;
 
-/// The limits of one send queue. Further frames are dropped, and Raft or the proposing replica
-/// resends them.
+/// The capacity of one send queue, which is also limited in bytes.
 const MAX_FRAMES: usize = 8192;
-const MAX_BYTES: usize = 32 << 20;
 
 /// A frame of at least this many bytes is not queued while an identical frame is in the queue.
 const LARGE: usize = 64 << 10;
@@ -102,6 +101,7 @@ impl Drop for Connected<'_> {
 
 struct SendQueue {
     frames: mpsc::Sender<QueuedFrame>,
+    max_bytes: u64,
     usage: Arc<Usage>,
     retry: Notify,
 }
@@ -160,10 +160,16 @@ impl Peer {
         address: (String, Source),
         generation: Arc<AtomicU64>,
         unreachable: Gauge,
+        limits: &Limits,
     ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<QueuedFrame>); 2]) {
         let (control, of_control) = mpsc::channel(MAX_FRAMES);
         let (bulk, of_bulk) = mpsc::channel(MAX_FRAMES);
-        let queue = |frames| SendQueue { frames, usage: Arc::default(), retry: Notify::new() };
+        let queue = |frames| SendQueue {
+            frames,
+            max_bytes: limits.send_queue_bytes,
+            usage: Arc::default(),
+            retry: Notify::new(),
+        };
         let peer = Peer {
             id,
             addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
@@ -336,6 +342,7 @@ impl Peer {
         }
         let queued = queue.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
         let charge = Charge { usage: Arc::clone(&queue.usage), bytes, key };
-        queued + bytes <= MAX_BYTES && queue.frames.try_send(QueuedFrame { frame, charge }).is_ok()
+        let fits = queued == 0 || (queued + bytes) as u64 <= queue.max_bytes;
+        fits && queue.frames.try_send(QueuedFrame { frame, charge }).is_ok()
     }
 }

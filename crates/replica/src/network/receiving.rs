@@ -193,7 +193,8 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     };
     let mut permit = None;
     if weight > SMALL {
-        let bytes = u32::try_from(weight).unwrap_or(MAX_FRAME).min(MAX_FRAME);
+        let limit = network.context().settings.limits.inbound_bytes;
+        let bytes = u32::try_from(weight).map_or(limit, |weight| weight.min(limit));
         permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
     }
     // If the driver has stopped, the event is dropped, like a message lost on the network.

@@ -305,6 +305,7 @@ mod tests {
                 cluster_id,
                 sender: ReplicaId::new(11),
                 to: Addressee::Replica(ReplicaId::from_hash(22)),
+                last_heard: None,
             },
         }
     }

@@ -58,7 +58,7 @@ pub(crate) struct Introduction {
     pub(crate) min_protocol: Protocol,
     pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
-    /// Whether none of the host's groups has a log entry.
+    /// See [`Party::is_blank`].
     pub(crate) is_blank: bool,
     /// Empty if the host has no cluster name.
     pub(crate) cluster_name: String,

@@ -8,7 +8,8 @@ use super::registry::Timeline;
 pub(crate) struct Announcement {
     /// `None` if the replica has no registry.
     pub(crate) timeline: Option<Timeline>,
-    /// The last index of the backup that the replica was restored from, if it was.
+    /// The last index of the backup that the replica was restored from, or of entries that are older
+    /// than its group's cluster id.
     pub(crate) restored_index: Option<u64>,
 }
 
@@ -21,6 +22,8 @@ pub(crate) enum Registration {
     NotAMember,
     /// The announced replica is of a timeline that the group has left.
     OtherTimeline,
+    /// The sender has replaced the replica that the receiver has last heard.
+    Replaced,
 }
 
 impl Registration {
@@ -34,6 +37,7 @@ impl Registration {
             Registration::AskMembership => to.push(2),
             Registration::NotAMember => to.push(3),
             Registration::OtherTimeline => to.push(4),
+            Registration::Replaced => to.push(5),
         }
     }
 
@@ -46,6 +50,7 @@ impl Registration {
             2 => Registration::AskMembership,
             3 => Registration::NotAMember,
             4 => Registration::OtherTimeline,
+            5 => Registration::Replaced,
             _ => return None,
         })
     }

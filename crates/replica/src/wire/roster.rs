@@ -33,7 +33,8 @@ pub(crate) fn decode_roster(from: &mut Cursor<'_>) -> Option<Roster> {
 pub(crate) struct Party<'a> {
     pub(crate) id: u64,
     pub(crate) roster: &'a Roster,
-    /// Whether none of this host's groups has a log entry.
+    /// Whether the host has no history of its own: each of its groups has no log entry, or has
+    /// not been registered since it was restored.
     pub(crate) is_blank: bool,
 }
 
@@ -43,24 +44,19 @@ impl Party<'_> {
         other.roster.get(&self.id).is_some_and(|known| Some(known) != self.roster.get(&self.id))
     }
 
-    /// Whether this member's directory has no history of its own: it is empty, or a backup of the
-    /// directory that `other` remembers and has met no member since it was restored.
-    fn is_new_for(self, other: Party<'_>) -> bool {
-        let log = |party: Party<'_>| party.roster.get(&self.id).map(|directory| directory.log);
-        self.is_blank || (self.roster.len() == 1 && log(self) == log(other))
-    }
-
-    /// Two hosts are of different clusters if their rosters (the data directory that each knows for
-    /// each member) share member ids but have a different directory for each of them, unless a
-    /// wiped or restored directory at either end explains the conflict. The result is symmetric.
+    /// Two hosts are of different clusters if their rosters agree on no member, and replaced
+    /// directories cannot explain that. The result is symmetric.
+    ///
+    /// One conflict proves nothing, because news of a replaced directory may not have spread. The
+    /// cluster ids of the groups then keep the hosts apart.
     pub(crate) fn is_same_cluster(self, other: Party<'_>) -> bool {
         let common = || self.roster.iter().filter_map(|(id, ours)| Some(ours == other.roster.get(id)?));
-        if common().any(|agrees| agrees) || common().next().is_none() {
+        if common().any(|agrees| agrees) || common().count() <= 1 {
             return true;
         }
         let ends = [(self, other), (other, self)];
         let mut replaced = ends.into_iter().filter(|(a, b)| a.is_replaced_for(*b)).peekable();
-        replaced.peek().is_some() && replaced.all(|(a, b)| a.is_new_for(b))
+        replaced.peek().is_some() && replaced.all(|(a, _)| a.is_blank)
     }
 }
 
@@ -68,7 +64,7 @@ impl Party<'_> {
 mod tests {
     use super::*;
 
-    /// A member's id, whether its log has no entries, and its roster as `(member, log, nonce)`.
+    /// A member's id, whether it is blank, and its roster as `(member, log, nonce)`.
     type Introduced<'a> = (u64, bool, &'a [(u64, u64, u64)]);
 
     fn is_same_cluster(a: Introduced<'_>, b: Introduced<'_>) -> bool {
@@ -92,11 +88,13 @@ mod tests {
             ("a wiped member", (3, true, &[(3, 31, 31)]), true),
             ("a wiped member that met another one", (3, true, &[(1, 11, 11), (3, 31, 31)]), true),
             ("a wiped member that has caught up", (3, false, &[(1, 10, 10), (3, 31, 31)]), true),
-            ("a restored backup", (3, false, &[(3, 30, 31)]), true),
+            ("a wiped member that caught up in protocol 1", (3, false, &[(3, 31, 31), (4, 40, 40)]), true),
+            ("a restored backup", (3, true, &[(3, 30, 31)]), true),
+            ("a backup of an earlier disk", (3, true, &[(3, 29, 31)]), true),
+            ("a restored backup that met another one", (3, true, &[(1, 10, 11), (3, 30, 31)]), true),
             ("another cluster", (1, false, &[(1, 11, 11), (2, 21, 21), (3, 31, 31)]), false),
-            ("another cluster of one", (1, false, &[(1, 11, 11)]), false),
             ("another cluster without entries", (1, true, &[(1, 11, 11), (2, 21, 21)]), false),
-            ("another cluster with other ids", (7, false, &[(3, 31, 31), (7, 70, 70)]), false),
+            ("another cluster with other ids", (7, false, &[(1, 11, 11), (3, 31, 31), (7, 70, 70)]), false),
             ("a cluster cloned from backups", (1, false, &[(1, 10, 11), (3, 30, 31)]), false),
         ] {
             assert_eq!(is_same_cluster(member_2, other), expected, "{case}");

@@ -47,6 +47,9 @@ pub(crate) struct Stamp {
     /// `None` before protocol 3.
     pub(crate) sender: Option<ReplicaId>,
     pub(crate) to: Addressee,
+    /// With [`Addressee::Founder`], the member's replica that the sender has last heard. A frame
+    /// that outlives its group thereby misses the group's successor.
+    pub(crate) last_heard: Option<ReplicaId>,
 }
 
 impl Stamp {
@@ -68,7 +71,10 @@ impl Stamp {
         }
         put_u64(to, self.sender.map_or(0, ReplicaId::number));
         match self.to {
-            Addressee::Founder => to.push(0),
+            Addressee::Founder => {
+                to.push(0);
+                put_u64(to, self.last_heard.map_or(0, ReplicaId::number));
+            }
             Addressee::Restored => to.push(1),
             Addressee::Nobody => to.push(2),
             Addressee::Replica(id) => {
@@ -86,7 +92,10 @@ impl Stamp {
         if protocol.includes(Protocol::V3) {
             stamp.sender = ReplicaId::new(from.u64()?);
             stamp.to = match from.u8()? {
-                0 => Addressee::Founder,
+                0 => {
+                    stamp.last_heard = ReplicaId::new(from.u64()?);
+                    Addressee::Founder
+                }
                 1 => Addressee::Restored,
                 2 => Addressee::Nobody,
                 3 => Addressee::Replica(ReplicaId::new(from.u64()?)?),

@@ -6,6 +6,7 @@ use super::history::{History, Lineage};
 use super::raft_replica::{Content, LogEnd, LogEntry, PeerProgress, RaftReplica, Role};
 use super::scenario::{Mutant, Scenario};
 use crate::identity::{Electorate, Judgement, MessageClass, Origin};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::stamp::{Addressee, Stamp};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -27,7 +28,12 @@ pub(super) struct Packet {
 
 impl RaftReplica {
     pub(super) fn stamp_for(&self, member: u64) -> Stamp {
-        Stamp { cluster_id: None, sender: Some(self.credentials.id), to: self.credentials.addressee(member) }
+        Stamp {
+            cluster_id: ClusterId::new(1).filter(|_| self.has_cluster_id()),
+            sender: Some(self.credentials.id),
+            to: self.credentials.addressee(member),
+            last_heard: None,
+        }
     }
 
     fn packet(&self, to: u64, rpc: Rpc) -> Packet {
@@ -57,9 +63,12 @@ impl RaftReplica {
         scenario.has(Mutant::ObeysAnyAddressee) || self.judge_request(from, stamp) == Judgement::Accept
     }
 
-    /// Restates the rule of `Member::admit` that a joining replica elects no founder.
+    /// Restates `Member::may_elect_founder`.
     pub(super) fn admits_vote_request(&self, from: u64, stamp: Stamp, scenario: &Scenario) -> bool {
-        self.obeys(from, stamp, scenario) && (stamp.to != Addressee::Founder || !self.voters.is_empty())
+        let has_lost_entries =
+            stamp.cluster_id.is_some() && self.log.is_empty() && !scenario.has(Mutant::EmptyReplicaElects);
+        let may_elect_founder = !self.voters.is_empty() && !has_lost_entries;
+        self.obeys(from, stamp, scenario) && (stamp.to != Addressee::Founder || may_elect_founder)
     }
 
     fn admits(&self, packet: &Packet, scenario: &Scenario) -> bool {

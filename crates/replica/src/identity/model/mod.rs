@@ -24,7 +24,7 @@
 //! * An announcement, and the leader's proposal that follows from it, are one step.
 //! * Every write is durable at once, and one process at a time runs for each member.
 //!
-//! The model leaves out liveness, reads, learners, sole voters, forced recovery, cluster ids, the
+//! The model leaves out liveness, reads, learners, sole voters, forced recovery, other clusters, the
 //! roster of protocol 2, and copies that include the identity files, which only the count of starts
 //! detects.
 //!

@@ -140,6 +140,11 @@ impl RaftReplica {
         self.credentials.electorate() == Electorate::Registered
     }
 
+    /// The first entry stands for the one that sets the cluster id.
+    pub(super) fn has_cluster_id(&self) -> bool {
+        self.applied > 0
+    }
+
     pub(super) fn log_end(&self) -> LogEnd {
         LogEnd { term: self.log.last().map_or(0, |entry| entry.term), index: self.log.len() }
     }

@@ -18,6 +18,8 @@ pub(super) enum Mutant {
     CountsAnySender,
     LeadsUnregistered,
     ReplacesInOneEntry,
+    /// An empty replica votes for a founder whose group has a cluster id.
+    EmptyReplicaElects,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -45,7 +47,7 @@ pub(super) struct Scenario {
     pub(super) delays: u8,
     /// Whether applying a committed change is a step of its own.
     pub(super) applies_late: bool,
-    /// Whether the group starts before its first registry.
+    /// Whether the group starts before its first registry, when all have its cluster id.
     pub(super) is_founding: bool,
     pub(super) mutant: Option<Mutant>,
     /// Each must be reached, as must each fault.

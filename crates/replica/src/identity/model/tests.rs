@@ -97,6 +97,17 @@ fn a_member_may_move() {
     assert_safe(Scenario { member_changes: MOVE, goals: &[Goal::MembersChanged], ..wipe });
 }
 
+/// A registered replica is emptied while another founder has not applied the first registry.
+fn lagging_founder() -> Scenario {
+    let faults = &[DeleteAndCreate, DeleteAndJoin, WipeAndCreate, WipeAndJoin];
+    Scenario { is_founding: true, max_term: 3, ..scenario(&[strike(faults, &[2, 3])]) }
+}
+
+#[test]
+fn a_founder_may_lag_behind_the_first_registry() {
+    assert_safe(lagging_founder());
+}
+
 #[test]
 #[ignore = "visits too many states for every run"]
 fn larger_bounds_are_safe() {
@@ -138,26 +149,18 @@ mod negative_controls {
     }
 
     #[test]
+    fn electing_a_lagging_founder_without_entries_is_unsafe() {
+        assert_violates(
+            Scenario { mutant: Some(Mutant::EmptyReplicaElects), ..lagging_founder() },
+            COMMITS_LAST,
+        );
+    }
+
+    #[test]
     fn replacing_in_one_entry_is_unsafe() {
         let returns = scenario(&[strike(&[WipeAndJoin], &[3]), strike(&[Return], &[3])]);
         let broken = Scenario { commands: 1, mutant: Some(Mutant::ReplacesInOneEntry), ..returns };
         assert_violates(broken.clone(), ONE_LEADER);
         assert_violates(broken, COMMITS_LAST);
-    }
-}
-
-/// Counterexamples to the design as it is. A fix turns each into a call of `assert_safe`.
-mod known_flaws {
-    use super::*;
-
-    /// A founder that has not applied the first registry counts any replica, and a replica that
-    /// starts after a deletion takes itself for a founder. `ReplicaIdentity::judge` prevents this
-    /// if the founder has applied the cluster id, which the model lacks.
-    #[test]
-    fn a_lagging_founder_counts_the_successor_of_a_registered_replica() {
-        for faults in [&[DeleteAndCreate], &[DeleteAndJoin]] {
-            let deletion = scenario(&[strike(faults, &[2, 3])]);
-            assert_violates(Scenario { is_founding: true, max_term: 3, ..deletion }, COMMITS_LAST);
-        }
     }
 }

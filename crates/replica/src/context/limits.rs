@@ -1,0 +1,49 @@
+//! The limits of a host's queues that no option changes. One command may exceed each of them.
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// Commands that one replica has sent and not yet applied, so that no member can fill the
+    /// leader's memory and starve the others.
+    pub(crate) sent_bytes: u64,
+    /// Commands that a leader has appended and not yet applied. It is reached only with many
+    /// members, commands that their proposers have abandoned, or old followers.
+    pub(crate) appended_bytes: u64,
+    /// Committed entries that a node hands to its applier at a time, and in total.
+    pub(crate) apply_batch_bytes: u64,
+    pub(crate) unapplied_bytes: u64,
+    /// A follower drops appends while its applier has more than this. `unapplied_bytes` is not
+    /// enough, because the node hands out one more entry for every append even beyond it.
+    pub(crate) apply_queue_bytes: u64,
+    /// One queue of frames to a peer. Further frames are dropped, and their origin resends them.
+    pub(crate) send_queue_bytes: u64,
+    /// Received frames that wait for the drivers. Beyond that, connections are not read.
+    pub(crate) inbound_bytes: u32,
+    /// Snapshots that are sent at the same time.
+    pub(crate) snapshot_transfers: usize,
+}
+
+impl Limits {
+    pub(crate) const DEFAULT: Limits = Limits {
+        sent_bytes: 16 << 20,
+        appended_bytes: 64 << 20,
+        apply_batch_bytes: 1 << 20,
+        unapplied_bytes: 16 << 20,
+        apply_queue_bytes: 32 << 20,
+        send_queue_bytes: 32 << 20,
+        inbound_bytes: 32 << 20,
+        snapshot_transfers: 8,
+    };
+
+    /// Limits that a short simulation reaches.
+    #[cfg(feature = "test-hooks")]
+    pub(crate) const TINY: Limits = Limits {
+        sent_bytes: 8 << 10,
+        appended_bytes: 8 << 10,
+        apply_batch_bytes: 1 << 10,
+        unapplied_bytes: 4 << 10,
+        apply_queue_bytes: 16 << 10,
+        send_queue_bytes: 64 << 10,
+        inbound_bytes: 16 << 10,
+        snapshot_transfers: 1,
+    };
+}
