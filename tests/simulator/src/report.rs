@@ -18,6 +18,8 @@ pub enum Property {
     NoLostWrite,
     /// Members have equal states at equal indexes.
     EqualStates,
+    /// A term has at most one leader.
+    OneLeaderPerTerm,
     /// A read is linearizable, or as fresh as it was asked to be.
     FreshReads,
     /// A command is applied at most once, and its answer is that of this application.
@@ -31,6 +33,8 @@ pub enum Property {
     BoundedMemory,
     /// A membership change that is not forced leaves a majority that can do the work.
     SafeMembershipChange,
+    /// A membership change that was confirmed has taken effect.
+    ConfirmedChange,
     /// A replica ends as removed only after its removal, and then it does.
     Removal,
     /// A member that is named as diverged does not pass its state on, and no other is named.
@@ -49,6 +53,14 @@ pub enum Property {
     Serves,
     /// A command whose proposal is kept gets an outcome once its member serves.
     CommandsFinish,
+    /// A call returns within its timeout, and when its replica ends. So does a shutdown.
+    CallsReturn,
+    /// A broken minority does not cause elections.
+    StableLeader,
+    /// An idle group with healthy members becomes quiescent.
+    Quiesces,
+    /// Every member saves snapshots and compacts its log.
+    Compacts,
     /// A healthy member serves again soon after a restart.
     QuickRestart,
     /// Disk space is bounded by the live data.

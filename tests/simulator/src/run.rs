@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::kernel;
-use crate::operator::{Action, World, check_recovery};
+use crate::operator::{Action, World, check_recovery, check_steady_state};
 use crate::product_events::{self, Verbosity};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
@@ -92,6 +92,7 @@ impl Run {
         }
         sleep(random.millis(1..=10_000)).await;
         check_recovery(world, &mut random).await;
+        check_steady_state(world, &mut random).await;
         check_memory(world);
     }
 }

@@ -26,6 +26,8 @@ pub struct Scenario {
     pub groups: u64,
     /// The most voters that a group is created with.
     pub voters: usize,
+    /// The most learners that are added to the first group as soon as it runs.
+    pub learners: usize,
     pub latency: Duration,
     pub sync_time: Duration,
     pub segment_size: u64,
@@ -39,6 +41,8 @@ pub struct Scenario {
     pub snapshot_every: Option<u64>,
     pub timeout: Duration,
     pub max_pending_bytes: u64,
+    /// Whether the queues are so short that a few small commands fill them.
+    pub has_tiny_limits: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
     pub workers: usize,
@@ -57,6 +61,7 @@ impl Scenario {
             hosts: random.one_of([1, 2, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7]),
             groups: if random.one_in(8) { random.magnitude(4..=50) } else { random.one_of([1, 1, 1, 2, 3]) },
             voters: random.one_of([1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7]),
+            learners: random.one_of([0, 0, 0, 0, 1, 3]),
             latency: Duration::from_millis(random.one_of([0, 0, 1, 1, 5, 20, 40, 100])),
             sync_time: Duration::from_micros(random.one_of([100, 1000, 1000, 10_000])),
             segment_size: (4 * largest_command).next_power_of_two().max(random.one_of([64 << 10, 256 << 10])),
@@ -68,6 +73,7 @@ impl Scenario {
             snapshot_every: random.one_of([None, None, Some(3), Some(10), Some(50)]),
             timeout: Duration::from_secs(random.one_of([1, 5, 5, 5, 60])),
             max_pending_bytes: random.one_of([128 << 20, 16 * largest_command + 10_000]),
+            has_tiny_limits: largest_command <= 1000 && random.one_in(2),
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
             has_cluster_name: random.one_in(2),
@@ -109,6 +115,9 @@ impl Scenario {
         }
         if let Some(entries) = self.snapshot_every {
             options = options.snapshot_every(entries);
+        }
+        if self.has_tiny_limits {
+            options = options.tiny_limits();
         }
         if self.has_cluster_name {
             options = options.cluster_name(cluster_name);

@@ -41,6 +41,8 @@ impl Schedule {
         for number in 0..random.between(8..=60) as usize {
             let kinds = if random.one_in(2) { &clients } else { &faults };
             let action = random.choose(kinds.iter().copied()).unwrap_or(Action::Read);
+            let is_under_load = number == 0 && allowed.contains(&Action::Workload) && random.one_in(3);
+            let action = if is_under_load { Action::Workload } else { action };
             // Most faults are allowed only once the groups have been seen healthy.
             let is_warm_up = number == 0 && !random.one_in(4);
             let pause = if is_warm_up {

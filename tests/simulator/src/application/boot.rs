@@ -39,3 +39,14 @@ pub struct Boot {
     pub groups: Vec<&'static Incarnation>,
     pub on_missing_group: OnMissingGroup,
 }
+
+impl Boot {
+    /// The addresses in the host's configuration file.
+    pub(super) fn listed_addresses(&self) -> Vec<(u64, String)> {
+        let neglected = self.volume.lock().neglected_addresses.clone();
+        let listed = |(member, address): &(u64, String)| {
+            Some((*member, neglected.get(member).cloned().unwrap_or(Some(address.clone()))?))
+        };
+        self.addresses.iter().filter_map(listed).collect()
+    }
+}

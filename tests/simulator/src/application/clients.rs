@@ -4,16 +4,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall_replica::{Error, Proposal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::journal::{Command, Journal};
 use super::{CommandKind, Handle};
 use crate::kernel;
 use crate::oracle::Position;
+use crate::random::Random;
 use crate::report::{self, Property, fail};
 
 /// Keeps a run short if a group elects without end.
 const MAX_ELECTIONS: u32 = 20;
+
+/// The time by which a call may exceed its timeout.
+const LATENESS: Duration = Duration::from_secs(1);
 
 /// The longest time, in microseconds, that any state machine has needed for one command.
 static SLOWEST_APPLY: AtomicU64 = AtomicU64::new(0);
@@ -53,6 +57,7 @@ impl<'a> Call<'a> {
                     check_refusal(self.handle, history.backlog(), &message);
                 }
             }
+            Err(Error::Forgotten { .. }) => report::reached("the outcome of a command is forgotten"),
             Err(_) => {}
         }
     }
@@ -76,6 +81,19 @@ fn check_refusal(handle: &Handle, backlog: u64, message: &str) {
             format!("a backlog of {wait:?}, with a timeout of {timeout:?}: {message}"),
         );
     }
+}
+
+/// Checks that a call keeps its timeout, unless a fault may have blocked the process.
+async fn timely<T>(handle: &Handle, call: impl Future<Output = T>) -> T {
+    let mut call = std::pin::pin!(call);
+    if let Ok(result) = timeout(handle.timeout + LATENESS, &mut call).await {
+        return result;
+    }
+    if SLOWEST_APPLY.load(Ordering::Relaxed) == 0 {
+        let what = format!("a call on {} outlasts its timeout of {:?}", handle.boot.site, handle.timeout);
+        fail(Property::CallsReturn, what);
+    }
+    call.await
 }
 
 /// A proposal from `Replica::submit`.
@@ -149,10 +167,26 @@ pub async fn call_at_elections(handle: &Handle, short_timeout: Duration) {
     }
 }
 
+/// Writes and reads side by side, each call with another timeout, until the replica ends.
+pub async fn work(handle: &Handle, padding: u64, pause: Duration, mut random: Random) {
+    let calls = async |mut random: Random, is_write: bool| loop {
+        sleep(pause.mul_f64(random.between(0..=200) as f64 / 100.0)).await;
+        let handle = &handle.within(random.millis(64..=4000));
+        let result = match is_write {
+            true => propose(handle, CommandKind::Plain, padding).await,
+            false => read(handle, Duration::ZERO).await,
+        };
+        if result.is_err_and(|e| !e.is_transient()) {
+            return;
+        }
+    };
+    tokio::join!(calls(random.fork(), true), calls(random.fork(), false));
+}
+
 pub async fn propose(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Position, Error> {
     report::called("Replica::propose");
     let call = Call::begin(handle, kind, padding);
-    let outcome = handle.replica.propose(call.command).await;
+    let outcome = timely(handle, handle.replica.propose(call.command)).await;
     call.end(&outcome);
     if let Ok(answer) = outcome
         && let Some(local) = local_state(handle).await
@@ -176,7 +210,7 @@ pub async fn read(handle: &Handle, age: Duration) -> Result<Position, Error> {
     let start = handle.incarnation.history().begin_read(age);
     let state = if age.is_zero() {
         report::called("Replica::read");
-        handle.replica.read(Journal::position).await?
+        timely(handle, handle.replica.read(Journal::position)).await?
     } else {
         report::called("Replica::read_within");
         handle.replica.read_within(age, Journal::position).await?

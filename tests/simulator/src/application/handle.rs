@@ -110,8 +110,33 @@ impl Handle {
         let status = self.replica.status().await.ok()?;
         if !self.incarnation.history().is_stranded(self.boot.id) {
             self.incarnation.membership().observe(&status);
+            self.check_status(&status);
         }
         Some(status)
+    }
+
+    fn check_status(&self, status: &Status) {
+        let incarnation = self.incarnation;
+        if incarnation.is_retired() {
+            return;
+        }
+        incarnation.membership().check_leader(status);
+        let may_differ = !incarnation.placement().tainted.is_empty() || incarnation.history().forks() > 0;
+        if !may_differ && status.members.iter().any(|member| member.diverged_at.is_some()) {
+            fail(Property::DivergenceContained, format!("all states are equal, but: {status}"));
+        }
+    }
+
+    /// Waits until the clients that insist have their outcomes. Returns false if they do not.
+    pub async fn await_outcomes(&self, patience: Duration) -> bool {
+        // Counted in polls, because a paused process skips time.
+        for _ in 0..patience.div_duration_f64(POLL) as u64 {
+            if self.insisting.load(Ordering::Relaxed) == 0 {
+                return true;
+            }
+            sleep(POLL).await;
+        }
+        false
     }
 
     /// Watches the replica until it ends, and returns why it did.

@@ -99,8 +99,13 @@ impl State {
         Ok(State { position: Position { commands, hash }, retained, tainted_by })
     }
 
-    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+    fn save(&self, to: &mut dyn Write, boot: &Boot) -> io::Result<()> {
         to.write_all(&self.encode())?;
+        if boot.conditions.with(|now| now.fails_saves) {
+            report::reached("a snapshot cannot be saved");
+            assert!(self.position.commands.is_multiple_of(2), "{INJECTED}: a panic while saving");
+            return Err(io::Error::other(INJECTED));
+        }
         to.write_all(&vec![0x5a; self.retained as usize])
     }
 }
@@ -197,12 +202,12 @@ impl StateMachine for Journal {
     }
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
-        self.state.save(to)
+        self.state.save(to, self.boot)
     }
 
     fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
-        let state = self.state;
-        Ok(self.boot.scenario.has_snapshot_views.then(|| SnapshotView::new(move |to| state.save(to))))
+        let Journal { boot, state, .. } = *self;
+        Ok(boot.scenario.has_snapshot_views.then(|| SnapshotView::new(move |to| state.save(to, boot))))
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {

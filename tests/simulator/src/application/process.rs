@@ -91,7 +91,7 @@ impl Process {
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
         report::called("Host::start");
-        let host = options.start(log.clone(), addresses.clone()).await?;
+        let host = options.start(log.clone(), self.boot.listed_addresses()).await?;
         report::called("Host::id");
         assert_eq!(host.id(), *id);
         Ok(Service { host, log })

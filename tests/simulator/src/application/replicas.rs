@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall_replica::{Error, Replica};
@@ -122,13 +123,16 @@ impl Process {
             return false;
         }
         let is_empty = service.log.group(group).is_none();
+        if is_empty {
+            self.complete_addresses(&service);
+        }
         let started = self.create_join_or_open(&service, incarnation).await;
         let started = started.map(|replica| Handle::new(&self.boot, incarnation, replica, is_empty));
         self.replicas.set(group, started.clone());
         match started {
             Ok(handle) => {
                 incarnation.placement().unstarted.remove(&self.id());
-                self.spawn(async move { self.replicas.ended(&handle, handle.watch().await) });
+                self.spawn(self.watch_replica(handle));
                 true
             }
             Err(e) => {
@@ -137,6 +141,15 @@ impl Process {
                 service.host.stop_group(group).await;
                 false
             }
+        }
+    }
+
+    async fn watch_replica(&'static self, handle: Handle) {
+        self.replicas.ended(&handle, handle.watch().await);
+        if !handle.await_outcomes(Duration::from_secs(3)).await {
+            let what =
+                format!("{} has ended on {}, and a command still waits", handle.incarnation, self.boot.site);
+            fail(Property::CallsReturn, what);
         }
     }
 
@@ -167,6 +180,16 @@ impl Process {
             OnMissingGroup::Open => service.host.open(group, journal).await,
             OnMissingGroup::Join => service.host.join(group, journal).await,
             OnMissingGroup::Create => service.host.create(group, incarnation.founders.clone(), journal).await,
+        }
+    }
+
+    /// An empty replica has no stored addresses, so the operator gives the host all of them.
+    fn complete_addresses(&self, service: &Service) {
+        let neglected = std::mem::take(&mut self.boot.volume.lock().neglected_addresses);
+        for (member, address) in
+            self.boot.addresses.iter().filter(|(member, _)| neglected.contains_key(member))
+        {
+            service.host.set_address(*member, address);
         }
     }
 

@@ -24,6 +24,8 @@ pub struct Conditions {
     pub panicking: BTreeSet<u64>,
     /// The groups whose state machines get their next command wrong.
     pub diverging: BTreeSet<u64>,
+    /// The state machines fail halfway through saving a snapshot.
+    pub fails_saves: bool,
     /// Whether the present process has met a disk that returned an error, or was full.
     pub had_disk_error: bool,
     pub had_full_disk: bool,

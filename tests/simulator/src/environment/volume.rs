@@ -27,6 +27,8 @@ pub struct Volume {
     /// restored copy, or `create` is called on it again. A majority of such volumes would be a new
     /// cluster.
     pub impersonates: BTreeSet<u64>,
+    /// By member, the outdated address in the configuration file, or `None` if it lists none.
+    pub neglected_addresses: BTreeMap<u64, Option<String>>,
     pub has_bit_rot: bool,
     /// Whether the machine has ever run on another volume.
     pub had_others: bool,
@@ -40,6 +42,7 @@ impl Volume {
             incarnations: BTreeMap::new(),
             databases: BTreeMap::new(),
             impersonates: BTreeSet::new(),
+            neglected_addresses: BTreeMap::new(),
             has_bit_rot: false,
             had_others: false,
         }

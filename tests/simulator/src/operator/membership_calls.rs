@@ -5,6 +5,7 @@ use std::time::Duration;
 use seawall_replica::Error;
 
 use super::world::{World, with_replica};
+use crate::application::{Process, clients};
 use crate::kernel;
 use crate::oracle::{Change, Configuration, Incarnation};
 use crate::random::Random;
@@ -52,7 +53,26 @@ pub async fn request(
     if is_confirmed && insistence == Insistence::Checked {
         before.check(world, group, change);
     }
+    if is_confirmed && !before.has_undecided_change {
+        world.spawn(check_effect(process, group, change, before.changes + 1));
+    }
     is_confirmed
+}
+
+/// Checks that a member shows a confirmed change after a read, unless another change has begun.
+async fn check_effect(process: &'static Process, group: &'static Incarnation, change: Change, changes: u64) {
+    let status = with_replica(process, group, |handle| async move {
+        clients::read(&handle, Duration::ZERO).await.ok()?;
+        // The driver publishes the members in its next turn.
+        handle.status().await?;
+        handle.status().await
+    });
+    if let Some(Some(status)) = status.await
+        && group.membership().changes_begun() == changes
+        && !Configuration::of(&status).includes(change)
+    {
+        fail(Property::ConfirmedChange, format!("{change:?} has succeeded, but: {status}"));
+    }
 }
 
 /// The state of a group before a change.

@@ -6,8 +6,10 @@ mod membership_calls;
 mod recovery;
 mod runbooks;
 mod server;
+mod steady_state;
 mod world;
 
 pub use self::actions::Action;
 pub use self::recovery::check_recovery;
+pub use self::steady_state::check_steady_state;
 pub use self::world::World;

@@ -4,19 +4,17 @@
 //!    a client, and then serve.
 //! 2. All hosts become healthy, and the same must hold. A group that has lost its quorum for good
 //!    must say so, and must come back after a forced recovery.
-//! 3. A restart must be quick, and disk space and memory must come back.
 //!
 //! Meanwhile the operator does only what an error or a status asks for.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use seawall::io::sim::FaultPlan;
 use seawall_replica::Error;
 use tokio::time::{sleep, timeout};
 
-use super::actions::{Action, remount, shut_down};
+use super::actions::{Action, remount};
 use super::assessment::{Assessment, assess, observe};
 use super::runbooks;
 use super::server::Server;
@@ -30,20 +28,18 @@ use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 use crate::scenario::Release;
 
-const POLL: Duration = Duration::from_secs(1);
+pub(super) const POLL: Duration = Duration::from_secs(1);
 
 /// The time within which a group must settle, or a call must succeed.
-const SOON: Duration = Duration::from_secs(75);
+pub(super) const SOON: Duration = Duration::from_secs(75);
+
+/// The time for which a settled group is watched for elections.
+const STABLE: Duration = Duration::from_secs(8);
 
 /// A group that has no healthy majority for this long is not expected to get one.
 const NO_QUORUM_WAIT: Duration = Duration::from_secs(25);
 
-/// The time within which a healthy member must serve after a restart, besides its round trips.
-const RESTART: Duration = Duration::from_secs(8);
-
-/// The bytes of commands since its last snapshot, and below it, that a group may keep in its log.
-const LOG_ALLOWANCE: u64 = 16 << 20;
-
+/// Returns when all hosts are healthy, and all groups serve.
 pub async fn check_recovery(world: &'static World, random: &mut Random) {
     world.interrupt_actions().await;
     world.clones.lock().iter().for_each(|clone| network::end_process(clone.pid, Death::Kill));
@@ -55,15 +51,18 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
     heal(world, &healthy, random).await;
     if !broken.is_empty() {
         broken.iter().for_each(|id| keep_broken(world, world.server(*id), random));
-        converge(world, &healthy, random).await;
+        let lost = converge(world, &healthy, random).await;
+        let is_served = |group: &&Incarnation| lost.iter().all(|lost| lost.number != group.number);
+        if let Some(group) = random.choose(world.live_groups().into_iter().filter(is_served)) {
+            check_stable_leader(world, group, &healthy).await;
+        }
         note("ALL HOSTS ARE HEALTHY");
         heal(world, &all, random).await;
     }
     for _ in 0..3 {
         let lost = converge(world, &all, random).await;
         if lost.is_empty() {
-            check_restart(world, random).await;
-            return check_space(world).await;
+            return;
         }
         for group in lost {
             check_loss_is_reported(world, group, &all).await;
@@ -118,7 +117,7 @@ fn is_configured(world: &'static World, process: &Process, server: &'static Serv
 }
 
 /// Adds a lasting fault to those that a host has.
-fn keep_broken(world: &World, server: &Server, random: &mut Random) {
+fn keep_broken(world: &'static World, server: &'static Server, random: &mut Random) {
     let others = world.servers.iter().map(|other| other.site).filter(|site| *site != server.site);
     let inbound = others.clone().map(|from| Link { from, to: server.site });
     let outbound = others.map(|to| Link { from: server.site, to });
@@ -127,6 +126,8 @@ fn keep_broken(world: &World, server: &Server, random: &mut Random) {
     let fault = random.one_of(["dead", "dead", "paused", "deaf", "mute", "isolated", "stalled", "hanging"]);
     note(format_args!("{} is {fault}", server.site));
     match fault {
+        // With an outdated address it would be cut off from only one member, and could go on leading.
+        _ if server.process().is_some_and(|it| !is_configured(world, it, server)) => server.stop(Death::Kill),
         "paused" => server.process().into_iter().for_each(|process| kernel::pause(process.pid)),
         "deaf" => network::change_faults(|faults| faults.blocked.extend(inbound)),
         "mute" => network::change_faults(|faults| faults.blocked.extend(outbound)),
@@ -181,7 +182,7 @@ async fn converge(
 
 /// Does what the errors and statuses of the healthy hosts ask for. Returns whether that was
 /// anything new.
-async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>) -> bool {
+pub(super) async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>) -> bool {
     let mut has_acted = false;
     for server in healthy.iter().map(|id| world.server(*id)) {
         let Some(process) = server.process() else {
@@ -336,13 +337,9 @@ async fn check_service(
 
 /// Checks that the earlier commands of a member finish without the help of a new one.
 async fn check_pending_commands(handle: &Handle) {
-    let deadline = kernel::now() + SOON;
-    while handle.insisting.load(Ordering::Relaxed) > 0 {
-        if kernel::now() > deadline {
-            let what = format!("{}: a command on {} has no outcome", handle.incarnation, handle.boot.site);
-            fail(Property::CommandsFinish, what);
-        }
-        sleep(POLL).await;
+    if !handle.await_outcomes(SOON).await {
+        let what = format!("{}: a command on {} has no outcome", handle.incarnation, handle.boot.site);
+        fail(Property::CommandsFinish, what);
     }
 }
 
@@ -356,75 +353,21 @@ async fn retry<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) ->
     }
 }
 
+async fn check_stable_leader(world: &'static World, group: &'static Incarnation, healthy: &BTreeSet<u64>) {
+    let term = async || observe(world, group, healthy).await.values().map(|it| it.status.node.term).max();
+    let before = term().await;
+    sleep(STABLE).await;
+    // A broken member that still leads may hand over once, in an election that may be split.
+    if let Some((before, after)) = before.zip(term().await).filter(|(before, after)| *after > before + 2) {
+        fail(Property::StableLeader, format!("{group} has gone from term {before} to {after} in {STABLE:?}"));
+    }
+}
+
 async fn check_loss_is_reported(world: &'static World, group: &'static Incarnation, all: &BTreeSet<u64>) {
     report::reached("a group loses its quorum");
     for status in observe(world, group, all).await.into_values().map(|it| it.status) {
         if status.leader.is_none() && status.why_no_leader.is_none() {
             fail(Property::LossIsReported, status);
-        }
-    }
-}
-
-async fn check_restart(world: &'static World, random: &mut Random) {
-    let server = world.pick_server(random);
-    let is_member = |group: &&Incarnation| group.membership().newest().has(server.id);
-    let Some(group) = random.choose(world.groups_on(server).into_iter().filter(is_member)) else { return };
-    note(format_args!("{} IS RESTARTED", server.site));
-    shut_down(server, SOON).await;
-    world.start_server(server);
-    let started = kernel::now();
-    let Some(process) = server.process() else { return };
-    let limit = RESTART + 40 * world.scenario.latency;
-    while process.is_alive() && kernel::now() < started + limit {
-        let read =
-            with_replica(
-                process,
-                group,
-                |handle| async move { clients::read(&handle, Duration::ZERO).await },
-            );
-        match timeout(POLL + 4 * world.scenario.latency, read).await {
-            Ok(Some(Ok(_))) => return,
-            _ => sleep(Duration::from_millis(100)).await,
-        }
-    }
-    let everyone = (1..=world.scenario.hosts).collect();
-    let has_acted = follow_advice(world, &everyone).await;
-    if !has_acted && !server.volume().has_bit_rot {
-        let statuses =
-            observe(world, group, &everyone).await.into_values().map(|it| format!("\n{}", it.status));
-        let what = format!("{} does not serve {group} within {limit:?}", server.site);
-        fail(Property::QuickRestart, format!("{what}{}", statuses.collect::<String>()));
-    }
-}
-
-/// The most disk space that a host needs for its groups: twice their live data, and the segments
-/// that are active, prepared, spare or in reserve.
-fn space_bound(world: &World, server: &Server) -> u64 {
-    let scenario = &world.scenario;
-    let live = world.groups_on(server).into_iter().map(|group| {
-        let history = group.history();
-        let overhead = 8192 + 200 * history.len();
-        // A command that was sent again after a change of the leader may be in the log twice.
-        let in_log = (2 * history.submitted_bytes())
-            .min(LOG_ALLOWANCE.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
-        overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
-    });
-    2 * live.sum::<u64>() + 8 * scenario.segment_size + (1 << 20)
-}
-
-async fn check_space(world: &'static World) {
-    let deadline = kernel::now() + 2 * SOON;
-    for server in world.servers.iter().filter(|server| !server.volume().has_bit_rot) {
-        let bound = space_bound(world, server);
-        while server.volume().used_bytes() > bound {
-            if kernel::now() > deadline {
-                let used = server.volume().used_bytes();
-                let log = server.process().and_then(Process::service).map(|service| service.log);
-                let space = log.map(|log| (log.groups(), log.space()));
-                let what = format!("{} uses {used} bytes, and needs {bound} at most", server.site);
-                fail(Property::SpaceReturns, format!("{what}\n{space:?}"));
-            }
-            sleep(5 * POLL).await;
         }
     }
 }

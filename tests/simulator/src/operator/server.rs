@@ -28,6 +28,9 @@ pub struct VolumeCopy {
 
 pub struct ServerState {
     pub address: String,
+    pub former_address: Option<String>,
+    /// Whether the groups of this machine have been told its present address.
+    pub is_address_stored: bool,
     pub release: Release,
     pub volume: SharedVolume,
     /// The real volume, while the machine runs without it.
@@ -51,6 +54,8 @@ impl Server {
     pub fn new(id: u64, site: Site, release: Release) -> Server {
         let state = ServerState {
             address: site.to_string().replace(' ', "-"),
+            former_address: None,
+            is_address_stored: true,
             release,
             volume: share(Volume::empty()),
             unmounted: None,
@@ -96,6 +101,7 @@ impl Server {
     pub fn swap_volume(&self, volume: SharedVolume) -> SharedVolume {
         self.stop(Death::PowerFailure);
         volume.lock().had_others = true;
+        volume.lock().neglected_addresses.clear();
         let mut state = self.state();
         state.on_missing_group = OnMissingGroup::Join;
         std::mem::replace(&mut state.volume, volume)

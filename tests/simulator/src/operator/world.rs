@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use seawall::io::Disk as _;
 use tokio::task::JoinSet;
 
-use super::Action;
 use super::server::Server;
+use super::{Action, runbooks};
 use crate::application::{Boot, Handle, OnMissingGroup, Process, SkippedCommand};
 use crate::environment::network::{self, Death, Site};
 use crate::oracle::Incarnation;
@@ -59,7 +59,17 @@ impl World {
             world.plan_group(group, random);
         }
         world.servers.iter().for_each(|server| world.start_server(server));
+        world.spawn(world.add_first_learners(random.fork()));
         world
+    }
+
+    async fn add_first_learners(&'static self, mut random: Random) {
+        let group = self.groups()[0];
+        let outsiders = (1..=self.scenario.hosts).filter(|id| !group.is_placed_on(*id));
+        for id in random.sample(outsiders, self.scenario.learners) {
+            tokio::time::sleep(random.millis(100..=1000)).await;
+            runbooks::add_learner(self, group, id, &mut random).await;
+        }
     }
 
     /// Decides where a new incarnation of a group is to run.
@@ -203,7 +213,7 @@ impl World {
     }
 
     /// Whether a host may start on a volume that pretends to be its own. No system can tell a
-    /// majority of such volumes from a new or a restored cluster, so there is one at a time.
+    /// majority of such volumes from a new or a restored cluster, so they stay a minority.
     pub(super) fn may_impersonate(&self, server: &Server) -> bool {
         let is_honest = |other: &Server| {
             let state = other.state();
@@ -212,7 +222,10 @@ impl World {
                 .flatten()
                 .all(|volume| volume.lock().impersonates.is_empty())
         };
-        self.may_lose_data(server) && self.servers.iter().all(is_honest)
+        let others = self.servers.iter().filter(|other| !is_honest(other)).count();
+        let is_minority = |group: &&Incarnation| 2 * (others + 1) < group.founders.len();
+        let may_add_one = !self.plans(Action::changes_groups) && self.groups().iter().all(is_minority);
+        self.may_lose_data(server) && is_honest(server) && (others == 0 || may_add_one)
     }
 
     /// Forgets every copy of a volume, as an operator must after discarding a part of a history.

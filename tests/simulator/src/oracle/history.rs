@@ -170,13 +170,14 @@ impl History {
     pub fn acknowledge(&mut self, command: CommandId, answer: Option<Position>) {
         let submitted = &mut self.submitted[command.0 as usize];
         submitted.is_acknowledged = true;
-        if submitted.position.is_none_or(|position| answer.is_some_and(|answer| answer != position)) {
-            let applied = submitted.position;
-            fail(
-                Property::ExactlyOnce,
-                format!("{}: {command:?} got {answer:?}, not {applied:?}", self.name),
-            );
-        }
+        let wrong = match (submitted.position, answer) {
+            (None, _) => "was acknowledged, but no member has applied it".to_owned(),
+            (Some(position), Some(answer)) if answer != position => {
+                format!("got {answer:?}, not {position:?}")
+            }
+            _ => return,
+        };
+        fail(Property::ExactlyOnce, format!("{}: {command:?} {wrong}", self.name));
     }
 
     pub fn refuse(&mut self, command: CommandId, bytes: u64, error: &str) {
@@ -210,7 +211,7 @@ impl History {
         }
         let missed = self.applied.get(state.commands as usize..start.at_least as usize).unwrap_or_default();
         if let Some(lost) = missed.iter().find(|old| self.submitted[old.command.0 as usize].is_acknowledged) {
-            fail(Property::NoLostWrite, format!("{}, without the acknowledged {:?}", what(), lost.command));
+            fail(Property::FreshReads, format!("{}, without the acknowledged {:?}", what(), lost.command));
         }
         if !missed.is_empty() {
             fail(Property::FreshReads, format!("{}, but {} had been applied", what(), start.at_least));

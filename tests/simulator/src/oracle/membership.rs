@@ -8,6 +8,7 @@ use seawall_replica::Status;
 
 use crate::environment::VolumeId;
 use crate::kernel;
+use crate::report::{Property, fail};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
@@ -34,6 +35,14 @@ impl Configuration {
 
     pub fn has(&self, member: u64) -> bool {
         self.members().any(|id| id == member)
+    }
+
+    pub fn includes(&self, change: Change) -> bool {
+        match change {
+            Change::AddLearner(member) => self.has(member),
+            Change::Promote(member) => self.voters.contains(&member),
+            Change::Remove(member) => !self.has(member),
+        }
     }
 
     pub fn has_majority(&self, counts: impl Fn(u64) -> bool) -> bool {
@@ -72,6 +81,8 @@ pub struct Membership {
     removed_at: BTreeMap<u64, Duration>,
     /// By member, since when its own status names it, and no other, as diverged.
     named_at: BTreeMap<u64, Duration>,
+    /// By term.
+    leaders: BTreeMap<u64, u64>,
 }
 
 impl Membership {
@@ -95,6 +106,16 @@ impl Membership {
                 _ = self.named_at.entry(status.id).or_insert_with(kernel::now)
             }
             _ => _ = self.named_at.remove(&status.id),
+        }
+    }
+
+    pub fn check_leader(&mut self, status: &Status) {
+        let term = status.node.term;
+        if let Some(leader) = status.leader
+            && let Some(other) = self.leaders.insert(term, leader).filter(|other| *other != leader)
+        {
+            let what = format!("group {}: members {other} and {leader} lead in term {term}", status.group);
+            fail(Property::OneLeaderPerTerm, what);
         }
     }
 
@@ -181,6 +202,7 @@ impl Membership {
     /// Accepts that the log continues from an earlier index.
     pub fn rewind(&mut self, configuration: Configuration) {
         self.changes_begun += 1;
+        self.leaders.clear();
         self.newest = Configuration { index: 0, ..configuration };
     }
 }

@@ -21,8 +21,8 @@ pub fn perform(run: &Run) -> Report {
     command.arg(CHILD_ARGUMENT).arg(serde_json::to_string(run).unwrap());
     command.env_clear().stdout(Stdio::piped());
     command.envs(std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"SEAWALL_")));
-    // One arena that keeps its memory saves page faults.
-    command.env("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824");
+    // One arena that keeps its memory, in huge pages, saves page faults.
+    command.env("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824");
     kernel::disable_address_randomization(&mut command);
     let mut child = command.spawn().expect("the simulator can start itself");
     let mut stdout = child.stdout.take().expect("it is piped");

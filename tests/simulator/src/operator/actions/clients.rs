@@ -13,6 +13,9 @@ use crate::random::Random;
 /// The most bytes of commands that one action sends, to keep a run short.
 const MAX_BYTES: u64 = 24 << 20;
 
+/// The commands, and the reads, that a workload sends to each member.
+const WORKLOAD_CALLS: u32 = 50;
+
 fn draw_kind(random: &mut Random) -> CommandKind {
     if random.one_in(8) { CommandKind::Versioned } else { CommandKind::Plain }
 }
@@ -110,24 +113,45 @@ impl Step {
         Some(())
     }
 
-    pub(super) async fn call_at_elections(&mut self) -> Option<()> {
+    /// Runs a client on every member of some group for this long, also after restarts.
+    async fn on_all_members<F: Future<Output = ()> + Send>(
+        &mut self,
+        time: Duration,
+        client: impl Fn(Handle, Random) -> F + Copy + Send + 'static,
+    ) -> Option<()> {
         let group = self.world.pick_group(&mut self.random)?;
-        self.begin(group);
+        self.begin(format_args!("{group} for {time:?}"));
         let mut tasks = JoinSet::new();
         for server in &self.world.servers {
-            let haste = self.random.millis(10..=3000);
+            let mut random = self.random.fork();
             tasks.spawn(async move {
                 loop {
-                    if let Some(process) = server.process() {
-                        let calling =
-                            move |handle| async move { clients::call_at_elections(&handle, haste).await };
-                        with_replica(process, group, calling).await;
+                    if let Some(process) = server.process().filter(|process| process.replicas.runs(group)) {
+                        let random = random.fork();
+                        with_replica(process, group, move |handle| client(handle, random)).await;
                     }
                     sleep(Duration::from_millis(200)).await;
                 }
             });
         }
-        timeout(self.random.millis(3000..=30_000), tasks.join_all()).await.ok().map(|_: Vec<()>| ())
+        timeout(time, tasks.join_all()).await.ok().map(|_: Vec<()>| ())
+    }
+
+    pub(super) async fn call_at_elections(&mut self) -> Option<()> {
+        let time = self.random.millis(3000..=30_000);
+        self.on_all_members(time, |handle, mut random| async move {
+            clients::call_at_elections(&handle, random.millis(10..=3000)).await
+        })
+        .await
+    }
+
+    pub(super) async fn workload(&mut self) -> Option<()> {
+        let time = self.random.millis(4000..=120_000);
+        let padding = self.draw_padding().min(MAX_BYTES / 1000);
+        self.on_all_members(time, move |handle, random| async move {
+            clients::work(&handle, padding, time / WORKLOAD_CALLS, random).await
+        })
+        .await
     }
 
     pub(super) async fn flood(&mut self) -> Option<()> {

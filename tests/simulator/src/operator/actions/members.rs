@@ -4,6 +4,7 @@ use tokio::time::sleep;
 
 use super::{Step, cancellable};
 use crate::application::{CommandKind, clients};
+use crate::environment::network;
 use crate::operator::membership_calls::{Insistence, request};
 use crate::operator::runbooks;
 use crate::operator::world::with_replica;
@@ -129,14 +130,25 @@ impl Step {
         for process in self.world.processes().collect::<Vec<_>>() {
             propose(process).await;
         }
-        for _ in 0..SESSIONS {
-            let process = server.process()?;
-            process.call(process.stop_replica(group.group)).await;
-            runbooks::start_replica(server, group).await.then_some(())?;
-            propose(process).await;
+        let mut links = Vec::new();
+        if let Some(other) = self.world.pick_member(group, &mut self.random).filter(|other| other.id() != id)
+        {
+            links = self.leave_command_in_doubt(other, group).await?;
         }
-        report::reached("a group evicts sessions");
-        Some(())
+        let churn = async {
+            for _ in 0..SESSIONS {
+                let process = server.process()?;
+                process.call(process.stop_replica(group.group)).await;
+                runbooks::start_replica(server, group).await.then_some(())?;
+                propose(process).await;
+            }
+            report::reached("a group evicts sessions");
+            Some(())
+        };
+        network::change_faults(|faults| faults.blocked.extend(&links));
+        let churned = churn.await;
+        network::change_faults(|faults| faults.blocked.retain(|link| !links.contains(link)));
+        churned
     }
 
     pub(super) async fn delete_replica(&mut self) -> Option<()> {

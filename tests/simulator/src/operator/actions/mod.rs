@@ -1,6 +1,7 @@
 //! The steps of a run. An action never waits for a healthy cluster, and the next one begins while
 //! it is still in progress.
 
+mod addresses;
 mod clients;
 mod disks;
 mod members;
@@ -35,6 +36,8 @@ pub enum Action {
     Insist,
     /// On each member, reads and a hasty command at every start and every change of the leader.
     CallAtElections,
+    /// On each member, steady writes and reads with short timeouts.
+    Workload,
     Flood,
 
     AddLearner,
@@ -86,13 +89,18 @@ pub enum Action {
     PanicStateMachine,
     DivergeStateMachine,
     PoisonedCommand,
+    FailSaves,
 
     Isolate,
     OneWayPartition,
+    /// Cuts a member off just after it has sent a command.
+    InterruptProposer,
     SlowLink,
     ResetConnections,
     MoveAddress,
     CrossAddress,
+    /// Restarts a host with an address list that is incomplete or outdated.
+    NeglectAddresses,
 }
 
 impl fmt::Display for Action {
@@ -123,9 +131,12 @@ impl Action {
         of_processes || self >= FullDisk
     }
 
-    pub(super) fn starts_empty_replicas(self) -> bool {
+    pub(super) fn changes_groups(self) -> bool {
         (Action::AddLearner..=Action::CreateGroup).contains(&self)
-            || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
+    }
+
+    pub(super) fn starts_empty_replicas(self) -> bool {
+        self.changes_groups() || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
     }
 
     pub async fn perform(self, world: &'static World, random: Random) {
@@ -139,6 +150,10 @@ impl Action {
             Action::Clients => step.clients().await,
             Action::Insist => step.insist(),
             Action::CallAtElections => step.call_at_elections().await,
+            Action::Workload => step.workload().await,
+            Action::FailSaves => step.fail_saves().await,
+            Action::InterruptProposer => step.interrupt_proposer().await,
+            Action::NeglectAddresses => step.neglect_addresses().await,
             Action::ChurnSessions => step.churn_sessions().await,
             Action::Flood => step.flood().await,
             Action::AddLearner => step.add_learner().await,

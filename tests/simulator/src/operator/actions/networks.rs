@@ -1,24 +1,15 @@
-//! Partitions, slow links and wrong addresses.
+//! Partitions and slow links.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Action, Step};
+use super::Step;
 use crate::application::clients::{self, expect_apply_time};
-use crate::application::{Boot, CommandKind, Process};
-use crate::environment::network::{self, Death, Link};
-use crate::operator::server::Server;
-use crate::operator::world::with_replica;
+use crate::application::{CommandKind, Process};
+use crate::environment::network::{self, Link};
 use crate::oracle::Incarnation;
-use crate::report::{self, note};
-
-async fn set_address(process: &'static Process, member: u64, address: String) -> Option<()> {
-    report::called("Host::set_address");
-    process
-        .call(async move { process.service().map(|service| service.host.set_address(member, address)) })
-        .await?
-}
+use crate::report::note;
 
 impl Step {
     async fn block(&mut self, links: Vec<Link>) -> Option<()> {
@@ -79,77 +70,38 @@ impl Step {
         Some(())
     }
 
-    /// Moves a host to another address, which every later start of any host is given. Running hosts
-    /// learn it in one of the guide's three ways.
-    pub(super) async fn move_address(&mut self) -> Option<()> {
-        let world = self.world;
-        let server = self.hit_server();
-        let address = format!("host-{}-at-{}", server.id, self.random.between(0..=2));
-        server.stop(Death::PowerFailure);
-        server.state().address = address.clone();
-        world.start_server(server);
-        match self.random.between(0..=2) {
-            0 => self.store_address(server, &address).await,
-            1 => {
-                for process in world.processes().collect::<Vec<_>>() {
-                    (server.state().address == address).then_some(())?;
-                    set_address(process, server.id, address.clone()).await;
-                }
-            }
-            _ => {
-                for other in world.servers.iter().filter(|other| other.id != server.id) {
-                    world.restart(other);
-                    sleep(self.random.millis(100..=3000)).await;
-                }
-            }
-        }
-        Some(())
+    pub(super) async fn interrupt_proposer(&mut self) -> Option<()> {
+        let group = self.world.pick_group(&mut self.random)?;
+        let process = self.world.pick_member(group, &mut self.random)?;
+        self.begin(format_args!("{group} at host {}", process.id()));
+        let links = self.leave_command_in_doubt(process, group).await?;
+        self.block(links).await
     }
 
-    async fn store_address(&mut self, server: &Server, address: &str) {
-        let id = server.id;
-        for group in self.world.groups_on(server) {
-            let Some(process) = self.world.pick_member(group, &mut self.random) else { continue };
-            let address = address.to_owned();
-            report::called("Replica::set_address");
-            with_replica(process, group, move |handle| async move {
-                handle.replica.set_address(id, address).await
-            })
-            .await;
-        }
-    }
-
-    /// Gives the leader of another cluster, which has a higher term, the address of one of our
-    /// hosts.
-    pub(super) async fn cross_address(&mut self) -> Option<()> {
-        let world = self.world;
-        let victim = self.pick_server();
-        // Without a name, an empty directory cannot tell which cluster is its own.
-        let is_safe = world.scenario.has_cluster_name || !world.plans(Action::starts_empty_replicas);
-        let is_first = world.foreign.iter().all(|server| server.process().is_none());
-        (is_safe && is_first && victim.id <= 3 && world.may_lose_data(victim))
-            .then(|| self.begin(victim.site))?;
-        let group = Incarnation::new(1, [1, 2, 3].into());
-        for server in &world.foreign {
-            server.state().release = victim.state().release;
-            world.start_with(server, Boot { groups: vec![group], skipped: [].into(), ..world.boot(server) });
-        }
-        let leader = world.foreign[victim.id as usize % 3].process()?;
-        sleep(Duration::from_secs(1)).await;
-        with_replica(leader, group, move |handle| async move {
-            for id in (1..=3).cycle().take(7).chain([leader.id()]) {
-                drop(handle.replica.transfer_leader(id).await);
+    /// Starts a command, and returns the links to cut at once, so that its proposer may not learn
+    /// whether it has arrived.
+    pub(super) async fn leave_command_in_doubt(
+        &mut self,
+        process: &'static Process,
+        group: &'static Incarnation,
+    ) -> Option<Vec<Link>> {
+        let handle = process.replicas.handle(group.group)?;
+        let haste = self.random.one_in(2).then(|| self.random.millis(500..=5000));
+        process.spawn(async move {
+            match haste {
+                Some(timeout) => drop(clients::propose(&handle.within(timeout), CommandKind::Plain, 0).await),
+                None => clients::insist(&handle, 0).await,
             }
-        })
-        .await;
-        let address = victim.state().address.clone();
-        set_address(leader, victim.id, address).await;
-        with_replica(leader, group, |handle| async move {
-            clients::propose(&handle, CommandKind::Plain, 0).await
-        })
-        .await;
-        self.fault_lasts().await;
-        world.foreign.iter().for_each(|server| server.stop(Death::Kill));
-        Some(())
+        });
+        let trip = self.world.scenario.latency + self.world.scenario.sync_time;
+        sleep(trip.mul_f64(self.random.between(0..=30) as f64 / 10.0)).await;
+        let site = process.boot.site;
+        if self.random.one_in(3) {
+            network::reset_connections(site);
+        }
+        let others = self.world.servers.iter().map(|server| server.site).filter(|other| *other != site);
+        let inbound = others.clone().map(|from| Link { from, to: site });
+        let outbound = others.map(|to| Link { from: site, to });
+        Some(if self.random.one_in(2) { inbound.collect() } else { inbound.chain(outbound).collect() })
     }
 }

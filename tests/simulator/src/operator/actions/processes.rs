@@ -13,15 +13,17 @@ use crate::report::note;
 use crate::scenario::Release;
 
 /// A process that does not exit within this time after `SIGTERM` is killed.
-const GRACE_PERIOD: Duration = Duration::from_secs(30);
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// Shuts a process down gracefully, and kills it when the grace period ends.
-pub async fn shut_down(server: &Server, grace_period: Duration) {
-    let Some(process) = server.process() else { return };
-    drop(timeout(grace_period, process.call(process.shut_down())).await);
+/// Shuts a process down gracefully, and kills it when the grace period ends. Returns whether
+/// the shutdown was complete.
+pub async fn shut_down(server: &Server, grace_period: Duration) -> bool {
+    let Some(process) = server.process() else { return false };
+    let is_complete = timeout(grace_period, process.call(process.shut_down())).await == Ok(Some(()));
     if process.is_alive() {
         server.stop(Death::Kill);
     }
+    is_complete
 }
 
 impl Step {

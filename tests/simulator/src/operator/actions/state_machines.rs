@@ -51,6 +51,14 @@ impl Step {
         crate::operator::runbooks::start_replica(server, group).await.then_some(())
     }
 
+    pub(super) async fn fail_saves(&mut self) -> Option<()> {
+        let server = self.hit_server();
+        server.conditions.with(|now| now.fails_saves = true);
+        self.fault_lasts().await;
+        server.conditions.with(|now| now.fails_saves = false);
+        Some(())
+    }
+
     pub(super) async fn diverge_state_machine(&mut self) -> Option<()> {
         self.world.scenario.has_digests.then_some(())?;
         let (server, group) = self.hit_state_machine()?;

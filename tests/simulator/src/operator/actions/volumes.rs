@@ -148,7 +148,11 @@ impl Step {
         world.may_impersonate(server).then_some(())?;
         let mut forks = Vec::new();
         for group in volume.incarnations.values().map(|number| Incarnation::numbered(*number)) {
-            let Some((_, replica)) = survey(world, server.id, &volume, group) else { continue };
+            let Some((_, replica)) = survey(world, server.id, &volume, group) else {
+                // Without a survey, the oracle cannot tell whether the group goes back in time.
+                (!volume.has_bit_rot).then_some(())?;
+                continue;
+            };
             let voters = [&replica.members.voters, &replica.state.conf_state.voters];
             if voters.iter().any(|voters| voters[..] == [server.id]) {
                 // The only voter takes its group back in time, which is consistent only if it has

@@ -1,0 +1,149 @@
+//! The promises of a healthy cluster: it compacts, comes to rest, restarts quickly, and returns its
+//! disk space.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use seawall_replica::Status;
+use tokio::time::{sleep, timeout};
+
+use super::actions::shut_down;
+use super::assessment::observe;
+use super::recovery::{POLL, SOON, follow_advice};
+use super::server::Server;
+use super::world::{World, with_replica};
+use crate::application::{Process, clients};
+use crate::kernel;
+use crate::oracle::Incarnation;
+use crate::random::Random;
+use crate::report::{Property, fail, note};
+
+/// The time within which a healthy member must serve after a restart, besides its round trips.
+const RESTART: Duration = Duration::from_secs(8);
+
+/// The time within which a healthy host must shut down.
+const SHUTDOWN: Duration = Duration::from_secs(10);
+
+/// The bytes of commands since its last snapshot, and below it, that a group may keep in its log.
+const LOG_ALLOWANCE: u64 = 16 << 20;
+
+pub async fn check_steady_state(world: &'static World, random: &mut Random) {
+    if let Some(group) = world.pick_group(random) {
+        check_compaction(world, group).await;
+    }
+    for group in world.live_groups() {
+        let is_at_rest = |status: &Status| status.is_quiescent || status.cluster_id.is_none();
+        await_members(world, group, Property::Quiesces, is_at_rest).await;
+    }
+    check_restart(world, random).await;
+    check_space(world).await;
+}
+
+/// Waits until the status of every running member of a group satisfies a condition.
+async fn await_members(
+    world: &'static World,
+    group: &'static Incarnation,
+    property: Property,
+    holds: impl Fn(&Status) -> bool,
+) {
+    let deadline = kernel::now() + SOON;
+    let members = group.membership().newest().clone();
+    let running: BTreeSet<u64> = members.members().filter(|id| group.is_placed_on(*id)).collect();
+    loop {
+        let seen = observe(world, group, &running).await;
+        let Some(late) = seen.values().find(|it| !holds(&it.status)) else { return };
+        if kernel::now() > deadline {
+            let statuses = seen.values().map(|it| format!("\n{}\n  {}", it.status, it.status.node));
+            fail(property, format!("member {} of {group}{}", late.status.id, statuses.collect::<String>()));
+        }
+        sleep(POLL).await;
+    }
+}
+
+async fn check_compaction(world: &'static World, group: &'static Incarnation) -> Option<()> {
+    let interval = world.scenario.snapshot_every?;
+    let leader = world.server(world.leader_of(group)?).process()?;
+    let proposing = with_replica(leader, group, move |handle| async move {
+        let last = handle.status().await?.node.last;
+        // One interval may precede a snapshot, one is kept below it, and one follows it.
+        let enough = group.history().len() + 3 * interval;
+        for _ in 0..interval {
+            clients::flood(&handle, 10, 0).await;
+            if group.history().len() >= enough {
+                return Some(last);
+            }
+        }
+        None
+    });
+    let last = proposing.await??;
+    await_members(world, group, Property::Compacts, |status| status.node.first > last).await;
+    Some(())
+}
+
+async fn check_restart(world: &'static World, random: &mut Random) {
+    let server = world.pick_server(random);
+    let is_member = |group: &&Incarnation| group.membership().newest().has(server.id);
+    let Some(group) = random.choose(world.groups_on(server).into_iter().filter(is_member)) else { return };
+    note(format_args!("{} IS RESTARTED", server.site));
+    if server.process().is_some() && !shut_down(server, SHUTDOWN).await {
+        fail(Property::CallsReturn, format!("{} has not shut down within {SHUTDOWN:?}", server.site));
+    }
+    world.start_server(server);
+    let started = kernel::now();
+    let Some(process) = server.process() else { return };
+    let limit = RESTART + 40 * world.scenario.latency;
+    while process.is_alive() && kernel::now() < started + limit {
+        let read =
+            with_replica(
+                process,
+                group,
+                |handle| async move { clients::read(&handle, Duration::ZERO).await },
+            );
+        match timeout(POLL + 4 * world.scenario.latency, read).await {
+            Ok(Some(Ok(_))) => return,
+            _ => sleep(Duration::from_millis(100)).await,
+        }
+    }
+    let everyone = (1..=world.scenario.hosts).collect();
+    let has_acted = follow_advice(world, &everyone).await;
+    if !has_acted && !server.volume().has_bit_rot {
+        let statuses =
+            observe(world, group, &everyone).await.into_values().map(|it| format!("\n{}", it.status));
+        let what = format!("{} does not serve {group} within {limit:?}", server.site);
+        fail(Property::QuickRestart, format!("{what}{}", statuses.collect::<String>()));
+    }
+}
+
+/// The most disk space that a host needs for its groups: twice their live data, and the segments
+/// that are active, prepared, spare or in reserve.
+fn space_bound(world: &World, server: &Server) -> u64 {
+    let scenario = &world.scenario;
+    let live = world.groups_on(server).into_iter().map(|group| {
+        let history = group.history();
+        let overhead = 8192 + 200 * history.len();
+        // A command that was sent again after a change of the leader may be in the log twice.
+        let in_log = (2 * history.submitted_bytes())
+            .min(LOG_ALLOWANCE.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
+        overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
+    });
+    2 * live.sum::<u64>() + 8 * scenario.segment_size + (1 << 20)
+}
+
+async fn check_space(world: &'static World) {
+    let deadline = kernel::now() + 2 * SOON;
+    for server in world.servers.iter().filter(|server| !server.volume().has_bit_rot) {
+        let bound = space_bound(world, server);
+        let snapshots = || server.volume().disk.files().iter().filter(|name| name.contains("snap")).count();
+        while server.volume().used_bytes() > bound || snapshots() > 2 * world.groups_on(server).len() {
+            if kernel::now() > deadline {
+                let used = server.volume().used_bytes();
+                let files = server.volume().disk.files();
+                let log = server.process().and_then(Process::service).map(|service| service.log);
+                let space = log.map(|log| (log.groups(), log.space()));
+                let what = format!("{} uses {used} bytes, and needs {bound} at most", server.site);
+                fail(Property::SpaceReturns, format!("{what}\n{files:?}\n{space:?}"));
+            }
+            sleep(5 * POLL).await;
+        }
+    }
+}
