@@ -64,7 +64,7 @@ impl Liveness {
         self.0.iter().filter_map(current)
     }
 
-    /// Whether a peer's oldest unapplied entry has waited so long that its state machine may hang.
+    /// Whether a peer is so far behind in applying that its state machine may hang.
     pub(crate) fn is_hanging(&self, id: u64, now: u64) -> bool {
         self.loads(now).any(|(peer, load)| peer == id && load.lag > HANGING_AFTER)
     }

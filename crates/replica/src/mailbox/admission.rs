@@ -45,6 +45,15 @@ pub(crate) struct Backlog {
     pub(crate) members: u64,
 }
 
+/// How long the applier's work has waited.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ApplyWaits {
+    /// The age of the oldest unapplied entry.
+    pub(crate) oldest: Duration,
+    /// The time since the applier last made progress.
+    pub(crate) stalled: Duration,
+}
+
 /// One time slice of the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AppliedBatch {
@@ -86,9 +95,12 @@ impl Admission {
         self.cost = None;
     }
 
-    pub(crate) fn load(&self, unapplied: u64, oldest: Duration) -> Load {
-        let cost = self.cost.unwrap_or_default();
-        Load { lag: times(cost, unapplied).max(oldest), cost }
+    pub(crate) fn load(&self, unapplied: u64, waits: ApplyWaits) -> Load {
+        match self.cost {
+            // The last entries of a burst are old, but a new command would not wait long for them.
+            Some(cost) => Load { lag: times(cost, unapplied).max(waits.stalled), cost },
+            None => Load { lag: waits.oldest, cost: Duration::ZERO },
+        }
     }
 
     /// Takes the peers' current reports of their apply lag. Under sustained load a peer that is

@@ -34,7 +34,7 @@ use crate::context::settings::Guard;
 use crate::context::telemetry::{ProposalOutcome, event};
 use crate::context::troubles::Troubles;
 use crate::error::Error;
-use crate::mailbox::admission::{Admission, AppliedBatch, Backlog, Overload};
+use crate::mailbox::admission::{Admission, AppliedBatch, ApplyWaits, Backlog, Overload};
 use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
@@ -366,14 +366,13 @@ impl Mailbox {
         }
     }
 
-    /// Advances the resend timers and updates admission control. `oldest` is the age of the oldest
-    /// unapplied entry. Returns this member's load.
-    pub(crate) fn tick(&self, now: u64, oldest: Duration, peers: impl Iterator<Item = (u64, Load)>) -> Load {
+    /// Advances the resend timers and updates admission control. Returns this member's load.
+    pub(crate) fn tick(&self, now: u64, waits: ApplyWaits, peers: impl Iterator<Item = (u64, Load)>) -> Load {
         let mut inner = self.inner.lock();
         inner.readers.retain(|reader| !reader.is_closed());
         inner.session.tick(now);
         inner.admission.set_peers(peers);
-        let load = inner.admission.load(inner.unapplied(), oldest);
+        let load = inner.admission.load(inner.unapplied(), waits);
         inner.lag = load.lag;
         load
     }

@@ -43,6 +43,7 @@ use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
 use crate::leader::led_group::LedGroup;
 use crate::leader::{CommandId, Leader, Rejection};
+use crate::mailbox::admission::ApplyWaits;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::reads::Reads;
 use crate::mailbox::route::{EventKind, FrameSender, Report, Route};
@@ -322,8 +323,11 @@ impl Member {
         }
         self.reads.tick(&mut self.node, &self.mailbox, now);
         let settings = &self.network.context().settings;
-        let oldest = settings.ticks(self.queue.oldest_age(now));
-        let load = self.mailbox.tick(now, oldest, self.liveness.loads(now));
+        let waits = ApplyWaits {
+            oldest: settings.ticks(self.queue.oldest_age(now)),
+            stalled: settings.ticks(self.queue.stalled_ticks(now).saturating_sub(1)),
+        };
+        let load = self.mailbox.tick(now, waits, self.liveness.loads(now));
         if load.lag > settings.slow_backlog() / 4 {
             self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, Body::Load(load)));
         }
@@ -336,6 +340,7 @@ impl Member {
         self.check_recovery();
         self.check_removal();
         self.hand_over_if_unfit();
+        self.probe_hanging_disk();
         self.compact();
         if self.is_rereading && self.node.status().applied >= self.queue.applied() {
             self.is_rereading = false;

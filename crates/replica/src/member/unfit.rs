@@ -1,12 +1,13 @@
-//! A member that is up, but cannot do the work: its disk is full, or its state machine hangs or has
-//! diverged.
+//! A member that is up, but cannot do the work: its disk is full or hangs, or its state machine
+//! hangs or has diverged.
 
 use super::Member;
 use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
+use seawall::Condition;
 use seawall::groups::Position;
-use seawall::raft::NodeError;
+use seawall::raft::{NodeError, PeerStatus};
 
 /// Ticks between attempts to start a node again that has failed on a full disk.
 const RESTART_TICKS: u64 = 10;
@@ -44,6 +45,24 @@ impl Member {
     /// Whether a member's digest differs from that of a majority.
     pub(super) fn is_outvoted(&self, member: u64) -> bool {
         self.digests.as_ref().is_some_and(|digests| digests.is_outvoted(member))
+    }
+
+    /// The node notices a hanging disk only by a write. A leader without one appends an empty
+    /// entry, if a follower waits for entries that it may be unable to read.
+    pub(super) fn probe_hanging_disk(&mut self) {
+        if !self.leadership.is_own() || self.is_quiescent() || !self.now.is_multiple_of(ACTIVE_TICKS) {
+            return;
+        }
+        let status = self.node.status();
+        let is_waiting =
+            |peer: &PeerStatus| peer.matched < status.last && self.liveness.is_active(peer.id, self.now);
+        if status.commit == status.last
+            && status.peers.iter().any(is_waiting)
+            && matches!(self.node.storage().log().wal().health().condition(), Condition::Busy(_))
+        {
+            // A leader that refuses the entry is handing over already.
+            self.node.propose_untracked(Vec::new()).ok();
+        }
     }
 
     /// Hands leadership over if this member's state machine hangs, or has diverged.
