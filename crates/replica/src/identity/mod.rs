@@ -25,7 +25,9 @@
 //!
 //! **The first registry.** Until a leader has heard from all members in protocol 3, a group has no
 //! registry, and any replica counts. [`Directories`] protects such groups with the weaker means of
-//! protocol 2.
+//! protocol 2. A member that lags behind the first registry has the group's cluster id by then, and
+//! an empty replica votes for no such candidate. Only a leader from before the registry, until it
+//! steps down, may still count a replica that has lost its data.
 //!
 //! **Restored groups.** Replicas that are restored from backups are not registered. If they are a
 //! majority, and have met no registered replica, they elect a leader among themselves, in a term

@@ -15,5 +15,6 @@ mod settings;
 mod snapshots;
 mod telemetry;
 mod tls;
+mod unfit;
 mod upgrade;
 mod versions;

@@ -224,3 +224,51 @@ async fn a_removal_does_not_count_on_a_member_that_is_still_catching_up() {
     assert_eq!(cluster.replica(1).status().await.unwrap().members.len(), 3);
     once(cluster.replica(1).clone(), u64::from(u32::MAX)).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_from_before_a_disk_replacement_catches_up() {
+    let mut cluster = Cluster::of_three(12).await;
+    cluster.settle().await;
+    let old = backup(&mut cluster, 3).await;
+    for (disk, how) in [(SimDisk::new(), How::Join), (old, How::Open)] {
+        cluster.kill(3, CrashStyle::LoseAll);
+        cluster.start(3, disk, how).await;
+        once(cluster.replica(3).clone(), u64::from(matches!(how, How::Open))).await.unwrap();
+    }
+    assert_eq!(cluster.journal().await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_from_before_the_cluster_id_catches_up() {
+    let mut cluster = Cluster::new(13, |_| HostOptions::new().max_protocol(1)).with_three().await;
+    once(cluster.replica(3).clone(), 1).await.unwrap();
+    let old = backup(&mut cluster, 3).await;
+    cluster.options = Box::new(|_| HostOptions::new());
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    cluster.settle().await;
+    cluster.kill(3, CrashStyle::LoseAll);
+    cluster.start(3, old, How::Open).await;
+    once(cluster.replica(3).clone(), 2).await.unwrap();
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_restored_members_of_five_rejoin_although_they_meet_each_other_first() {
+    let mut cluster = Cluster::new(14, |_| HostOptions::new());
+    for id in 1..=5 {
+        cluster.start(id, SimDisk::new(), How::Create(5)).await;
+    }
+    cluster.settle().await;
+    let backups = [backup(&mut cluster, 1).await, backup(&mut cluster, 2).await];
+    (3..=5).for_each(|id| cluster.mesh.cut(&address(id)));
+    for (id, disk) in (1..).zip(backups) {
+        cluster.kill(id, CrashStyle::LoseAll);
+        cluster.start(id, disk, How::Open).await;
+    }
+    sleep(SOON).await;
+    cluster.mesh.heal();
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    assert_eq!(cluster.journal().await, [1]);
+}

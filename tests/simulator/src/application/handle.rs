@@ -29,7 +29,7 @@ pub enum Cause {
     DiskError,
     FullDisk,
     Corruption,
-    /// The replica holds entries that an operator has discarded.
+    /// The replica holds entries that an operator has discarded, or cannot show that it does not.
     Stranded,
 }
 
@@ -44,6 +44,9 @@ impl Cause {
             Cause::TransientPanic
         } else if message.contains("requires application version") && boot.release.application_version < 2 {
             Cause::OldApplication
+        } else if message.contains("Host::delete_group") && boot.volume.lock().has_bit_rot {
+            // A restored replica has only its snapshot to show which history it is of.
+            Cause::Stranded
         } else if conditions.had_disk_error {
             Cause::DiskError
         } else if conditions.had_full_disk {

@@ -171,7 +171,9 @@ async fn converge(
                 return unserved;
             }
             for (group, members, voters) in settled {
-                if check_service(world, group, &members, random.choose(voters), healthy).await {
+                // A member that has diverged is refused as a leader.
+                let new_leader = random.choose(voters).filter(|_| group.placement().tainted.is_empty());
+                if check_service(world, group, &members, new_leader, healthy).await {
                     unserved.retain(|other| other.number != group.number);
                 }
             }

@@ -49,6 +49,12 @@ impl Cluster {
         match fault {
             // The means of protocol 2 protect this replica, and they are not modelled.
             _ if scenario.is_founding && !self.replica(member).is_registered() => false,
+            // A leader without a registry counts the acknowledgements of any replica.
+            _ if scenario.is_founding
+                && self.replicas.iter().any(|it| it.is_leader() && !it.is_registered()) =>
+            {
+                false
+            }
             Fault::Return => self.faults.unmounted.iter().any(|replica| replica.member() == member),
             Fault::Clone => !self.replica(member).log.is_empty(),
             // A majority that is created again is a new group, which no rule can tell from the

@@ -97,7 +97,8 @@ fn a_member_may_move() {
     assert_safe(Scenario { member_changes: MOVE, goals: &[Goal::MembersChanged], ..wipe });
 }
 
-/// A registered replica is emptied while another founder has not applied the first registry.
+/// A registered replica is emptied while another founder, which does not lead, has not applied the
+/// first registry.
 fn lagging_founder() -> Scenario {
     let faults = &[DeleteAndCreate, DeleteAndJoin, WipeAndCreate, WipeAndJoin];
     Scenario { is_founding: true, max_term: 3, ..scenario(&[strike(faults, &[2, 3])]) }

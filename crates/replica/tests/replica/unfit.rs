@@ -1,0 +1,201 @@
+//! Members that are up, but cannot do the work, or not in the usual time.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine};
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::{Cluster, GROUP, How, Note, Syncing, host_with, once, status_says, status_when};
+use crate::mesh::Mesh;
+
+const SOON: Duration = Duration::from_secs(20);
+
+/// The command that a faulty [`Sum`] gets wrong.
+const UNLUCKY: u64 = 13;
+
+#[derive(Default)]
+struct Sum {
+    sum: u64,
+    is_faulty: bool,
+    /// Extra bytes in each snapshot.
+    ballast: usize,
+    /// Present in a durable state machine, whose commits block while it is set.
+    hangs: Option<Arc<AtomicBool>>,
+}
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = u64;
+
+    fn apply(&mut self, add: u64) -> u64 {
+        self.sum += add + u64::from(self.is_faulty && add == UNLUCKY);
+        self.sum
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.sum)
+    }
+
+    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        to.write_all(&self.sum.to_le_bytes())?;
+        to.write_all(&vec![0; self.ballast])
+    }
+
+    fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        from.read_exact(&mut bytes).map(|()| self.sum = u64::from_le_bytes(bytes))
+    }
+
+    fn durable(&mut self) -> Option<&mut dyn Durable> {
+        if self.hangs.is_some() { Some(self) } else { None }
+    }
+}
+
+impl Durable for Sum {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, _: &[u8]) -> io::Result<()> {
+        while self.hangs.as_ref().is_some_and(|hangs| hangs.load(Ordering::Relaxed)) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+}
+
+struct Member {
+    replica: Replica<Sum>,
+    _host: (Host, Syncing),
+}
+
+/// Three members, of which the first leads.
+async fn start(mesh: &Mesh, options: fn() -> HostOptions, machines: [Sum; 3]) -> Vec<Member> {
+    let mut members = Vec::new();
+    for (id, machine) in (1..).zip(machines) {
+        let host = host_with(mesh, id, &SimDisk::new(), options().timeout(SOON)).await;
+        members
+            .push(Member { replica: host.0.create(GROUP, [1, 2, 3], machine).await.unwrap(), _host: host });
+    }
+    status_when(&members[0].replica, |status| status.cluster_id.is_some()).await;
+    sleep(Duration::from_millis(500)).await;
+    members[0].replica.transfer_leader(1).await.unwrap();
+    members
+}
+
+/// In real time, because a blocked thread stops the paused clock.
+#[tokio::test]
+async fn a_leader_whose_commit_hangs_hands_over() {
+    let hangs = Arc::new(AtomicBool::new(false));
+    let hanging = Sum { hangs: Some(Arc::clone(&hangs)), ..Sum::default() };
+    let members = start(&Mesh::default(), HostOptions::new, [hanging, Sum::default(), Sum::default()]).await;
+    hangs.store(true, Ordering::Relaxed);
+    let healthy = &members[1].replica;
+    let answer = healthy.propose(1).await;
+    let mut view = healthy.watch();
+    let handover = view.wait_for(|view| view.leader.is_some_and(|leader| leader != 1));
+    let has_handed_over = tokio::time::timeout(SOON, handover).await.is_ok();
+    let removed = healthy.remove(1).await;
+    hangs.store(false, Ordering::Relaxed);
+    assert!(has_handed_over);
+    assert_eq!(answer.unwrap(), 1);
+    removed.unwrap();
+    assert_eq!(healthy.propose(1).await.unwrap(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
+    let mesh = Mesh::default();
+    let faulty = Sum { is_faulty: true, ..Sum::default() };
+    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
+    members[1].replica.propose(UNLUCKY).await.unwrap();
+    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+
+    members.pop();
+    for _ in 0..10 {
+        members[1].replica.propose(0).await.unwrap();
+    }
+    let (host, _syncing) = host_with(&mesh, 3, &SimDisk::new(), options().timeout(SOON)).await;
+    let rebuilt = host.join(GROUP, Sum::default()).await.unwrap();
+    assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
+    assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_resumes_when_its_disk_has_space_again() {
+    let cluster = Cluster::of_three(1).await;
+    cluster.settle().await;
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    let disk = &cluster.servers[&3].disk;
+    disk.set_space(Some(0));
+    for command in 0..40 {
+        cluster.replica(1).propose(Note(command, 50_000)).await.unwrap();
+    }
+    let behind = cluster.replica(3).read_within(Duration::MAX, |journal| journal.0.len()).await;
+    assert!(behind.unwrap() < 40, "the disk was not full");
+    disk.set_space(None);
+    once(cluster.replica(3).clone(), 40).await.unwrap();
+    assert_eq!(cluster.journal().await, Vec::from_iter(0..=40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_stored_address_costs_no_time_and_is_corrected() {
+    let mut cluster = Cluster::of_three(2).await;
+    cluster.settle().await;
+    for (address, is_stored) in [("second-home", true), ("third-home", false)] {
+        let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+        // The machine at the old address is gone, so nothing refuses a connection.
+        cluster.mesh.cut(&cluster.addresses[2].1);
+        cluster.addresses[2].1 = address.to_owned();
+        let started = Instant::now();
+        for (id, disk) in (1..).zip(disks) {
+            cluster.start(id, disk, How::Open).await;
+        }
+        once(cluster.replica(3).clone(), u64::from(is_stored)).await.unwrap();
+        if is_stored {
+            cluster.replica(1).set_address(3, address).await.unwrap();
+        }
+        cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+        cluster.journal().await;
+        assert!(started.elapsed() < Duration::from_secs(6), "{:?}", started.elapsed());
+    }
+    sleep(Duration::from_secs(2)).await;
+    cluster.addresses.remove(2);
+    cluster.restart(2).await;
+    let knows_it = |status: &seawall_replica::Status| {
+        status.members.iter().any(|member| member.address.as_deref() == Some("third-home"))
+    };
+    status_when(cluster.replica(2), knows_it).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_snapshot_is_enough_however_long_its_transfer_takes() {
+    let mesh = Mesh::default();
+    mesh.throttle(20_000);
+    let options = || HostOptions::new().snapshot_every(20).timeout(SOON);
+    let first = host_with(&mesh, 1, &SimDisk::new(), options()).await;
+    let leader = first.0.create(GROUP, [1], Sum { ballast: 3 << 20, ..Sum::default() }).await.unwrap();
+    let second = host_with(&mesh, 2, &SimDisk::new(), options()).await;
+    let learner = second.0.join(GROUP, Sum::default()).await.unwrap();
+    leader.add_learner(2).await.unwrap();
+    let started = Instant::now();
+    let mut sum = 0;
+    while learner.status().await.unwrap().snapshots_received == 0 {
+        assert!(started.elapsed() < 20 * SOON, "no snapshot arrives");
+        sum = leader.propose(1).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert!(started.elapsed() > Duration::from_secs(130), "{:?}", started.elapsed());
+    let read = learner.read(|state| state.sum).await;
+    assert_eq!(read.ok(), Some(sum), "{}", leader.status().await.unwrap().node);
+    assert_eq!(learner.status().await.unwrap().snapshots_received, 1);
+}
