@@ -155,7 +155,10 @@ pub(in crate::raft::node) struct Outgoing {
 
 #[derive(Debug)]
 struct Transfer {
+    /// The snapshot's index, and after its installation the receiver's match index.
     index: u64,
+    /// The commit index at the previous tick.
+    committed: u64,
     progress: Arc<Progress>,
     /// The value of `progress.bytes` that was last seen, and the tick at which it changed.
     seen: (u64, u64),
@@ -177,6 +180,7 @@ impl Outgoing {
             snapshot.to(),
             Transfer {
                 index: snapshot.index(),
+                committed: u64::MAX,
                 progress: Arc::clone(&snapshot.progress),
                 seen: (0, self.ticks),
                 bytes_before: self.bytes,
@@ -237,7 +241,12 @@ impl Outgoing {
     }
 
     /// Ticks on a leader. Returns the members whose transfers have failed.
-    pub(in crate::raft::node) fn tick(&mut self, members: &ProgressTracker, deadline: u64) -> Vec<u64> {
+    pub(in crate::raft::node) fn tick(
+        &mut self,
+        members: &ProgressTracker,
+        committed: u64,
+        limits: &SnapshotLimits,
+    ) -> Vec<u64> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
         self.transfers.retain(|to, sent| {
@@ -248,9 +257,10 @@ impl Outgoing {
                 return false; // no longer a member
             };
             if member.state != ProgressState::Snapshot {
-                return member.matched < sent.index; // still catching up, or awaiting a retry
+                return sent.is_catching_up(member.matched, committed, now)
+                    && now - sent.seen.1 <= limits.hold_ticks;
             }
-            let is_lost = sent.is_lost(now, deadline);
+            let is_lost = sent.is_lost(now, limits.deadline);
             if is_lost {
                 failed.push(*to);
             }
@@ -270,6 +280,17 @@ impl Transfer {
         }
         self.progress.aborted.load(Ordering::Relaxed) || now - self.seen.1 > deadline
     }
+
+    /// Whether the receiver awaits a retry, or lacks entries that were committed during the
+    /// transfer.
+    fn is_catching_up(&mut self, matched: u64, committed: u64, now: u64) -> bool {
+        if matched > self.index {
+            self.index = matched;
+            self.seen.1 = now;
+        }
+        let wanted = std::mem::replace(&mut self.committed, committed).min(committed);
+        matched < self.index.max(wanted)
+    }
 }
 
 impl Node {
@@ -286,7 +307,7 @@ impl Node {
             self.outgoing.tick_idle();
             return Ok(());
         }
-        for to in self.outgoing.tick(self.raft.prs(), self.config.snapshots.deadline) {
+        for to in self.outgoing.tick(self.raft.prs(), self.raft.raft_log.committed, &self.config.snapshots) {
             trace::event!(warn, group = self.group, to = to, "snapshot was not delivered");
             self.with_raft(|raft| raft.report_snapshot(to, SnapshotStatus::Failure))?;
         }
