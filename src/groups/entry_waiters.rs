@@ -1,6 +1,6 @@
 //! Tasks that wait for an entry of a group.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -15,6 +15,9 @@ use crate::wal::commit::{Subscriber, Subscribers};
 pub(super) struct EntryWaiters {
     any: AtomicBool,
     tasks: Mutex<Subscribers>,
+    /// How often the group, as a stream, has discarded offsets since the log was opened. It changes
+    /// under the group's write lock, together with the entries.
+    rewinds: AtomicU64,
 }
 
 impl EntryWaiters {
@@ -26,6 +29,14 @@ impl EntryWaiters {
     /// Whether any task is waiting. Reliable only while the caller holds the group's write lock.
     pub(super) fn are_any(&self) -> bool {
         self.any.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn rewinds(&self) -> u64 {
+        self.rewinds.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_rewind(&self) {
+        self.rewinds.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Wakes the tasks that wait for an index below `end`.

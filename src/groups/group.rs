@@ -240,9 +240,19 @@ impl Group {
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the log is poisoned.
     pub fn wait_for(&self, index: u64) -> Result<bool> {
+        self.wait_for_or(index, || false)
+    }
+
+    /// How often the stream in this group has discarded offsets since the log was opened.
+    pub(crate) fn rewinds(&self) -> u64 {
+        self.group.waiters.rewinds()
+    }
+
+    /// Like [`Group::wait_for`], but also returns `true` once `is_rewound` does.
+    pub(crate) fn wait_for_or(&self, index: u64, is_rewound: impl Fn() -> bool) -> Result<bool> {
         loop {
             let durable = self.shared.store().wal.durable_lsn();
-            if self.read()?.durable_end(durable) > index {
+            if self.read()?.durable_end(durable) > index || is_rewound() {
                 return Ok(true);
             }
             if !self.shared.store().wal.wait_durable_beyond(durable)? {
@@ -256,17 +266,28 @@ impl Group {
     /// # Errors
     /// As [`Group::wait_for`].
     pub async fn wait_for_async(&self, index: u64) -> Result<bool> {
-        let mut task = None;
-        poll_fn(|cx| self.poll_for(index, &mut task, cx)).await
+        self.wait_for_or_async(index, || false).await
     }
 
-    fn poll_for(&self, index: u64, task: &mut Option<Subscriber>, cx: &Context<'_>) -> Poll<Result<bool>> {
+    /// The async form of [`Group::wait_for_or`].
+    pub(crate) async fn wait_for_or_async(&self, index: u64, is_rewound: impl Fn() -> bool) -> Result<bool> {
+        let mut task = None;
+        poll_fn(|cx| self.poll_for(index, &is_rewound, &mut task, cx)).await
+    }
+
+    fn poll_for(
+        &self,
+        index: u64,
+        is_rewound: impl Fn() -> bool,
+        task: &mut Option<Subscriber>,
+        cx: &Context<'_>,
+    ) -> Poll<Result<bool>> {
         // Replacing the subscriber unregisters the one from the previous poll.
         let task = task.insert(Subscriber::new(cx));
         let wal = &self.shared().store().wal;
         loop {
             let contents = self.read()?;
-            if contents.durable_end(wal.durable_lsn()) > index {
+            if contents.durable_end(wal.durable_lsn()) > index || is_rewound() {
                 return Poll::Ready(Ok(true));
             }
             // If a reset moved the group's start past `index`, wait for the reset record instead.

@@ -1,20 +1,20 @@
 //! Errors of the streams layer.
 
+use std::fmt;
+
 use crate::groups;
 
 /// The result type of the streams layer.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// An error from [`Streams`](super::Streams) or a [`Stream`](super::Stream).
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
     /// The underlying log failed, or the stream was removed.
-    #[error(transparent)]
-    Groups(#[from] groups::Error),
+    Groups(groups::Error),
 
     /// The name of a stream or a consumer is empty or too long.
-    #[error("a stream's or consumer's name has {len} bytes, but must have from 1 to {max}")]
     Name {
         /// The length of the name in bytes.
         len: usize,
@@ -23,17 +23,13 @@ pub enum Error {
     },
 
     /// A record's offset count is 0, or would overflow the stream's offsets.
-    #[error("a record takes {count} offsets, but must take at least one, and a stream has at most 2^64 - 1")]
     Count {
         /// The count that was passed.
         count: u64,
     },
 
-    /// A consumer position lies beyond the end of its stream.
-    #[error(
-        "position {offset} is beyond the end of the stream, {end}: check that it came from this stream, \
-         and that the stream was not replaced, restored or truncated since (`Stream::id`)"
-    )]
+    /// A consumer position lies beyond the end of its stream, or the stream discarded offsets while
+    /// the consumer waited.
     Position {
         /// The position that was passed.
         offset: u64,
@@ -53,6 +49,50 @@ impl Error {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         matches!(self, Error::Groups(groups::Error::NoSuchGroup { .. }))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::Groups(groups::Error::NoSuchGroup { group }) => write!(
+                f,
+                "the stream in group {group} was removed; `Streams::stream` finds or creates a new one by name"
+            ),
+            Error::Groups(e) => e.fmt(f),
+            Error::Name { len, max } => {
+                write!(f, "a stream's or consumer's name has {len} bytes, but must have from 1 to {max}")
+            }
+            Error::Count { count } => write!(
+                f,
+                "a record takes {count} offsets, but must take at least one, and a stream has at most 2^64 - 1"
+            ),
+            Error::Position { offset, end } if offset <= end => write!(
+                f,
+                "the stream was truncated during the wait for offset {offset}, and now ends at {end}: earlier \
+                 offsets may hold other messages (`Stream::id`)"
+            ),
+            Error::Position { offset, end } => write!(
+                f,
+                "position {offset} is beyond the end of the stream, {end}: check that it came from this stream, \
+                 and that the stream was not replaced, restored or truncated since (`Stream::id`)"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Error::Groups(e) => e.source(),
+            _ => None,
+        }
+    }
+}
+
+impl From<groups::Error> for Error {
+    fn from(e: groups::Error) -> Self {
+        Error::Groups(e)
     }
 }
 

@@ -148,10 +148,7 @@ impl Stream {
     /// was removed. [`Error::Position`] when `offset` is beyond the end of a stream that has lost
     /// offsets (see [`Stream::id`]), because waiting for it would skip their replacements.
     pub fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>> {
-        let end = self.offsets()?.end;
-        if offset > end && self.id() != self.tag_id {
-            return Err(Error::Position { offset, end });
-        }
+        self.check_not_lost(offset)?;
         loop {
             match self.group.read_consistent(|| self.read_once(offset, max_bytes)) {
                 // The first record was trimmed after the lookup.
@@ -159,6 +156,16 @@ impl Stream {
                 read => return Ok(read?),
             }
         }
+    }
+
+    /// Fails if `offset` is beyond the end of a stream that has lost offsets.
+    fn check_not_lost(&self, offset: u64) -> Result<()> {
+        let end = self.offsets()?.end;
+        // A batch changes the entries and the count of rewinds together, and the id just afterwards.
+        if offset > end && (self.group.rewinds() > 0 || self.id() != self.tag_id) {
+            return Err(Error::Position { offset, end });
+        }
+        Ok(())
     }
 
     fn read_once(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>, GroupError> {
@@ -236,9 +243,12 @@ impl Stream {
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the log fails, or the stream was removed.
+    /// [`Error::Position`] as for [`Stream::read`], and when the stream's group is truncated,
+    /// overwritten or reset during the wait.
     pub fn wait_for(&self, offset: u64) -> Result<bool> {
-        while let Some(index) = self.awaited(offset)? {
-            if !self.group.wait_for(index)? {
+        let rewinds = self.group.rewinds();
+        while let Some(index) = self.awaited(offset, rewinds)? {
+            if !self.group.wait_for_or(index, || self.group.rewinds() != rewinds)? {
                 return Ok(false);
             }
         }
@@ -250,8 +260,9 @@ impl Stream {
     /// # Errors
     /// As [`Stream::wait_for`].
     pub async fn wait_for_async(&self, offset: u64) -> Result<bool> {
-        while let Some(index) = self.awaited(offset)? {
-            if !self.group.wait_for_async(index).await? {
+        let rewinds = self.group.rewinds();
+        while let Some(index) = self.awaited(offset, rewinds)? {
+            if !self.group.wait_for_or_async(index, || self.group.rewinds() != rewinds).await? {
                 return Ok(false);
             }
         }
@@ -259,10 +270,15 @@ impl Stream {
     }
 
     /// The next entry to wait for, unless `offset` is durable. The caller must check again
-    /// afterwards, because a future entry may take any number of offsets.
-    fn awaited(&self, offset: u64) -> Result<Option<u64>> {
+    /// afterwards, because a future entry may take any number of offsets. `rewinds` is the group's
+    /// count from the start of the wait.
+    fn awaited(&self, offset: u64, rewinds: u64) -> Result<Option<u64>> {
+        self.check_not_lost(offset)?;
         let durable = self.group.durable_end()?;
         let index = index_of(&*self.group.read()?, offset);
+        if self.group.rewinds() != rewinds {
+            return Err(Error::Position { offset, end: self.offsets()?.end });
+        }
         Ok((index >= durable).then_some(index))
     }
 }

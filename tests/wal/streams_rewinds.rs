@@ -1,6 +1,11 @@
 //! Whenever a stream uses offsets again, its consumers find out. `streams_model` combines these
 //! events at random.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
 use seawall::groups::{Error as GroupError, GroupOptions, GroupView, WriteBatch};
 use seawall::streams::{Error, Stream, StreamInfo, Streams};
 use seawall::{LogView, Options};
@@ -112,4 +117,71 @@ fn a_truncation_conflicts_with_a_position_that_it_has_not_seen() {
     streams.log().commit(twice).unwrap();
     assert_eq!(stream.position("fast").unwrap(), Some(4));
     assert_eq!(stream.position("slow").unwrap(), Some(2));
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+}
+
+#[test]
+fn waiting_for_a_lost_offset_fails() {
+    let backup = tempfile::tempdir().unwrap();
+    let streams = Env::new().open();
+    let orders = streams.stream("orders").unwrap();
+    append(&orders, 4);
+    streams.log().backup(backup.path()).unwrap();
+    append(&orders, 6);
+    assert!(poll_once(orders.wait_for_async(100)).is_pending(), "this stream has lost nothing");
+    streams.log().commit(truncation(&orders, 4)).unwrap();
+    let restored = Streams::open(backup.path()).unwrap();
+    for stream in [orders, restored.stream("orders").unwrap()] {
+        let lost = poll_once(stream.wait_for_async(10));
+        assert!(matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, end: 4 }))), "{lost:?}");
+        assert!(matches!(stream.wait_for(10), Err(Error::Position { offset: 10, end: 4 })));
+        assert!(poll_once(stream.wait_for_async(4)).is_pending());
+        assert!(stream.wait_for(3).unwrap());
+    }
+}
+
+#[test]
+fn a_blocked_waiter_finds_out_about_a_truncation() {
+    // With eight replacements, the awaited offset exists again before the task is polled.
+    for replacements in [0, 8] {
+        let streams = Env::new().open();
+        let stream = streams.stream("orders").unwrap();
+        append(&stream, 10);
+        let woken = Arc::new(Woken::default());
+        let waker = Arc::clone(&woken).into();
+        let mut context = Context::from_waker(&waker);
+        let mut task = pin!(stream.wait_for_async(10));
+        assert!(task.as_mut().poll(&mut context).is_pending());
+        let blocked = stream.clone();
+        let thread = std::thread::spawn(move || blocked.wait_for(11));
+        // The thread fails whether or not it has blocked by the time of the truncation.
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        streams.log().commit(truncation(&stream, 4)).unwrap();
+        assert!(woken.0.load(Ordering::Relaxed));
+        assert!(matches!(thread.join().unwrap(), Err(Error::Position { offset: 11, end: 4 })));
+        append(&stream, replacements);
+        let lost = task.as_mut().poll(&mut context);
+        assert!(matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, .. }))), "{lost:?}");
+    }
+}
+
+#[test]
+fn a_waiter_on_a_removed_stream_is_told_about_the_stream() {
+    let streams = Env::new().open();
+    let stream = streams.stream("orders").unwrap();
+    streams.remove("orders").unwrap();
+    let removed = stream.wait_for(0).unwrap_err();
+    assert!(removed.is_removed() && removed.to_string().contains("`Streams::stream`"), "{removed}");
 }

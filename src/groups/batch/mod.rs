@@ -465,7 +465,10 @@ impl WriteBatch {
         let place = |at: &Placement| self.place(at, lost, &mut awaited);
         let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place)?;
         for group in awaited {
-            group.waiters.wake(|| group.contents.read().reached());
+            // After a rewind, every waiting consumer must check its offset.
+            group
+                .waiters
+                .wake(|| if self.rewinds(group) { u64::MAX } else { group.contents.read().reached() });
         }
         Ok(ticket)
     }
@@ -528,6 +531,11 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Whether the batch discards offsets of the stream in this group.
+    fn rewinds(&self, group: &SharedGroup) -> bool {
+        self.staged.rewinds.iter().any(|rewind| rewind.group() == group.id)
+    }
+
     /// Applies the batch to the groups in memory, and adds those with waiting tasks to `awaited`.
     fn place<'a>(
         &'a self,
@@ -551,6 +559,9 @@ impl WriteBatch {
                 old_key.filter(|key| gone || contents.state().tag().is_none_or(|tag| tag.key != key))
             {
                 self.store.groups.names.remove(&key, group);
+            }
+            if self.rewinds(group) {
+                group.waiters.count_rewind();
             }
             if group.waiters.are_any() {
                 awaited.push(group);

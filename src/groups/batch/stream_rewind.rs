@@ -57,6 +57,10 @@ impl StreamRewind {
         Ok(Some(StreamRewind { owner, from, moved }))
     }
 
+    pub(super) fn group(&self) -> u64 {
+        self.owner.group
+    }
+
     /// Fails if another batch has stored a position that this rewind should have moved back.
     pub(super) fn admit(&self, groups: &Groups) -> Result<()> {
         let is_moved = |group: u64| self.moved.binary_search(&group).is_ok();
