@@ -37,6 +37,9 @@ pub struct Corruption {
     /// set aside for a full disk) shows that the directory held a log.
     #[cfg_attr(feature = "serde", serde(skip))]
     only_reserve_left: bool,
+    /// Whether the superblock is missing because a backup or a restore has not finished.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    is_unfinished_copy: bool,
 }
 
 impl Corruption {
@@ -56,6 +59,7 @@ impl Corruption {
             missing: None,
             beside: false,
             only_reserve_left: false,
+            is_unfinished_copy: false,
         }
     }
 
@@ -72,6 +76,17 @@ impl Corruption {
 
     pub(crate) fn with_only_the_reserve_left(self) -> Self {
         Corruption { only_reserve_left: true, ..self }
+    }
+
+    pub(crate) fn in_unfinished_copy(self) -> Self {
+        Corruption { is_unfinished_copy: true, ..self }
+    }
+
+    /// Whether the directory holds a backup or a restore that has not finished.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unfinished_copy(&self) -> bool {
+        self.is_unfinished_copy
     }
 
     pub(crate) fn hitting(mut self, hit: Vec<StreamRange>) -> Self {
@@ -100,6 +115,14 @@ impl fmt::Display for Corruption {
                 "{} held a log, but its superblock and segments are gone and only the file `reserve` is left. Nothing was \
                  changed. If the log was deleted on purpose, delete `reserve` too, and the next open creates an empty log. \
                  Otherwise keep its standby, if it had one, and restore this node from a replica or a backup",
+                dir.display()
+            );
+        }
+        if let Some(dir) = self.file.parent().filter(|_| self.is_unfinished_copy) {
+            return write!(
+                f,
+                "{} holds an unfinished backup or restore, not a log. Nothing was changed. If it was interrupted, run \
+                 it again: that replaces these files",
                 dir.display()
             );
         }

@@ -517,22 +517,16 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
 /// Locks the target directory of a backup, and removes an unfinished backup from it.
 fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn Lock>> {
     let occupied = || Error::io("back up into", disk.path(), std::io::ErrorKind::AlreadyExists.into());
-    let is_unfinished = |names: &[String]| {
-        names.iter().any(|name| name == UNFINISHED)
-            && names.iter().all(|name| {
-                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED, REWOUND].contains(&&**name)
-            })
-    };
     // A process that was killed while it held the lock leaves the lock file behind.
     let is_vacant = |names: &[String]| names.iter().all(|name| name == LOCK);
     let found = names(&**disk)?;
-    if !is_vacant(&found) && !is_unfinished(&found) {
+    if !is_vacant(&found) && !UnfinishedBackup::has_left(&found) {
         return Err(occupied());
     }
     let lock = disk.lock(LOCK).map_err(Error::at("lock", disk.path()))?;
     // List again under the lock: another backup may have finished meanwhile.
     let found = names(&**disk)?;
-    if is_unfinished(&found) {
+    if UnfinishedBackup::has_left(&found) {
         side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
         remove_those(&**disk, &found, |name| {
             parse_file_name(name).is_some() || [RESTORED, REWOUND].contains(&name)
@@ -565,6 +559,18 @@ impl SideFiles {
 }
 
 impl UnfinishedBackup {
+    /// The file that marks a directory as an unfinished backup. It must be removed last.
+    pub const MARKER: &str = UNFINISHED;
+
+    /// Whether `names`, the files of a directory, are those of an unfinished backup or restore.
+    #[must_use]
+    pub fn has_left(names: &[String]) -> bool {
+        names.iter().any(|name| name == UNFINISHED)
+            && names.iter().all(|name| {
+                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED, REWOUND].contains(&&**name)
+            })
+    }
+
     /// Begins a backup in an empty directory, for a caller that supplies the segments itself. The
     /// caller writes and syncs them, then calls `finish`, which writes `superblock`.
     ///

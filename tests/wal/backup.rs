@@ -268,3 +268,18 @@ fn full_target_is_cleaned_up_and_retryable() {
     wal.capture().unwrap().copy_to(Arc::new(target.clone())).unwrap().finish().unwrap();
     assert_eq!(numbers(&small().open_on(Arc::new(target)).unwrap()).len(), 400);
 }
+
+#[test]
+fn an_interrupted_copy_is_not_taken_for_a_corrupt_or_an_empty_log() {
+    let source = SimDisk::new();
+    small().open_on(Arc::new(source.clone())).unwrap().append(payload(0)).unwrap();
+    let segment = source.files().into_iter().find(|name| name.ends_with(".seg")).unwrap();
+    for segments in [vec![], vec![segment]] {
+        let copy = SimDisk::new();
+        copy.put("superblock.tmp", []);
+        segments.iter().for_each(|name| copy.put(name, []));
+        let refused = small().open_on(Arc::new(copy)).unwrap_err();
+        assert!(matches!(refused, Error::Corruption(_)), "{refused}");
+        assert!(refused.to_string().contains("unfinished backup or restore"), "{refused}");
+    }
+}

@@ -14,9 +14,12 @@ use super::print::{point, point_json, with_progress};
 use super::restored_member_check::{Replicas, prepare};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::new_log::NewLog;
+use crate::new_log::{NewLog, Site};
 use crate::output::{say, warn};
 use crate::time;
+
+/// The suffix of the directory in which the log is built.
+const STAGING: &str = ".restoring";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -117,10 +120,12 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
         "timeline": plan.timeline(), "archive_end": point_json(plan.archive_end()), "at": options.at,
     });
     if options.dry_run {
-        return dry_run(&plan, dir, as_json.then_some(&document));
+        Site::check(dir, &location.permissions_template(), STAGING)?;
+        dry_run(&plan, dir, as_json.then_some(&document));
+        return Ok(Health::Good);
     }
     // The log is built under a temporary name, so nobody opens it before it has been checked.
-    let new = NewLog::beside(dir, &location.permissions_template(), ".restoring")?;
+    let new = NewLog::beside(dir, &location.permissions_template(), STAGING)?;
     let restored = with_progress("restoring", as_json, |progress| plan.restore(new.at(), progress));
     let restored = restored.map_err(|e| location.failed(store, e))?;
     let replicas = prepare(new.at(), plan.is_raft(), options.whole_cluster)?;
@@ -183,12 +188,7 @@ fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
     say!("To check the result:\n  seawall inspect {0}\n  seawall verify {0}", quoted(dir));
 }
 
-fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) -> Result<Health, Failure> {
-    // The remains of an interrupted restore have no superblock, and are no obstacle.
-    if dir.join("superblock").exists() {
-        let why = "it is not empty; a new log needs a missing or an empty directory";
-        return Err(Failure::Undone(format!("{}: {why}", dir.display())));
-    }
+fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) {
     if let Some(document) = json {
         say!("{document:#}");
     } else {
@@ -196,7 +196,6 @@ fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) -> Result<Health, 
         say!("{}: up to {segments} segments with {bytes} would be restored", dir.display());
         say!("nothing was written; leave out --dry-run to restore");
     }
-    Ok(Health::Good)
 }
 
 /// The free space on the file system that will hold the directory.

@@ -22,6 +22,7 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use seawall::UnfinishedBackup;
 use seawall::format::segment::parse_file_name;
 use seawall::format::superblock;
 use seawall::io::{Disk as _, RealDisk, open_directory};
@@ -46,6 +47,13 @@ enum Destination {
     Empty(PathBuf, OfflineLog),
 }
 
+/// The paths of a new log's destination and staging directory.
+pub(crate) struct Site {
+    path: PathBuf,
+    at: PathBuf,
+    missing: bool,
+}
+
 /// The log's lock file.
 const LOCK: &str = "lock";
 
@@ -68,19 +76,7 @@ impl NewLog {
         allow: impl FnOnce(&Path) -> Result<(), Failure>,
     ) -> Result<NewLog, Failure> {
         let refuse = |why: &dyn std::fmt::Display| Failure::Undone(format!("{}: {why}", into.display()));
-        let missing = !into.try_exists().map_err(|e| refuse(&e))?;
-        let path = if missing { std::path::absolute(into) } else { fs::canonicalize(into) };
-        let path = path.map_err(|e| refuse(&e))?;
-        let at = if missing { sibling_with_suffix(&path, unfinished) } else { Some(path.join(unfinished)) };
-        let at = at.ok_or_else(|| refuse(&"it must be a named directory"))?;
-        let above = at.parent().and_then(|above| fs::canonicalize(above).ok());
-        let above = above.ok_or_else(|| refuse(&"its parent directory is missing"))?;
-        if fs::canonicalize(source).is_ok_and(|source| above.starts_with(source)) {
-            return Err(refuse(&"it is inside the directory that the log is to be made from"));
-        }
-        if !missing {
-            check_empty(&path, &at, &refuse)?;
-        }
+        let Site { path, at, missing } = Site::check(into, source, unfinished)?;
         allow(&at)?;
         let place =
             if missing { Destination::Missing(path) } else { Destination::locked(path, &at, &refuse)? };
@@ -145,6 +141,28 @@ impl Drop for NewLog {
     }
 }
 
+impl Site {
+    /// Checks that a new log can be placed in `into`, and changes nothing. The arguments are those of
+    /// [`NewLog::beside`].
+    pub(crate) fn check(into: &Path, source: &Path, unfinished: &str) -> Result<Site, Failure> {
+        let refuse = |why: &dyn std::fmt::Display| Failure::Undone(format!("{}: {why}", into.display()));
+        let missing = !into.try_exists().map_err(|e| refuse(&e))?;
+        let path = if missing { std::path::absolute(into) } else { fs::canonicalize(into) };
+        let path = path.map_err(|e| refuse(&e))?;
+        let at = if missing { sibling_with_suffix(&path, unfinished) } else { Some(path.join(unfinished)) };
+        let at = at.ok_or_else(|| refuse(&"it must be a named directory"))?;
+        let above = at.parent().and_then(|above| fs::canonicalize(above).ok());
+        let above = above.ok_or_else(|| refuse(&"its parent directory is missing"))?;
+        if fs::canonicalize(source).is_ok_and(|source| above.starts_with(source)) {
+            return Err(refuse(&"it is inside the directory that the log is to be made from"));
+        }
+        if !missing {
+            check_empty(&path, &at, &refuse)?;
+        }
+        Ok(Site { path, at, missing })
+    }
+}
+
 impl Destination {
     /// Locks an empty destination, inside which the staging directory `at` will be created.
     fn locked(
@@ -156,6 +174,7 @@ impl Destination {
         // Check again: a log may have been created there before the lock was taken.
         check_empty(&path, at, refuse)?;
         remove_moved_up(&path, at).map_err(|e| refuse(&e))?;
+        remove_unfinished_copy(&path).map_err(|e| refuse(&e))?;
         Ok(Destination::Empty(path, lock))
     }
 }
@@ -173,19 +192,55 @@ fn check_empty(
 }
 
 /// Whether a directory contains anything other than `lost+found`, a lock file, and the leftovers of
-/// an interrupted run.
+/// an interrupted run, backup or restore.
 fn holds_something(directory: &Path, unfinished: &Path) -> io::Result<bool> {
     let moved_up = was_moving(directory, unfinished);
+    let copied = unfinished_copy(directory)?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let of_lock = entry.file_name() == LOCK && entry.metadata()?.len() == 0;
         let of_file_system = entry.file_name() == LOST_AND_FOUND && entry.file_type()?.is_dir();
         let of_command = entry.path() == unfinished || (moved_up && is_moved_first(&entry));
-        if !of_lock && !of_file_system && !of_command {
+        if !of_lock && !of_file_system && !of_command && !copied.contains(&entry.path()) {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// The paths that an interrupted backup or restore of the library left in `directory`, in the order
+/// of removal. A subdirectory with any other file is not among them.
+fn unfinished_copy(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let names = RealDisk::open(directory)?.list()?;
+    if !UnfinishedBackup::has_left(&names) {
+        return Ok(Vec::new());
+    }
+    let files = names.iter().filter(|name| *name != LOCK && *name != UnfinishedBackup::MARKER);
+    let mut paths: Vec<PathBuf> = files.map(|name| directory.join(name)).collect();
+    for (subdirectory, ending) in [("snapshots", ".snap"), ("archiver", "origin")] {
+        let path = directory.join(subdirectory);
+        if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+            continue;
+        }
+        let entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
+        if entries.iter().all(|entry| entry.file_name().to_string_lossy().ends_with(ending)) {
+            paths.extend(entries.iter().map(DirEntry::path));
+            paths.push(path);
+        }
+    }
+    paths.push(directory.join(UnfinishedBackup::MARKER));
+    Ok(paths)
+}
+
+fn remove_unfinished_copy(directory: &Path) -> io::Result<()> {
+    let paths = unfinished_copy(directory)?;
+    let Some((marker, others)) = paths.split_last() else { return Ok(()) };
+    for path in others {
+        if path.is_dir() { fs::remove_dir(path)? } else { fs::remove_file(path)? }
+    }
+    // Without the marker, segments that survive a crash would look like a corrupt log.
+    RealDisk::open(directory)?.sync()?;
+    fs::remove_file(marker)
 }
 
 /// Whether a run was interrupted while moving its files up into the destination, so that the

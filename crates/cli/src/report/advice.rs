@@ -194,6 +194,10 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
 }
 
 fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
+    // A rebuilt superblock would turn the part that was copied into a log that looks whole.
+    if facts.found.log.problems.iter().any(seawall::error::Corruption::is_unfinished_copy) {
+        return vec![Step::new("Run the interrupted backup or restore again. Do not repair this copy.")];
+    }
     if facts.cost.as_ref().is_some_and(|cost| cost.groups.is_empty()) {
         return vec![
             Step::new(

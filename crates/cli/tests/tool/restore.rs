@@ -72,3 +72,37 @@ fn a_log_is_restored_as_it_was_at_a_time() {
     );
     assert!(!above.path().join("damaged").exists());
 }
+
+#[test]
+fn a_killed_restore_of_the_library_is_recognized_and_replaced() {
+    let archive = archive();
+    let store = Directory::open(archive.path()).unwrap();
+    let [running, killed] = [(); 2].map(|()| TempDir::new().unwrap());
+    let plan = seawall_archive::Plan::new(&store, seawall_archive::Moment::Latest).unwrap();
+    let copy_files = |_| {
+        for entry in std::fs::read_dir(running.path()).unwrap().map(Result::unwrap) {
+            std::fs::copy(entry.path(), killed.path().join(entry.file_name())).unwrap();
+        }
+    };
+    plan.restore(running.path(), copy_files).unwrap();
+    let dir = killed.path().to_str().unwrap();
+    let verified = seawall(&["verify", dir]);
+    assert_eq!(verified.status.code(), Some(1), "{}", text(&verified));
+    assert!(text(&verified).contains("unfinished backup or restore"), "{}", text(&verified));
+    let page = running.path().join("report.html");
+    seawall(&["report", dir, "--html", page.to_str().unwrap()]);
+    let report = std::fs::read_to_string(page).unwrap();
+    assert!(report.contains("Do not repair") && !report.contains("--rebuild-superblock"), "{report}");
+
+    let restore = ["archive", "restore", archive.path().to_str().unwrap(), dir];
+    let statuses =
+        || [&[&restore[..], &["--dry-run"]].concat(), &restore[..]].map(|a| seawall(a).status.code());
+    let snapshots = killed.path().join("snapshots");
+    std::fs::create_dir(&snapshots).unwrap();
+    std::fs::write(snapshots.join("notes"), "not of the restore").unwrap();
+    assert_eq!(statuses(), [Some(2); 2]);
+    std::fs::rename(snapshots.join("notes"), snapshots.join("1.snap")).unwrap();
+    assert_eq!(statuses(), [Some(0); 2]);
+    assert!(!killed.path().join("superblock.tmp").exists() && !snapshots.exists());
+    assert_eq!(Wal::open(dir).unwrap().iter().count(), 60);
+}

@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::RESERVE_FILE;
+use crate::UnfinishedBackup;
 use crate::error::{Corruption, CorruptionReason, Error, Result, SYNC_PATH, StandbyProblem};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, LONGEST_PATH, OtherDirectory, PathText, Superblock};
@@ -153,6 +154,10 @@ impl FoundSuperblock {
             FoundSuperblock::None => damaged(disk.path().join(FILE_NAME)),
         };
         let names = names(&**disk)?;
+        // Even before its first segment, an unfinished copy must not become an empty log.
+        if UnfinishedBackup::has_left(&names) {
+            return Err(damage.in_unfinished_copy().into());
+        }
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
         match (names.iter().any(|name| parse_file_name(name).is_some()), has(RESERVE_FILE)) {
             (false, false) => Ok(None),
