@@ -63,7 +63,7 @@ pub enum Error {
     /// some of them were corrupt by then.
     #[error(
         "the log released records before they were archived, so nothing between the restore points at LSN \
-         {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps"
+         {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps, up to its limit"
     )]
     Gap {
         /// The end of the restore point before the gap.
@@ -129,7 +129,9 @@ pub enum Error {
         timeline: u32,
     },
 
-    /// The store hangs, or is slower than the log's writers.
+    /// A run was abandoned, because the store hangs or is slower than the log's writers. If the
+    /// limit is exceeded between two runs, the next one succeeds and sets
+    /// [`Saved::last_gap`](crate::Saved::last_gap).
     #[error(
         "archiving fell more than {most} bytes behind, so the log stopped retaining data for it; the archive \
          may have a gap. The next run resumes from the current state"

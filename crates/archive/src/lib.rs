@@ -53,6 +53,7 @@ mod catalog;
 mod current_timeline;
 mod download;
 mod error;
+mod gap;
 mod group_scan;
 mod layout;
 mod local_archiver_state;
@@ -69,6 +70,7 @@ mod writer;
 
 pub use current_timeline::promote;
 pub use error::{Error, Result};
+pub use gap::Gap;
 #[cfg(feature = "mutants")]
 #[doc(hidden)]
 pub use mutant::Mutant;

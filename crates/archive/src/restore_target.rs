@@ -121,13 +121,19 @@ fn at<'a>(
         (Some(_), None) if Mutant::RoundDownPastEnd.is_on() => Ok((latest, None)),
         (Some(_), None) => Err(beyond_end(latest)),
         (None, _) => Err(Error::NoMoment),
-        (Some(before), Some(after)) => match catalog.previous(after.point) {
-            Some(previous) if after.point.link == Link::Gap && previous.until() < second => {
-                Err(gap_before(catalog, after.point))
-            }
-            _ => Err(Error::NotCovered { before: before.to.to_time(), after: after.from.to_time() }),
-        },
+        (Some(before), Some(after)) => Err(match end_of_gap(catalog, after.point, second) {
+            Some(point) => gap_before(catalog, point),
+            None => Error::NotCovered { before: before.to.to_time(), after: after.from.to_time() },
+        }),
     }
+}
+
+/// The restore point after the gap that contains `second`, if there is such a gap. It may precede
+/// `next`, the next one with a span: of several restore points in one second, only the last has one.
+fn end_of_gap<'a>(catalog: &'a Catalog<'_>, next: &'a Point, second: Seconds) -> Option<&'a Point> {
+    let backwards = std::iter::successors(Some(next), |point| catalog.previous(point));
+    let first = backwards.take_while(|point| point.time > second).last()?;
+    (first.link == Link::Gap && catalog.previous(first)?.until() < second).then_some(first)
 }
 
 fn within<'a>(

@@ -12,6 +12,7 @@ use seawall::{LogUuid, Lsn};
 use crate::catalog::{Catalog, Reading};
 use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
+use crate::gap::Gap;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
@@ -47,6 +48,9 @@ pub struct Status {
     pub until: SystemTime,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
+    /// The gaps on the timelines that are or were in production, oldest first. They do not affect
+    /// `is_ok`, because nothing can repair them.
+    pub gaps: Vec<Gap>,
     /// All timelines, oldest first.
     pub timelines: Vec<Timeline>,
     /// The number of restore points.
@@ -108,6 +112,9 @@ pub struct Report {
     pub last: Option<(Lsn, SystemTime)>,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
+    /// The gaps on the timelines that are or were in production, oldest first. They do not affect
+    /// `is_ok`, because nothing can repair them.
+    pub gaps: Vec<Gap>,
     /// All timelines, oldest first.
     pub timelines: Vec<Timeline>,
     /// The number of bytes that were checked, after decompression.
@@ -133,7 +140,7 @@ impl Status {
 
 impl Report {
     /// Whether every restore point can be restored. There may still be gaps between them: see
-    /// [`Report::ranges`].
+    /// [`Report::gaps`].
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.problems.is_empty()
@@ -164,6 +171,7 @@ pub fn status(store: &dyn Store) -> Result<Status> {
         last: last.summary(),
         until: last.until().to_time(),
         ranges: survey.mainline_ranges(),
+        gaps: survey.gaps(),
         timelines: survey.timelines(),
         moments: survey.health.len(),
         damaged: survey
@@ -231,6 +239,7 @@ pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<R
         lost: points.filter(|(_, health)| !health.has_own_files).map(|(point, _)| point.summary()).collect(),
         last: survey.restorable().last().map(|point| point.summary()),
         ranges: survey.mainline_ranges(),
+        gaps: survey.gaps(),
         timelines: survey.timelines(),
         bytes: intact.values().sum(),
         problems: survey.problems.into_values().collect(),
@@ -364,6 +373,17 @@ impl<'a> Survey<'a> {
         let mut points = restorable_times::points_of(&self.catalog, self.succession.mainline());
         points.retain(|point| self.has(point, |health| health.has_own_files));
         points
+    }
+
+    fn gaps(&self) -> Vec<Gap> {
+        // An unreadable manifest is reported as damage, and says nothing about its link.
+        let follows_gap = |point: &&Point| {
+            point.link == Link::Gap
+                || self.has(point, |health| health.has_own_files && health.link == Link::Gap)
+        };
+        let points = restorable_times::points_of(&self.catalog, self.succession.mainline());
+        let gap_before = |point| Some(Gap::between(self.catalog.previous(point)?, point));
+        points.into_iter().filter(follows_gap).filter_map(gap_before).collect()
     }
 
     fn ranges(&self, spans: &[Span<'_>]) -> Vec<RangeInclusive<SystemTime>> {

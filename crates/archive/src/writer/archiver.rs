@@ -18,6 +18,7 @@ use super::session::{Draft, Session};
 use super::uploader::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
+use crate::gap::Gap;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
@@ -60,6 +61,7 @@ pub struct Archiver {
     /// Whether the log's directory had a snapshot directory when it could last be read.
     has_snapshot_directory: Option<bool>,
     last_run_succeeded: bool,
+    last_gap: Option<Gap>,
 }
 
 /// The result of [`Archiver::save`].
@@ -72,6 +74,10 @@ pub struct Saved {
     pub bytes: u64,
     /// The timeline that this log is archived on.
     pub timeline: u32,
+    /// The latest gap that a run of this archiver has found before its restore point. Alert when it
+    /// changes. Later runs repeat it, so polling [`Running::last`](crate::Running::last) cannot miss
+    /// it. [`Status::gaps`](crate::Status::gaps) also has those of earlier archivers.
+    pub last_gap: Option<Gap>,
 }
 
 /// The state of the log that one run archives, apart from the files that [`Holds`] pins.
@@ -121,6 +127,7 @@ impl Archiver {
             retention: None,
             interval: None,
             last_run_succeeded: false,
+            last_gap: None,
         }
     }
 
@@ -129,6 +136,7 @@ impl Archiver {
     ///
     /// If the store fails or hangs and more than `most_bytes` accumulate, they are released anyway:
     /// the archive must not fill the log's disk. The limit holds across restarts.
+    /// [`Saved::last_gap`] reports the resulting gap.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -331,13 +339,14 @@ impl Archiver {
             None => (elapsed(previous, now_ms) * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
         let is_raft = has_side_files || self.has_snapshot_directory == Some(true);
-        session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
+        let gap = session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
+        self.last_gap = gap.or(self.last_gap);
         // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
             return Err(Error::ArchiveMissing { record: self.records.path_of(session.archive()) });
         }
         self.holds.succeeded(end)?;
-        Ok(Saved { end, bytes, timeline: session.id().timeline })
+        Ok(Saved { end, bytes, timeline: session.id().timeline, last_gap: self.last_gap })
     }
 
     /// Checks the store's copies of the captured files, uploads what is missing or damaged, and

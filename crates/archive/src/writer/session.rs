@@ -7,10 +7,11 @@ use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
+use crate::gap::Gap;
 use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
-use crate::layout::restore_point::{Point, PointId};
+use crate::layout::restore_point::{Link, Point, PointId};
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
@@ -144,8 +145,8 @@ impl Session {
     }
 
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
-    /// previous manifest with a later `until`.
-    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<()> {
+    /// previous manifest with a later `until`. Returns the gap before a new restore point, if any.
+    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<Option<Gap>> {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
@@ -162,7 +163,7 @@ impl Session {
                 && head.contents.current().eq(draft.contents.current())
         });
         let (manifest, replaced) = match unchanged {
-            Some(head) if head.point.until_ms == draft.now_ms => return Ok(()),
+            Some(head) if head.point.until_ms == draft.now_ms => return Ok(None),
             Some(head) => {
                 let point = Point { until_ms: draft.now_ms, lease: draft.lease, ..head.point };
                 (Manifest { point, ..head.clone() }, Some(head.point.name()))
@@ -178,9 +179,12 @@ impl Session {
         self.is_settled = false;
         client.put(&manifest.point.name(), &manifest.encode())?;
         self.is_settled = true;
+        let follows_gap = replaced.is_none() && manifest.point.link == Link::Gap;
+        let before = self.previous.as_ref().filter(|previous| follows_gap && !previous.is_origin());
+        let gap = before.map(|before| Gap::between(&before.manifest.point, &manifest.point));
         self.stale.extend(replaced);
         self.previous = Some(Previous { base: manifest.point.end, manifest });
-        Ok(())
+        Ok(gap)
     }
 
     fn next_manifest(&mut self, draft: Draft) -> Manifest {

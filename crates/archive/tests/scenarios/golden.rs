@@ -55,6 +55,7 @@ fn both_layouts_restore_every_second() {
 fn a_gap_in_layout_1_is_reported() {
     let world = golden("layout-1/gap");
     assert_eq!(world.ranges(), [(2, 2), (20, 22)]);
+    assert_eq!(status(&*world.store).unwrap().gaps.len(), 1);
     assert!(matches!(world.as_of(10), Err(Error::Gap { .. })));
     assert_eq!(world.as_of(2).unwrap(), [1, 2]);
 }

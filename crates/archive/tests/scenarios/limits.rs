@@ -115,3 +115,46 @@ fn an_empty_log_is_restored_as_an_empty_log() {
     let copy = Wal::open(world.dir("copy")).unwrap();
     assert_eq!((copy.uuid(), copy.iter().count()), (wal.uuid(), 0));
 }
+
+#[test]
+fn a_gap_is_named_although_a_later_run_shares_its_last_second() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, [1]);
+    (2..60).for_each(|second| _ = wal.release(world.write(&wal, second)).unwrap());
+    world.run(&wal, &mut archiver, [60, 60]);
+    let refused = world.as_of(30).unwrap_err();
+    assert!(matches!(refused, Error::Gap { .. }), "{refused}");
+}
+
+#[test]
+fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
+    for restarts in [false, true] {
+        let world = World::new();
+        let wal = world.open("log");
+        let start = || world.archiver(&wal).keep_until_saved(100_000).unwrap();
+        let mut archiver = start();
+        world.write(&wal, 1);
+        let before = archiver.save().unwrap();
+        assert_eq!(before.last_gap, None);
+        (2..80).for_each(|second| _ = wal.release(world.write(&wal, second)).unwrap());
+        if restarts {
+            archiver = start();
+        }
+        // The watchdog enforces the limit once a second.
+        while wal.lowest_hold() == Some(before.end) {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        wal.release(world.write(&wal, 80)).unwrap();
+        let after = archiver.save().unwrap();
+        let gap = after.last_gap.unwrap();
+        assert_eq!([gap.before, gap.after], [(before.end, at(1)), (after.end, at(80))]);
+        assert_eq!(archiver.check().unwrap().last_gap, Some(gap));
+        drop(archiver);
+        let status = status(&*world.store).unwrap();
+        assert!(status.is_ok());
+        assert_eq!(status.gaps, [gap]);
+        assert_eq!(verify(&*world.store, |_| {}).unwrap().gaps, [gap]);
+    }
+}

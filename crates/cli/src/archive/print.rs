@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use seawall::Lsn;
-use seawall_archive::{Error, Progress, Role, Timeline};
+use seawall_archive::{Error, Gap, Progress, Role, Timeline};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -35,6 +35,28 @@ pub(super) fn ranges_json(ranges: &[RangeInclusive<SystemTime>]) -> Value {
         .iter()
         .map(|range| json!({ "from": seconds(*range.start()), "to": seconds(*range.end()) }))
         .collect()
+}
+
+pub(super) fn gaps_json(gaps: &[Gap]) -> Value {
+    gaps.iter()
+        .map(|gap| json!({ "before": point_json(gap.before), "after": point_json(gap.after) }))
+        .collect()
+}
+
+/// Prints the newest gaps.
+pub(super) fn gaps(gaps: &[Gap]) {
+    if gaps.is_empty() {
+        return;
+    }
+    let heading = "gaps, where records were released before they were archived, or were corrupt:";
+    say!("{}", style::wrong(heading));
+    let hidden = gaps.len().saturating_sub(SHOWN_RANGES);
+    if hidden > 0 {
+        say!("  {hidden} earlier gaps, which --json lists");
+    }
+    for Gap { before, after, .. } in gaps.iter().skip(hidden) {
+        say!("  between {} (LSN {}) and {} (LSN {})", utc(before.1), before.0, utc(after.1), after.0);
+    }
 }
 
 fn role(timeline: &Timeline) -> &'static str {

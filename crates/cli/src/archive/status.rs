@@ -28,7 +28,7 @@ pub(super) fn run(location: &Location, max_age: Option<u64>, as_json: bool) -> R
             "moments": status.moments, "damaged": status.damaged,
             "ranges": print::ranges_json(&status.ranges), "timelines": print::timelines_json(&status.timelines),
             "bytes": status.bytes, "objects": status.objects, "last_bytes": status.last_bytes,
-            "snapshots": status.snapshots,
+            "snapshots": status.snapshots, "gaps": print::gaps_json(&status.gaps),
         });
         say!("{document:#}");
     } else {
@@ -56,6 +56,7 @@ fn print_text(status: &Status, age: &str) {
     let (stored, restored) = (HumanBytes(status.bytes), HumanBytes(status.last_bytes));
     say!("size      {stored} in {} parts; the last restore point expands to {restored}", status.objects);
     print::coverage(&status.ranges, &status.timelines);
+    print::gaps(&status.gaps);
     if status.owner.is_some() || status.snapshots > 0 {
         say!("Times and LSNs do not show which Raft member is furthest; `seawall archive compare` does.");
     }

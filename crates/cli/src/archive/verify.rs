@@ -36,7 +36,7 @@ fn print_json(report: &Report) {
         "ok": report.is_ok(), "moments": report.moments, "bytes": report.bytes,
         "problems": report.problems.iter().map(problem).collect::<Vec<_>>(),
         "lost": report.lost.iter().copied().map(point_json).collect::<Vec<_>>(),
-        "last": report.last.map(point_json),
+        "last": report.last.map(point_json), "gaps": print::gaps_json(&report.gaps),
         "ranges": print::ranges_json(&report.ranges), "timelines": print::timelines_json(&report.timelines),
     });
     say!("{document:#}");
@@ -52,8 +52,14 @@ fn print_text(report: &Report) {
         say!("{}", style::wrong(&text));
     }
     print::coverage(&report.ranges, &report.timelines);
+    print::gaps(&report.gaps);
     if report.is_ok() {
-        say!("{}", style::in_colour("intact: every restore point can be restored", AnsiColor::Green));
+        let (exception, colour) = match report.gaps.is_empty() {
+            true => ("", AnsiColor::Green),
+            false => (", but nothing within the gaps", AnsiColor::Yellow),
+        };
+        let verdict = format!("intact: every restore point can be restored{exception}");
+        say!("{}", style::in_colour(&verdict, colour));
         return;
     }
     let (lost, all) = (report.lost.len(), report.moments);

@@ -243,3 +243,24 @@ fn mistyped_buckets_and_endpoints_are_explained() {
         assert!(output.status.code() == Some(2) && text(&output).contains(said), "{url}: {}", text(&output));
     }
 }
+
+/// The archive of a log that released several segments between its two restore points.
+pub(crate) fn with_a_gap() -> TempDir {
+    let [log, archive] = [(); 2].map(|()| TempDir::new().unwrap());
+    let wal = seawall::Options::new().segment_size(32 << 10).threads(false).open(log.path()).unwrap();
+    let mut archiver = Archiver::new(&wal, Arc::new(Directory::open(archive.path()).unwrap()));
+    wal.append(b"archived").unwrap();
+    archiver.save().unwrap();
+    (0..30).for_each(|_| _ = wal.release(wal.append([1; 4000]).unwrap()).unwrap());
+    archiver.save().unwrap();
+    archive
+}
+
+#[test]
+fn status_and_verify_name_a_gap_and_succeed() {
+    let archive = with_a_gap();
+    for command in ["status", "verify"] {
+        let output = seawall(&["archive", command, archive.path().to_str().unwrap()]);
+        assert!(output.status.success() && text(&output).contains("gaps, where"), "{}", text(&output));
+    }
+}

@@ -344,8 +344,11 @@ fn an_archive() {
     check("archive promote", documents(&["archive", "promote", at(&archive), "2"]), [], &[]);
     // A log need not have an owner.
     let status = documents(&["archive", "status", at(&archive)]);
+    let with_gap = crate::archive::with_a_gap();
+    let status = [status, documents(&["archive", "status", at(&with_gap)])].concat();
     check("archive status", status, [(".owner", json!(3))], &[]);
     let mut found = documents(&["archive", "verify", at(&archive)]);
+    found.extend(documents(&["archive", "verify", at(&with_gap)]));
     edit(&part, |bytes| bytes[100] ^= 1);
     found.extend(documents(&["archive", "verify", at(&archive)]));
     check("archive verify", found, [(".last", Value::Null)], &[]);
