@@ -13,8 +13,10 @@ use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Pro
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
+use crate::layout::retention::Retention;
 use crate::mutant::Mutant;
 use crate::store::Client;
+use crate::time::Seconds;
 
 /// The number of attempts to get a complete and current listing of the archive's objects.
 const ATTEMPTS: usize = 3;
@@ -44,6 +46,8 @@ pub(crate) struct Catalog<'a> {
     heads: BTreeMap<u32, Manifest>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
+    /// Sorted.
+    retentions: Vec<Retention>,
     has_sentinels: bool,
 }
 
@@ -91,6 +95,7 @@ impl<'a> Catalog<'a> {
         let mut listed = Vec::new();
         let mut claims = Vec::new();
         let mut promotion = None;
+        let mut retentions = Vec::new();
         for name in names.iter().chain(&old_names).filter(|name| !legacy::is_known(name)) {
             if let Some(point) = Point::parse(name) {
                 listed.push(point);
@@ -98,6 +103,7 @@ impl<'a> Catalog<'a> {
                 return Err(Error::NewerLayout { name: name.clone() });
             } else {
                 claims.extend(Claim::epoch_of(name));
+                retentions.extend(Retention::parse(name));
                 promotion = promotion.max(Promotion::parse(name));
             }
         }
@@ -109,8 +115,18 @@ impl<'a> Catalog<'a> {
             superseded.extend_from_slice(older);
         }
         claims.sort_unstable();
-        let (heads, has_sentinels) = (BTreeMap::new(), has_identity && has_guard);
-        Ok(Catalog { client, identity, points, superseded, heads, claims, promotion, has_sentinels })
+        retentions.sort_unstable();
+        Ok(Catalog {
+            client,
+            identity,
+            points,
+            superseded,
+            heads: BTreeMap::new(),
+            claims,
+            promotion,
+            retentions,
+            has_sentinels: has_identity && has_guard,
+        })
     }
 
     /// Reads the newest readable manifest of each timeline into `heads`. Returns `false` if a
@@ -187,6 +203,19 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn promotion(&self) -> Option<Promotion> {
         self.promotion
+    }
+
+    /// All records of retention, including those that later ones have replaced.
+    pub(crate) fn retentions(&self) -> &[Retention] {
+        &self.retentions
+    }
+
+    /// For how long the timeline's writer has promised to keep its restore points.
+    pub(crate) fn promised_age(&self, timeline: u32) -> Option<Seconds> {
+        self.retentions
+            .iter()
+            .rfind(|retention| retention.timeline == timeline)
+            .map(|retention| retention.age)
     }
 
     /// The timelines that have restore points, ascending.

@@ -41,7 +41,7 @@
 //! | An incomplete listing is never acted on. | `catalog.rs` |
 //! | `status`, `verify` and `restore` map seconds to restore points in the same way, and refuse ambiguous ones. | `restorable_times.rs` |
 //! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/ages.rs` |
-//! | A restore point expires only by its own age, on whichever timeline. | `writer/ages.rs`, `writer/expiry.rs` |
+//! | A restore point expires only by its own age, and not before its own timeline's retention has passed. | `writer/ages.rs`, `writer/expiry.rs` |
 //! | No single object, file or disk stops the restore points of everything else. | `store/retrying_client.rs`, `writer/uploader.rs`, `writer/log_records.rs` |
 //! | A restore has the snapshots that its groups refer to, and splits no batch that it knows of. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |

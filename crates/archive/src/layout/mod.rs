@@ -9,6 +9,7 @@ pub(crate) mod legacy;
 pub(crate) mod manifest;
 pub(crate) mod parts;
 pub(crate) mod restore_point;
+pub(crate) mod retention;
 
 /// The objects that sort last in the two prefixes of manifests.
 pub(crate) const SENTINELS: [&str; 2] = [identity_and_claims::IDENTITY, legacy::GUARD];

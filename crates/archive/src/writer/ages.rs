@@ -108,17 +108,19 @@ impl<'a> Ages<'a> {
         self.timelines.iter().filter_map(by_one).max().unwrap_or_default()
     }
 
-    /// The age up to which `own` must keep its restore points instead of `age`. They are the
-    /// evidence for how long other timelines have been silent, which must reach `age` and their
-    /// leases before those can expire.
-    pub(super) fn with_evidence(&self, own: u32, age: Seconds) -> Seconds {
+    /// The age up to which `own` must keep its restore points, at least its own. They are the
+    /// evidence for how long other timelines have been silent, which must reach their own ages and
+    /// their leases before those can expire.
+    pub(super) fn with_evidence(&self, own: u32, age_of: impl Fn(u32) -> Seconds) -> Seconds {
+        let age = age_of(own);
         let Some(first_kept) = self.newest_older_than(own, age) else { return age };
         let silent = self
             .timelines
             .iter()
             .filter(|(other, measured)| **other != own && measured.ending.epoch < first_kept.id.epoch);
-        let needed = silent
-            .map(|(other, Measured { ending, .. })| age.max(ending.lease) + ending.overlap_with(*other, own));
+        let needed = silent.map(|(other, Measured { ending, .. })| {
+            age_of(*other).max(ending.lease) + ending.overlap_with(*other, own)
+        });
         needed.fold(age, Seconds::max)
     }
 

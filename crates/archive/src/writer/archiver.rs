@@ -151,6 +151,9 @@ impl Archiver {
     /// Expiry is part of [`Archiver::save`], and also follows a failed run, so a full store
     /// recovers. A step of the clock between two runs does not count toward the age if it is longer
     /// than an hour and far longer than all but two others, because the clock may be wrong.
+    ///
+    /// The archive records `age` with this log's timeline. Another copy of the log, such as a trial
+    /// restore, does not expire these restore points sooner, whatever its own retention.
     #[must_use]
     pub fn keep_for(mut self, age: Duration) -> Archiver {
         self.retention = Some(age);
@@ -206,7 +209,8 @@ impl Archiver {
     /// objects that only they need. Returns the number of restore points removed.
     ///
     /// A step of the clock of more than 90 days between two runs does not count toward the age.
-    /// [`Archiver::keep_for`] does this automatically, and trusts the clock less.
+    /// [`Archiver::keep_for`] does this automatically, and trusts the clock less. Restore points
+    /// that another copy of the log wrote stay for at least the `keep_for` of its archiver.
     ///
     /// # Errors
     /// [`Error::Store`]: the next call removes the rest. [`Error::OtherLog`]; [`Error::Contested`].
@@ -327,6 +331,9 @@ impl Archiver {
         mut captured: Captured,
         depth: Depth,
     ) -> Result<Saved> {
+        if let Some(age) = self.retention {
+            session.promise(client, age.into())?;
+        }
         let previous = session.previous();
         let linked = self.upload(client, previous, &mut captured, depth);
         let bytes = self.uploader.take_stored();

@@ -84,6 +84,7 @@ pub(super) fn attach(
         head.map_or(Lineage { started: now, parent, is_split, ..Lineage::default() }, |h| h.lineage);
     let stale = catalog.superseded().iter().filter(|point| point.id.timeline == timeline);
     let mut session = Session::new(archive, PointId { timeline, epoch, run: 0 }, lineage, previous, now);
+    session.promised_age = catalog.promised_age(timeline);
     session.discard_later(stale.map(|point| point.name()));
     let is_alive =
         head.is_some_and(|head| !head.point.has_stopped() && now <= head.point.until() + head.point.lease);

@@ -3,7 +3,8 @@
 //! A restore point goes by its own age (see [`Ages`]), whichever timeline is current. Manifests are
 //! removed before parts, so a listed restore point never lacks its data. An archiver expires
 //! another timeline only while its own is current beyond doubt, and only once that timeline's
-//! archiver has ended.
+//! archiver has ended. A restore point that another log wrote stays for at least the [`Retention`]
+//! that its writer recorded.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use crate::layout::batch_boundaries::{BATCHES, BatchBoundaries};
 use crate::layout::identity_and_claims::Claim;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::Point;
+use crate::layout::retention::Retention;
 use crate::local_archiver_state::{Outage, Record};
 use crate::restorable_times::LONGEST_INTERVAL;
 use crate::store::Client;
@@ -104,7 +106,12 @@ impl Expiry {
             pass.records.persist(&Record { outage, ..record });
             pass.records.remember(Record { outage, ..record });
         }
-        let selection = Selection::of(&catalog, &ages, own, pass.age);
+        // A copy that has not archived yet acts for the current timeline, but is not its writer.
+        let age_of = |timeline: u32| match catalog.promised_age(timeline) {
+            Some(promised) if timeline != own || record.is_none() => promised.max(pass.age),
+            _ => pass.age,
+        };
+        let selection = Selection::of(&catalog, &ages, own, &age_of);
         if !selection.expired.is_empty() || pass.trigger != Trigger::Schedule || self.is_unfinished {
             self.is_unfinished = true;
             if !self.users.update(&catalog)? {
@@ -163,7 +170,8 @@ impl Expiry {
             .claims()
             .iter()
             .filter(|epoch| Some(**epoch) < first_epoch && !last_epochs.contains(epoch));
-        remover.remove(claims.map(|epoch| Claim::name(*epoch)))
+        let retentions = selection.obsolete_retentions(catalog).map(Retention::name);
+        remover.remove(claims.map(|epoch| Claim::name(*epoch)).chain(retentions))
     }
 
     /// Removes the objects that no restore point names. A failed run or an interrupted expiry
@@ -219,7 +227,12 @@ fn own_timeline(
 }
 
 impl<'a> Selection<'a> {
-    fn of(catalog: &'a Catalog<'_>, ages: &Ages<'a>, own: u32, age: Seconds) -> Selection<'a> {
+    fn of(
+        catalog: &'a Catalog<'_>,
+        ages: &Ages<'a>,
+        own: u32,
+        age_of: &dyn Fn(u32) -> Seconds,
+    ) -> Selection<'a> {
         let has_ended = |timeline: &u32| {
             let last = catalog.latest(*timeline).filter(|_| *timeline != own);
             last.is_some_and(|last| last.has_stopped() || ages.is_silent_for(*timeline, last.lease))
@@ -229,11 +242,13 @@ impl<'a> Selection<'a> {
         let is_current = succession.current().is_ok_and(|current| current == own);
         let mainline = succession.mainline();
         let sides = catalog.timelines().into_iter().filter(|timeline| !mainline.contains(timeline));
+        let own_age = age_of(own);
         let mut expired = Vec::new();
         let mut retained = FirstRetained::new();
         for timeline in sides.chain(mainline.iter().copied()) {
+            let age = age_of(timeline);
             let may_expire = timeline == own || (is_current && ended.contains(&timeline));
-            let kept = if timeline == own && is_current { ages.with_evidence(own, age) } else { age };
+            let kept = if timeline == own && is_current { ages.with_evidence(own, age_of) } else { age };
             // The newest old restore point stays: it holds the state at the start of the retention
             // period.
             let newest_old = ages.newest_older_than(timeline, kept).filter(|_| may_expire);
@@ -243,7 +258,7 @@ impl<'a> Selection<'a> {
                 && (!retained.is_empty()
                     || !mainline
                         .iter()
-                        .any(|later| *later > timeline && ages.newest_older_than(*later, age).is_some()));
+                        .any(|later| *later > timeline && ages.newest_older_than(*later, own_age).is_some()));
             let is_over = timeline != own
                 && newest_old == catalog.latest(timeline)
                 && ages.is_silent_for(timeline, age);
@@ -256,6 +271,17 @@ impl<'a> Selection<'a> {
             retained.extend(points.get(count).map(|first| (timeline, first.id)));
         }
         Selection { own, expired, retained, ended }
+    }
+
+    /// The records of retention that were replaced, or whose whole timeline expires. A timeline
+    /// without restore points keeps its record, because its first run may be under way.
+    fn obsolete_retentions(&self, catalog: &Catalog<'_>) -> impl Iterator<Item = Retention> {
+        let all = catalog.retentions();
+        all.iter().copied().filter(move |retention| {
+            let timeline = retention.timeline;
+            let expires = catalog.latest(timeline).is_some() && !self.retained.contains_key(&timeline);
+            expires || all.iter().any(|other| other.timeline == timeline && other > retention)
+        })
     }
 }
 

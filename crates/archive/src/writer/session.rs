@@ -12,6 +12,7 @@ use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Link, Point, PointId};
+use crate::layout::retention::Retention;
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
@@ -29,6 +30,8 @@ pub(super) struct Session {
     /// may have reached the store.
     is_settled: bool,
     trusts_unlinked_times: bool,
+    /// The [`Retention`] that the store has for this timeline.
+    pub(super) promised_age: Option<Seconds>,
     /// The names of manifests that a heartbeat (see [`Session::commit`]) has replaced. They are
     /// removed one run later, so that a concurrent listing always shows at least one version of the
     /// restore point.
@@ -63,6 +66,7 @@ impl Session {
             previous,
             is_settled: false,
             trusts_unlinked_times: true,
+            promised_age: None,
             stale: Vec::new(),
         }
     }
@@ -96,6 +100,15 @@ impl Session {
         if newest > self.id.timeline.max(*seen_while_alive).max(*seen_on_return) {
             *(if is_alive { seen_while_alive } else { seen_on_return }) = newest;
         }
+    }
+
+    /// Records this timeline's retention, so that no other log expires its restore points sooner.
+    pub(super) fn promise(&mut self, client: Client<'_>, age: Seconds) -> Result<()> {
+        if self.promised_age != Some(age) {
+            Retention { timeline: self.id.timeline, epoch: self.id.epoch, age }.write(client)?;
+            self.promised_age = Some(age);
+        }
+        Ok(())
     }
 
     fn own_head(&self) -> Option<&Manifest> {

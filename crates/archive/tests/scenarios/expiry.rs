@@ -215,3 +215,32 @@ fn and_an_archiver_that_stops_does_not_bring_one_back() {
     drop(dormant);
     assert_eq!(world.objects("catalog/points/0001"), [""; 0]);
 }
+
+#[test]
+fn but_not_before_the_retention_of_their_own_timeline() {
+    let hour = Duration::from_secs(3600);
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal).keep_for(WEEK), (1..=48).map(|n| n * 3600));
+    let of_production = || moments(&*world.store).unwrap().iter().filter(|(_, t)| *t <= at(2 * DAY)).count();
+    let trial = world.restore_and_open("trial", Moment::Latest);
+    let mut tester = world.archiver(&trial).keep_for(hour);
+    assert_eq!(tester.forget_older_than(hour).unwrap(), 0);
+    world.run(&trial, &mut tester, [2 * DAY + 5]);
+    assert_eq!(tester.forget_older_than(hour).unwrap(), 0);
+    world.run(&trial, &mut tester, (9..=27).map(|n| n * DAY / 4));
+    assert_eq!(of_production(), 48);
+    world.run(&trial, &mut tester, (28..=44).map(|n| n * DAY / 4));
+    assert!(first(&world) >= at(10 * DAY), "{:?}", first(&world));
+    assert_eq!(world.objects("catalog/retention/").len(), 1);
+}
+
+#[test]
+fn and_a_log_can_shorten_its_own_retention() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal).keep_for(WEEK), (1..10).map(|n| n * 100));
+    world.run(&wal, &mut world.archiver(&wal).keep_for(Duration::from_secs(150)), [1000]);
+    assert_eq!(first(&world), at(800));
+    assert_eq!(world.objects("catalog/retention/"), ["catalog/retention/1-2-150"]);
+}

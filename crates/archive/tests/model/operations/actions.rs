@@ -87,10 +87,11 @@ impl Operations<'_> {
                 }
             }
             Action::Expire => {
+                let age = Duration::from_secs(self.machines[machine].keep_for);
                 let archiver = self.machines[machine].archiver.as_mut().unwrap();
                 // It fails while the store does. What it removed is checked either way.
-                drop(archiver.forget_older_than(Duration::from_secs(KEEP_FOR)));
-                self.check_removals()?;
+                drop(archiver.forget_older_than(age));
+                self.check_removals(machine)?;
             }
             Action::FailOver => {
                 let reads = [&[][..], &[Call::Open, Call::List]][self.pick(2)];
@@ -143,7 +144,9 @@ impl Operations<'_> {
         }
         let Some(timeline) = self.machines[source].timeline else { return };
         if let Ok(copy) = restore(&*self.store, Some(timeline), Moment::Latest) {
-            let mut machine = Machine::new(copy.disk, self.now, skew, &self.store);
+            // Not drawn, so that the seeds which once failed keep their actions.
+            let keep_for = if self.next_record.is_multiple_of(3) { KEEP_FOR / 48 } else { KEEP_FOR };
+            let mut machine = Machine::new(copy.disk, self.now, skew, keep_for, &self.store);
             machine.records = copy.records;
             self.machines.push(machine);
             self.count("restored copy");

@@ -7,7 +7,7 @@ use seawall::io::sim::SimDisk;
 use seawall_archive::{Archiver, Error, Moment, Plan, Role, Saved, promote, status, verify};
 
 use super::machine::{SEGMENT_SIZE, options};
-use super::{Action, BACKLOG_LIMIT, DAY, KEEP_FOR, Operations, Written};
+use super::{Action, BACKLOG_LIMIT, DAY, Operations, Written};
 use crate::store::POINTS;
 use crate::world::{Outcome, id_of};
 
@@ -29,7 +29,7 @@ impl Operations<'_> {
             // The run that finds the corruption reports it.
             result = self.machines[machine].archiver.as_mut().unwrap().save();
         }
-        self.check_removals()?;
+        self.check_removals(machine)?;
         let saved = match result {
             Ok(saved) => saved,
             Err(Error::Store { op: "remove", .. }) if self.store.volume().denies_deletes => return Ok(None),
@@ -72,11 +72,13 @@ impl Operations<'_> {
         Ok(Some(saved))
     }
 
-    /// Expiry may remove a restore point only if the log had left that state `KEEP_FOR` ago.
-    pub(super) fn check_removals(&mut self) -> Outcome {
+    /// Expiry may remove a restore point only if the log had left that state for its writer's
+    /// `keep_for`. The archiver of `machine` has just been called.
+    pub(super) fn check_removals(&mut self, machine: usize) -> Outcome {
         let now = self.now;
+        let keep_for = self.machines[machine].keep_for;
         for name in std::mem::take(&mut self.store.volume().written) {
-            self.written.entry(id_of(&name)).or_insert(Written { first: now, last: now });
+            self.written.entry(id_of(&name)).or_insert(Written { first: now, last: now, keep_for });
             // The manifest of a clean stop repeats an earlier time.
             if name.rsplit('-').nth(1) != Some("0") {
                 self.written.get_mut(&id_of(&name)).unwrap().last = now;
@@ -90,7 +92,7 @@ impl Operations<'_> {
             let left_at = next.map_or(self.written[id].last, |(_, next)| next.first);
             let left_at =
                 if stored.iter().any(|kept| kept[..4] == id[..4]) { left_at } else { self.written[id].last };
-            ensure!(now - left_at >= KEEP_FOR, "{id} expired after {} s", now - left_at);
+            ensure!(now - left_at >= self.written[id].keep_for, "{id} expired after {} s", now - left_at);
             self.count("expired restore point");
         }
         if !removed.is_empty() && self.is_store_healthy() && !self.has_damage() {

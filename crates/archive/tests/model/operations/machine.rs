@@ -25,6 +25,8 @@ pub struct Machine {
     clock: Arc<AtomicU64>,
     /// The constant error of this machine's clock, in seconds.
     skew: i64,
+    /// The retention of its archiver, in seconds.
+    pub keep_for: u64,
     pub records: Vec<Record>,
     /// The timeline of its last successful run, if its primary disk could record that.
     pub timeline: Option<u32>,
@@ -44,10 +46,10 @@ fn open(primary: &SimDisk, standby: &SimDisk, clock: &Arc<AtomicU64>) -> Wal {
 
 impl Machine {
     pub fn first(store: &Arc<Unreliable>) -> Machine {
-        Machine::new(SimDisk::new(), START, 0, store)
+        Machine::new(SimDisk::new(), START, 0, KEEP_FOR, store)
     }
 
-    pub fn new(primary: SimDisk, now: u64, skew: i64, store: &Arc<Unreliable>) -> Machine {
+    pub fn new(primary: SimDisk, now: u64, skew: i64, keep_for: u64, store: &Arc<Unreliable>) -> Machine {
         let clock = Arc::new(AtomicU64::new(now.checked_add_signed(skew).unwrap()));
         let standby = SimDisk::new();
         let mut machine = Machine {
@@ -57,6 +59,7 @@ impl Machine {
             standby,
             clock,
             skew,
+            keep_for,
             records: Vec::new(),
             timeline: None,
             has_failed_over: false,
@@ -72,7 +75,7 @@ impl Machine {
 
     pub fn start_archiver(&mut self, store: &Arc<Unreliable>) {
         let archiver = Archiver::new(&self.wal, store.clone()).keep_until_saved(BACKLOG_LIMIT).unwrap();
-        self.archiver = Some(archiver.keep_for(Duration::from_secs(KEEP_FOR)));
+        self.archiver = Some(archiver.keep_for(Duration::from_secs(self.keep_for)));
     }
 
     /// Starts a new process on the same disks, which are healthy again.

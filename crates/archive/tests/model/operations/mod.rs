@@ -3,7 +3,7 @@
 //!
 //! | property | checked |
 //! |---|---|
-//! | Nothing younger than `keep_for` is removed, and no restore point loses an object. | after each run |
+//! | Nothing younger than its writer's `keep_for` is removed, and no restore point loses an object. | after each run |
 //! | A run succeeds whenever the store is reachable, on the same timeline, and can be restored. | after each run |
 //! | A side branch that has ended is never contested again. | after each step |
 //! | The log retains no more for the archiver than its limit. | after each failed run |
@@ -34,6 +34,8 @@ const STEPS: usize = 40;
 struct Written {
     first: u64,
     last: u64,
+    /// The retention of the archiver that wrote it.
+    keep_for: u64,
 }
 
 pub struct Operations<'a> {
