@@ -90,12 +90,14 @@ pub enum Error {
 
     /// The requested LSN lies inside an atomic batch.
     #[error(
-        "that LSN lies inside a batch, whose records were written atomically: restore below LSN {before} or \
-         {after}, or split the batch with `Plan::force`"
+        "that LSN lies inside a batch, whose records were written atomically: restore below LSN {}{after}, \
+         or split the batch with `Plan::force`",
+        before.map(|before| format!("{before} or ")).unwrap_or_default()
     )]
     SplitsBatch {
-        /// The LSN of the batch's first record.
-        before: Lsn,
+        /// The LSN of the batch's first record; `None` if the archive has no earlier record, so that
+        /// a restore below it would be refused.
+        before: Option<Lsn>,
         /// The end of the batch.
         after: Lsn,
     },

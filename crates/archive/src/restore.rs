@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use seawall::format::block::BLOCK_HEADER;
 use seawall::format::superblock::Superblock;
 use seawall::groups::Position;
 use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
@@ -308,7 +309,10 @@ impl<'a> Plan<'a> {
         let boundaries = BatchBoundaries::read(self.client, self.target.manifest.point.id)?;
         match boundaries.map_or(Boundary::Unknown, |boundaries| boundaries.at(end)) {
             Boundary::Inside(batch) if !self.is_forced => {
-                Err(Error::SplitsBatch { before: batch.start, after: batch.end })
+                let oldest = log.segments.iter().chain(&log.split).next();
+                let first_record = oldest.map(|oldest| oldest.first_lsn().plus(BLOCK_HEADER as u64));
+                let before = Some(batch.start).filter(|start| Some(*start) > first_record);
+                Err(Error::SplitsBatch { before, after: batch.end })
             }
             boundary => Ok(boundary != Boundary::BetweenBatches),
         }

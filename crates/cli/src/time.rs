@@ -15,8 +15,14 @@ pub(crate) fn utc(seconds: u64) -> String {
     }
 }
 
-/// The forms in which `date`, git and systemd print a time, without the zone and the commas.
-const FORMATS: [&str; 9] = [
+/// The forms in which `date`, git and systemd print a time, and dates with a 12-hour clock, without
+/// the zone and the commas.
+const FORMATS: [&str; 14] = [
+    "%Y-%m-%d %I:%M:%S%.f %p",
+    "%Y-%m-%d %I:%M %p",
+    "%a %Y-%m-%d %I:%M:%S%.f %p",
+    "%d %b %Y %I:%M:%S %p",
+    "%d %b %Y %I:%M %p",
     "%a %b %d %H:%M:%S %Y",
     "%a %b %d %I:%M:%S %p %Y",
     "%a %d %b %H:%M:%S %Y",
@@ -208,6 +214,9 @@ mod tests {
             "2026-12-26T02:55:15+0100",
             "2026-12-26T02:55:15,999999999+01:00",
             "2026-12-26 01:55:15.75",
+            "2026-12-26 01:55:15 AM",
+            "2026-12-25 08:55:15 PM -05:00",
+            "26 Dec 2026 12:55:15 am -01:00",
             "2026-12-25 20:55:15-05",
             "2026-12-26 02:55:15 +0100",
             "2026-12-26 02:55:15.5 +0100 CET",
@@ -281,6 +290,7 @@ mod tests {
             "10 minutes",
             "2024-02-30",
             "2024-12-31 24:00",
+            "2024-12-31 14:00:00 AM",
             "1969-12-31",
             "2024-12-31T23:59:59Z CET",
             "Fri Oct 3 15:55:15 2026",

@@ -200,7 +200,8 @@ impl Archiver {
     ///
     /// # Errors
     /// [`Error::Damaged`] if an older restore point needs an object that cannot be repaired; the
-    /// new restore point has been saved then. Otherwise as [`Archiver::save`].
+    /// new restore point has been saved then. Otherwise as [`Archiver::save`], except that a delete
+    /// which the store refuses during expiry is no error.
     pub fn check(&mut self) -> Result<Saved> {
         verify_after(self.run_and_expire(Depth::Everything)?, &*self.store)
     }
@@ -244,6 +245,11 @@ impl Archiver {
             _ => Ok(0),
         };
         let saved = result?;
+        let expired = match expired {
+            // A check reports whether the archive is whole. The next `save` reports this.
+            Err(Error::Store { op: "remove", .. }) if matches!(depth, Depth::Everything) => Ok(0),
+            expired => expired,
+        };
         self.uploader.take_defect().map_or(expired, Err).map(|_| saved)
     }
 

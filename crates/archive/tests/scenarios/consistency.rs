@@ -87,3 +87,19 @@ fn a_restore_says_when_it_does_not_know_the_batches() {
     assert!(restore(&*world.store, world.dir("cut"), Moment::Below(inside)).unwrap().may_split_batch);
     assert!(!restore(&*world.store, world.dir("whole"), Moment::Below(next_block)).unwrap().may_split_batch);
 }
+
+#[test]
+fn a_split_of_the_first_batch_suggests_only_its_end() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut batch = wal.batch();
+    (1..=2i64).for_each(|second| _ = batch.push(second.to_le_bytes()));
+    let ticket = wal.submit(&batch).unwrap();
+    let end = ticket.end();
+    ticket.wait().unwrap();
+    let inside = wal.iter().nth(1).unwrap().unwrap().lsn();
+    world.archiver(&wal).save().unwrap();
+    let refused = world.restored(Moment::Below(inside)).unwrap_err().to_string();
+    assert!(refused.contains(&format!("below LSN {end},")), "{refused}");
+    assert_eq!(world.restored(Moment::Below(end)).unwrap(), [1, 2]);
+}

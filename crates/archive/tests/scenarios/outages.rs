@@ -226,3 +226,17 @@ fn a_corrupt_record_that_is_archived_already_does_not_stop_a_merge() {
     world.run(&wal, &mut archiver, 4..20);
     assert_eq!(world.restored(Moment::Latest).unwrap(), all(1..20));
 }
+
+#[test]
+fn a_check_succeeds_without_the_right_to_delete() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), 1..6);
+    world.store.set(|op, _, _| match op {
+        "remove" => Err(io::ErrorKind::PermissionDenied.into()),
+        _ => Ok(None),
+    });
+    let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(1));
+    archiver.check().unwrap();
+    assert!(matches!(archiver.save(), Err(Error::Store { op: "remove", .. })));
+}

@@ -148,7 +148,8 @@ impl From<Error> for Failure {
             ),
             Error::SplitsBatch { before, after } => format!(
                 "that LSN lies inside a batch, whose records were written atomically. Nothing was restored: \
-                 use --below {before} or --below {after}, or split the batch with --force"
+                 use {}--below {after}, or split the batch with --force",
+                before.map(|before| format!("--below {before} or ")).unwrap_or_default()
             ),
             e @ Error::MissingSnapshots { .. } => e.to_string().replace("`Plan::force`", "--force"),
             Error::Contested { timelines } => format!(
