@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::envelope;
 use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
@@ -172,20 +171,6 @@ impl<'a> Catalog<'a> {
     /// included its last object, the sentinel. Nothing may be deleted otherwise.
     pub(crate) fn has_sentinels(&self) -> bool {
         self.has_sentinels
-    }
-
-    /// Creates the sentinel that is not the identity object, unless it exists.
-    pub(crate) fn create_guard(&self) -> Result<()> {
-        if !self.has_sentinels && self.client.get(legacy::GUARD)?.is_none() {
-            self.client.put(legacy::GUARD, &envelope::encode(""))?;
-        }
-        Ok(())
-    }
-
-    /// Whether no restore point was written under a [`Claim`]. No log has a record of such an
-    /// archive, and it has neither an identity nor sentinels.
-    pub(crate) fn predates_claims(&self) -> bool {
-        self.points.iter().all(|point| point.id.epoch == 0)
     }
 
     pub(crate) fn points(&self) -> &[Point] {

@@ -132,6 +132,30 @@ impl Point {
 }
 
 impl Catalog<'_> {
+    /// Creates the sentinel that is not the identity object, unless it exists.
+    pub(crate) fn create_guard(&self) -> Result<()> {
+        if !self.has_sentinels() && self.client().get(GUARD)?.is_none() {
+            self.client().put(GUARD, &envelope::encode(""))?;
+        }
+        Ok(())
+    }
+
+    /// Whether no restore point was written under a claim. No log has a record of such an
+    /// archive, and it has neither an identity nor sentinels.
+    pub(crate) fn predates_claims(&self) -> bool {
+        self.points().iter().all(|point| point.id.epoch == 0)
+    }
+
+    /// Whether the oldest restore point was written without a claim.
+    pub(crate) fn begins_unclaimed(&self) -> bool {
+        self.points().first().is_some_and(|point| point.id.epoch == 0)
+    }
+
+    /// Whether `manifest` is from this archive, before it had an identity.
+    pub(crate) fn predates_identity(&self, manifest: &Manifest) -> bool {
+        manifest.archive == 0 && self.begins_unclaimed()
+    }
+
     /// The restore point that a fork record is a prefix of.
     pub(crate) fn source_of(&self, fork: &Point) -> Option<&Point> {
         let from = fork.translation.0?.restored_from?;

@@ -177,13 +177,12 @@ fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32
 impl Candidates {
     fn find(catalog: &Catalog<'_>, files: &Files, archive: u128) -> Result<Candidates> {
         let record = files.record(archive);
-        let begins_unclaimed = catalog.points().first().is_some_and(|point| point.id.epoch == 0);
         let is_of_this_archive =
-            |origin: &Manifest| origin.archive == archive || (origin.archive == 0 && begins_unclaimed);
+            |origin: &Manifest| origin.archive == archive || catalog.predates_identity(origin);
         let origin = files.origin.as_deref().cloned().filter(is_of_this_archive);
-        // No log has a [`Record`] of such an archive, so the first one to continue it inherits its
-        // timeline.
-        let inherits = begins_unclaimed && origin.is_none() && catalog.predates_claims();
+        // No log has a [`Record`] of an archive without claims, so the first one to continue it
+        // inherits its timeline.
+        let inherits = catalog.begins_unclaimed() && origin.is_none() && catalog.predates_claims();
         let Some((timeline, epoch)) = record.map(|r| (r.timeline, r.epoch)).or(inherits.then_some((1, 0)))
         else {
             return Ok(Candidates { own: None, last: None, origin, is_split: false, is_unrecorded: false });

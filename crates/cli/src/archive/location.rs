@@ -60,11 +60,9 @@ impl Location {
 
     /// Opens the store. A missing directory is not created.
     pub(super) fn open(&self) -> Result<Box<dyn Store>, Failure> {
-        let refuse = |why: &str| Failure::Undone(format!("{}: {why}", self.archive.display()));
+        let refuse = |why: &str| self.refuse(&why);
         match self.archive.to_str().and_then(|text| text.split_once("://")) {
-            Some((scheme @ ("s3" | "gs" | "az"), rest)) => {
-                self.open_bucket(scheme, rest).map_err(|e| refuse(&e))
-            }
+            Some((scheme @ ("s3" | "gs" | "az"), rest)) => self.open_bucket(scheme, rest),
             _ if self.endpoint.is_some() => Err(refuse("--endpoint needs an s3://, gs:// or az:// URL")),
             _ if self.archive.is_dir() => Ok(Box::new(Directory::open(&self.archive)?)),
             Some(_) => Err(refuse("give a directory, or an s3://, gs:// or az:// URL")),
@@ -72,14 +70,18 @@ impl Location {
         }
     }
 
+    fn refuse(&self, why: &dyn std::fmt::Display) -> Failure {
+        Failure::Undone(format!("{}: {why}", self.archive.display()))
+    }
+
     #[cfg(feature = "cloud")]
-    fn open_bucket(&self, scheme: &str, rest: &str) -> Result<Box<dyn Store>, String> {
-        Ok(Box::new(super::cloud::open(scheme, rest, self.endpoint.as_deref())?))
+    fn open_bucket(&self, scheme: &str, rest: &str) -> Result<Box<dyn Store>, Failure> {
+        Ok(Box::new(super::cloud::open(scheme, rest, self.endpoint.as_deref()).map_err(|e| self.refuse(&e))?))
     }
 
     #[cfg(not(feature = "cloud"))]
-    fn open_bucket(&self, _: &str, _: &str) -> Result<Box<dyn Store>, String> {
-        Err(crate::disabled_commands::hint("access to buckets", "cloud"))
+    fn open_bucket(&self, _: &str, _: &str) -> Result<Box<dyn Store>, Failure> {
+        Err(self.refuse(&crate::disabled_commands::hint("access to buckets", "cloud")))
     }
 
     /// The directory whose owner and permissions a restored log gets. Every archive has it. For a
