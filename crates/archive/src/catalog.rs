@@ -43,6 +43,7 @@ pub(crate) struct Catalog<'a> {
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
+    seen_before_return: BTreeMap<u32, u32>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
     /// Sorted.
@@ -121,6 +122,7 @@ impl<'a> Catalog<'a> {
             points,
             superseded,
             heads: BTreeMap::new(),
+            seen_before_return: BTreeMap::new(),
             claims,
             promotion,
             retentions,
@@ -146,6 +148,10 @@ impl<'a> Catalog<'a> {
             }
         }
         self.heads = heads;
+        for timeline in self.timelines() {
+            let seen = self.read_seen_before_return(timeline)?;
+            self.seen_before_return.insert(timeline, seen);
+        }
         Ok(all_exist)
     }
 
@@ -228,6 +234,33 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn lineage(&self, timeline: u32) -> Lineage {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
+    }
+
+    /// The highest timeline that this timeline's writer had found while it held its lease, before it
+    /// found [`Lineage::seen_on_return`]. 0 if that is not known.
+    pub(crate) fn seen_before_return(&self, timeline: u32) -> u32 {
+        self.seen_before_return.get(&timeline).copied().unwrap_or_default()
+    }
+
+    /// Finds [`Catalog::seen_before_return`]. If a later timeline has overwritten that mark, earlier
+    /// manifests still have it. Marks never decrease, so a binary search finds the last of those.
+    fn read_seen_before_return(&self, timeline: u32) -> Result<u32> {
+        let Lineage { seen_while_alive, seen_on_return, .. } = self.lineage(timeline);
+        if seen_while_alive < seen_on_return {
+            return Ok(seen_while_alive);
+        }
+        let mut seen = 0;
+        let mut points = if seen_on_return == 0 { &[] } else { self.timeline(timeline) };
+        while let (earlier, [middle, later @ ..]) = points.split_at(points.len() / 2) {
+            match tolerate_damage(self.manifest(middle))?.map(|manifest| manifest.lineage.seen_while_alive) {
+                Ok(mark) if mark < seen_on_return => {
+                    seen = mark;
+                    points = later;
+                }
+                _ => points = earlier,
+            }
+        }
+        Ok(seen)
     }
 
     /// The index of `point` in this catalog's sorted list of restore points.

@@ -169,3 +169,19 @@ fn a_trial_restore_does_not_take_over_when_production_stops_before_its_next_run(
     world.run(&production, &mut world.archiver(&production), [20]);
     assert_eq!(roles(&world), [Role::Current, Role::Side]);
 }
+
+#[test]
+fn a_side_branch_stays_one_after_production_has_returned_and_seen_another() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut production = world.archiver(&wal);
+    world.run(&wal, &mut production, [1]);
+    let copies = ["early", "rival", "late"].map(|name| world.restore_and_open(name, Moment::Latest));
+    let mut archivers = copies.each_ref().map(|copy| world.archiver(copy));
+    // Production has let its lease run out when it finds the second copy.
+    for (nth, second) in [10, 2000, 2010].into_iter().enumerate() {
+        world.run(&copies[nth], &mut archivers[nth], [second]);
+        world.run(&wal, &mut production, [second + 1]);
+    }
+    assert_eq!(roles(&world), [Role::Contested, Role::Side, Role::Contested, Role::Side]);
+}

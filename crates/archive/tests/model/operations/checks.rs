@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use seawall::io::sim::SimDisk;
-use seawall_archive::{Archiver, Error, Moment, Plan, Role, Saved, promote, status, verify};
+use seawall_archive::{Archiver, Error, Moment, Plan, Role, Saved, Timeline, promote, status, verify};
 
 use super::machine::{SEGMENT_SIZE, options};
 use super::{Action, BACKLOG_LIMIT, DAY, Operations, Written};
@@ -115,12 +115,29 @@ impl Operations<'_> {
         Ok(())
     }
 
+    /// Whether the archive cannot tell that `side` ended before the running logs' last runs: its
+    /// clock was ahead of theirs, it ran for longer than their shortest lease, and no later claim
+    /// has a restore point. Their next session, within an hour, ends the doubt.
+    fn may_have_run_last(&self, side: &Timeline) -> bool {
+        let last_claimed = self.stored_points().into_iter().max_by(|a, b| a[5..].cmp(&b[5..]));
+        let prefix = format!("{:04}", side.number);
+        let runs =
+            || self.written.iter().filter(|(id, _)| id.starts_with(&prefix)).map(|(_, written)| written);
+        let ran_for =
+            runs().next().zip(runs().next_back()).map_or(0, |(first, last)| last.last - first.first);
+        last_claimed.is_some_and(|id| id.starts_with(&prefix))
+            && ran_for > 600
+            && self.machines.iter().any(|machine| machine.wal.now() < side.end.1)
+    }
+
     pub(super) fn check_ended_sides(&mut self) -> Outcome {
         if self.ended_sides.is_empty() || self.has_damage() || !self.is_store_healthy() {
             return Ok(());
         }
         let timelines = status(&*self.store).map_err(|e| format!("status fails: {e}"))?.timelines;
-        let revived = timelines.iter().find(|t| self.ended_sides.contains(&t.number) && t.role != Role::Side);
+        let mut revived =
+            timelines.iter().filter(|t| self.ended_sides.contains(&t.number) && t.role != Role::Side);
+        let revived = revived.find(|side| !self.may_have_run_last(side));
         ensure!(revived.is_none(), "a side branch that had ended is back: {revived:?}");
         self.count("ended side branch");
         Ok(())

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Nothing younger than its writer's `keep_for` is removed, and no restore point loses an object. | after each run |
 //! | A run succeeds whenever the store is reachable, on the same timeline, and can be restored. | after each run |
-//! | A side branch that has ended is never contested again. | after each step |
+//! | A side branch that has ended is never contested again, unless its clock was ahead. | after each step |
 //! | The log retains no more for the archiver than its limit. | after each failed run |
 //! | Archiving resumes, damage heals, and the space of expired restore points returns. | at the end |
 
