@@ -161,7 +161,8 @@ impl Stream {
     /// Fails if `offset` is beyond the end of a stream that has lost offsets.
     fn check_not_lost(&self, offset: u64) -> Result<()> {
         let end = self.offsets()?.end;
-        // A batch changes the entries and the count of rewinds together, and the id just afterwards.
+        // A batch changes the entries and the count of rewinds together, and the id just
+        // afterwards.
         if offset > end && (self.group.rewinds() > 0 || self.id() != self.tag_id) {
             return Err(Error::Position { offset, end });
         }

@@ -45,7 +45,7 @@ use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND};
-use crate::wal::segment::{Segment, SegmentReader, SuperblockFile};
+use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, UNFINISHED};
 
 /// A summary of a completed backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -139,9 +139,6 @@ struct SideFiles {
     directory: &'static str,
     is_of_copy: fn(&str) -> bool,
 }
-
-/// The name of the backup's superblock until the backup is finished.
-const UNFINISHED: &str = "superblock.tmp";
 
 /// A backup that has no superblock yet, so it cannot be opened as a log. Dropping it without
 /// calling `finish` removes its files.

@@ -236,14 +236,15 @@ impl<'a> Catalog<'a> {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
     }
 
-    /// The highest timeline that this timeline's writer had found while it held its lease, before it
-    /// found [`Lineage::seen_on_return`]. 0 if that is not known.
+    /// The highest timeline that this timeline's writer had found while it held its lease, before
+    /// it found [`Lineage::seen_on_return`]. 0 if that is not known.
     pub(crate) fn seen_before_return(&self, timeline: u32) -> u32 {
         self.seen_before_return.get(&timeline).copied().unwrap_or_default()
     }
 
-    /// Finds [`Catalog::seen_before_return`]. If a later timeline has overwritten that mark, earlier
-    /// manifests still have it. Marks never decrease, so a binary search finds the last of those.
+    /// Finds [`Catalog::seen_before_return`]. If a later timeline has overwritten that mark,
+    /// earlier manifests still have it. Marks never decrease, so a binary search finds the last of
+    /// those.
     fn read_seen_before_return(&self, timeline: u32) -> Result<u32> {
         let Lineage { seen_while_alive, seen_on_return, .. } = self.lineage(timeline);
         if seen_while_alive < seen_on_return {

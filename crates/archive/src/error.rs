@@ -95,8 +95,8 @@ pub enum Error {
         before.map(|before| format!("{before} or ")).unwrap_or_default()
     )]
     SplitsBatch {
-        /// The LSN of the batch's first record; `None` if the archive has no earlier record, so that
-        /// a restore below it would be refused.
+        /// The LSN of the batch's first record; `None` if the archive has no earlier record, so
+        /// that a restore below it would be refused.
         before: Option<Lsn>,
         /// The end of the batch.
         after: Lsn,

@@ -129,7 +129,8 @@ fn at<'a>(
 }
 
 /// The restore point after the gap that contains `second`, if there is such a gap. It may precede
-/// `next`, the next one with a span: of several restore points in one second, only the last has one.
+/// `next`, the next one with a span: of several restore points in one second, only the last has
+/// one.
 fn end_of_gap<'a>(catalog: &'a Catalog<'_>, next: &'a Point, second: Seconds) -> Option<&'a Point> {
     let backwards = std::iter::successors(Some(next), |point| catalog.previous(point));
     let first = backwards.take_while(|point| point.time > second).last()?;

@@ -76,7 +76,7 @@ pub use record_types::{Record, RecordHead, StoredRecord};
 pub(crate) use reserve_file::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
-pub(crate) use superblock::{FoundSuperblock, SuperblockFile, segments_from};
+pub(crate) use superblock::{FoundSuperblock, SuperblockFile, UNFINISHED, segments_from};
 pub(crate) use verify_blocks::{
     BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
     examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,

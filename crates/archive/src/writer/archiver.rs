@@ -75,8 +75,8 @@ pub struct Saved {
     /// The timeline that this log is archived on.
     pub timeline: u32,
     /// The latest gap that a run of this archiver has found before its restore point. Alert when it
-    /// changes. Later runs repeat it, so polling [`Running::last`](crate::Running::last) cannot miss
-    /// it. [`Status::gaps`](crate::Status::gaps) also has those of earlier archivers.
+    /// changes. Later runs repeat it, so polling [`Running::last`](crate::Running::last) cannot
+    /// miss it. [`Status::gaps`](crate::Status::gaps) also has those of earlier archivers.
     pub last_gap: Option<Gap>,
 }
 

@@ -122,7 +122,7 @@ fn a_gap_is_named_although_a_later_run_shares_its_last_second() {
     let wal = world.open("log");
     let mut archiver = world.archiver(&wal);
     world.run(&wal, &mut archiver, [1]);
-    (2..60).for_each(|second| _ = wal.release(world.write(&wal, second)).unwrap());
+    (2..60).for_each(|second| wal.release(world.write(&wal, second)).unwrap());
     world.run(&wal, &mut archiver, [60, 60]);
     let refused = world.as_of(30).unwrap_err();
     assert!(matches!(refused, Error::Gap { .. }), "{refused}");
@@ -138,7 +138,7 @@ fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
         world.write(&wal, 1);
         let before = archiver.save().unwrap();
         assert_eq!(before.last_gap, None);
-        (2..80).for_each(|second| _ = wal.release(world.write(&wal, second)).unwrap());
+        (2..80).for_each(|second| wal.release(world.write(&wal, second)).unwrap());
         if restarts {
             archiver = start();
         }

@@ -142,8 +142,8 @@ impl Drop for NewLog {
 }
 
 impl Site {
-    /// Checks that a new log can be placed in `into`, and changes nothing. The arguments are those of
-    /// [`NewLog::beside`].
+    /// Checks that a new log can be placed in `into`, and changes nothing. The arguments are those
+    /// of [`NewLog::beside`].
     pub(crate) fn check(into: &Path, source: &Path, unfinished: &str) -> Result<Site, Failure> {
         let refuse = |why: &dyn std::fmt::Display| Failure::Undone(format!("{}: {why}", into.display()));
         let missing = !into.try_exists().map_err(|e| refuse(&e))?;

@@ -251,7 +251,7 @@ pub(crate) fn with_a_gap() -> TempDir {
     let mut archiver = Archiver::new(&wal, Arc::new(Directory::open(archive.path()).unwrap()));
     wal.append(b"archived").unwrap();
     archiver.save().unwrap();
-    (0..30).for_each(|_| _ = wal.release(wal.append([1; 4000]).unwrap()).unwrap());
+    (0..30).for_each(|_| wal.release(wal.append([1; 4000]).unwrap()).unwrap());
     archiver.save().unwrap();
     archive
 }

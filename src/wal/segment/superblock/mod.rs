@@ -22,7 +22,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::RESERVE_FILE;
-use crate::UnfinishedBackup;
 use crate::error::{Corruption, CorruptionReason, Error, Result, SYNC_PATH, StandbyProblem};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, LONGEST_PATH, OtherDirectory, PathText, Superblock};
@@ -102,6 +101,9 @@ impl SlotFile {
     }
 }
 
+/// The name of a backup's superblock until the backup is finished.
+pub(crate) const UNFINISHED: &str = "superblock.tmp";
+
 /// One of the two copies of the superblock within its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Slot {
@@ -154,11 +156,11 @@ impl FoundSuperblock {
             FoundSuperblock::None => damaged(disk.path().join(FILE_NAME)),
         };
         let names = names(&**disk)?;
+        let has = |wanted: &str| names.iter().any(|name| name == wanted);
         // Even before its first segment, an unfinished copy must not become an empty log.
-        if UnfinishedBackup::has_left(&names) {
+        if has(UNFINISHED) && !has(FILE_NAME) && !has(RESERVE_FILE) {
             return Err(damage.in_unfinished_copy().into());
         }
-        let has = |wanted: &str| names.iter().any(|name| name == wanted);
         match (names.iter().any(|name| parse_file_name(name).is_some()), has(RESERVE_FILE)) {
             (false, false) => Ok(None),
             (false, true) if !has(FILE_NAME) => Err(damage.with_only_the_reserve_left().into()),
