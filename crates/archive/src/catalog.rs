@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
-use crate::layout::envelope;
 use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
+use crate::layout::retention::Retention;
 use crate::mutant::Mutant;
 use crate::store::Client;
+use crate::time::Seconds;
 
 /// The number of attempts to get a complete and current listing of the archive's objects.
 const ATTEMPTS: usize = 3;
@@ -42,8 +43,11 @@ pub(crate) struct Catalog<'a> {
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
+    seen_before_return: BTreeMap<u32, u32>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
+    /// Sorted.
+    retentions: Vec<Retention>,
     has_sentinels: bool,
 }
 
@@ -91,6 +95,7 @@ impl<'a> Catalog<'a> {
         let mut listed = Vec::new();
         let mut claims = Vec::new();
         let mut promotion = None;
+        let mut retentions = Vec::new();
         for name in names.iter().chain(&old_names).filter(|name| !legacy::is_known(name)) {
             if let Some(point) = Point::parse(name) {
                 listed.push(point);
@@ -98,6 +103,7 @@ impl<'a> Catalog<'a> {
                 return Err(Error::NewerLayout { name: name.clone() });
             } else {
                 claims.extend(Claim::epoch_of(name));
+                retentions.extend(Retention::parse(name));
                 promotion = promotion.max(Promotion::parse(name));
             }
         }
@@ -109,8 +115,19 @@ impl<'a> Catalog<'a> {
             superseded.extend_from_slice(older);
         }
         claims.sort_unstable();
-        let (heads, has_sentinels) = (BTreeMap::new(), has_identity && has_guard);
-        Ok(Catalog { client, identity, points, superseded, heads, claims, promotion, has_sentinels })
+        retentions.sort_unstable();
+        Ok(Catalog {
+            client,
+            identity,
+            points,
+            superseded,
+            heads: BTreeMap::new(),
+            seen_before_return: BTreeMap::new(),
+            claims,
+            promotion,
+            retentions,
+            has_sentinels: has_identity && has_guard,
+        })
     }
 
     /// Reads the newest readable manifest of each timeline into `heads`. Returns `false` if a
@@ -131,6 +148,10 @@ impl<'a> Catalog<'a> {
             }
         }
         self.heads = heads;
+        for timeline in self.timelines() {
+            let seen = self.read_seen_before_return(timeline)?;
+            self.seen_before_return.insert(timeline, seen);
+        }
         Ok(all_exist)
     }
 
@@ -158,20 +179,6 @@ impl<'a> Catalog<'a> {
         self.has_sentinels
     }
 
-    /// Creates the sentinel that is not the identity object, unless it exists.
-    pub(crate) fn create_guard(&self) -> Result<()> {
-        if !self.has_sentinels && self.client.get(legacy::GUARD)?.is_none() {
-            self.client.put(legacy::GUARD, &envelope::encode(""))?;
-        }
-        Ok(())
-    }
-
-    /// Whether no restore point was written under a [`Claim`]. No log has a record of such an
-    /// archive, and it has neither an identity nor sentinels.
-    pub(crate) fn predates_claims(&self) -> bool {
-        self.points.iter().all(|point| point.id.epoch == 0)
-    }
-
     pub(crate) fn points(&self) -> &[Point] {
         &self.points
     }
@@ -187,6 +194,19 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn promotion(&self) -> Option<Promotion> {
         self.promotion
+    }
+
+    /// All records of retention, including those that later ones have replaced.
+    pub(crate) fn retentions(&self) -> &[Retention] {
+        &self.retentions
+    }
+
+    /// For how long the timeline's writer has promised to keep its restore points.
+    pub(crate) fn promised_age(&self, timeline: u32) -> Option<Seconds> {
+        self.retentions
+            .iter()
+            .rfind(|retention| retention.timeline == timeline)
+            .map(|retention| retention.age)
     }
 
     /// The timelines that have restore points, ascending.
@@ -214,6 +234,34 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn lineage(&self, timeline: u32) -> Lineage {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
+    }
+
+    /// The highest timeline that this timeline's writer had found while it held its lease, before
+    /// it found [`Lineage::seen_on_return`]. 0 if that is not known.
+    pub(crate) fn seen_before_return(&self, timeline: u32) -> u32 {
+        self.seen_before_return.get(&timeline).copied().unwrap_or_default()
+    }
+
+    /// Finds [`Catalog::seen_before_return`]. If a later timeline has overwritten that mark,
+    /// earlier manifests still have it. Marks never decrease, so a binary search finds the last of
+    /// those.
+    fn read_seen_before_return(&self, timeline: u32) -> Result<u32> {
+        let Lineage { seen_while_alive, seen_on_return, .. } = self.lineage(timeline);
+        if seen_while_alive < seen_on_return {
+            return Ok(seen_while_alive);
+        }
+        let mut seen = 0;
+        let mut points = if seen_on_return == 0 { &[] } else { self.timeline(timeline) };
+        while let (earlier, [middle, later @ ..]) = points.split_at(points.len() / 2) {
+            match tolerate_damage(self.manifest(middle))?.map(|manifest| manifest.lineage.seen_while_alive) {
+                Ok(mark) if mark < seen_on_return => {
+                    seen = mark;
+                    points = later;
+                }
+                _ => points = earlier,
+            }
+        }
+        Ok(seen)
     }
 
     /// The index of `point` in this catalog's sorted list of restore points.

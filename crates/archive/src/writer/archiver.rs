@@ -18,6 +18,7 @@ use super::session::{Draft, Session};
 use super::uploader::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
+use crate::gap::Gap;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
@@ -60,6 +61,7 @@ pub struct Archiver {
     /// Whether the log's directory had a snapshot directory when it could last be read.
     has_snapshot_directory: Option<bool>,
     last_run_succeeded: bool,
+    last_gap: Option<Gap>,
 }
 
 /// The result of [`Archiver::save`].
@@ -72,6 +74,10 @@ pub struct Saved {
     pub bytes: u64,
     /// The timeline that this log is archived on.
     pub timeline: u32,
+    /// The latest gap that a run of this archiver has found before its restore point. Alert when it
+    /// changes. Later runs repeat it, so polling [`Running::last`](crate::Running::last) cannot
+    /// miss it. [`Status::gaps`](crate::Status::gaps) also has those of earlier archivers.
+    pub last_gap: Option<Gap>,
 }
 
 /// The state of the log that one run archives, apart from the files that [`Holds`] pins.
@@ -121,6 +127,7 @@ impl Archiver {
             retention: None,
             interval: None,
             last_run_succeeded: false,
+            last_gap: None,
         }
     }
 
@@ -129,6 +136,7 @@ impl Archiver {
     ///
     /// If the store fails or hangs and more than `most_bytes` accumulate, they are released anyway:
     /// the archive must not fill the log's disk. The limit holds across restarts.
+    /// [`Saved::last_gap`] reports the resulting gap.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -143,6 +151,9 @@ impl Archiver {
     /// Expiry is part of [`Archiver::save`], and also follows a failed run, so a full store
     /// recovers. A step of the clock between two runs does not count toward the age if it is longer
     /// than an hour and far longer than all but two others, because the clock may be wrong.
+    ///
+    /// The archive records `age` with this log's timeline. Another copy of the log, such as a trial
+    /// restore, does not expire these restore points sooner, whatever its own retention.
     #[must_use]
     pub fn keep_for(mut self, age: Duration) -> Archiver {
         self.retention = Some(age);
@@ -189,7 +200,8 @@ impl Archiver {
     ///
     /// # Errors
     /// [`Error::Damaged`] if an older restore point needs an object that cannot be repaired; the
-    /// new restore point has been saved then. Otherwise as [`Archiver::save`].
+    /// new restore point has been saved then. Otherwise as [`Archiver::save`], except that a delete
+    /// which the store refuses during expiry is no error.
     pub fn check(&mut self) -> Result<Saved> {
         verify_after(self.run_and_expire(Depth::Everything)?, &*self.store)
     }
@@ -198,7 +210,8 @@ impl Archiver {
     /// objects that only they need. Returns the number of restore points removed.
     ///
     /// A step of the clock of more than 90 days between two runs does not count toward the age.
-    /// [`Archiver::keep_for`] does this automatically, and trusts the clock less.
+    /// [`Archiver::keep_for`] does this automatically, and trusts the clock less. Restore points
+    /// that another copy of the log wrote stay for at least the `keep_for` of its archiver.
     ///
     /// # Errors
     /// [`Error::Store`]: the next call removes the rest. [`Error::OtherLog`]; [`Error::Contested`].
@@ -232,6 +245,11 @@ impl Archiver {
             _ => Ok(0),
         };
         let saved = result?;
+        let expired = match expired {
+            // A check reports whether the archive is whole. The next `save` reports this.
+            Err(Error::Store { op: "remove", .. }) if matches!(depth, Depth::Everything) => Ok(0),
+            expired => expired,
+        };
         self.uploader.take_defect().map_or(expired, Err).map(|_| saved)
     }
 
@@ -319,6 +337,9 @@ impl Archiver {
         mut captured: Captured,
         depth: Depth,
     ) -> Result<Saved> {
+        if let Some(age) = self.retention {
+            session.promise(client, age.into())?;
+        }
         let previous = session.previous();
         let linked = self.upload(client, previous, &mut captured, depth);
         let bytes = self.uploader.take_stored();
@@ -331,13 +352,14 @@ impl Archiver {
             None => (elapsed(previous, now_ms) * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
         let is_raft = has_side_files || self.has_snapshot_directory == Some(true);
-        session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
+        let gap = session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
+        self.last_gap = gap.or(self.last_gap);
         // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
             return Err(Error::ArchiveMissing { record: self.records.path_of(session.archive()) });
         }
         self.holds.succeeded(end)?;
-        Ok(Saved { end, bytes, timeline: session.id().timeline })
+        Ok(Saved { end, bytes, timeline: session.id().timeline, last_gap: self.last_gap })
     }
 
     /// Checks the store's copies of the captured files, uploads what is missing or damaged, and

@@ -7,10 +7,12 @@ use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
 use crate::error::{Error, Result, tolerate_damage};
+use crate::gap::Gap;
 use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
-use crate::layout::restore_point::{Point, PointId};
+use crate::layout::restore_point::{Link, Point, PointId};
+use crate::layout::retention::Retention;
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
@@ -28,6 +30,8 @@ pub(super) struct Session {
     /// may have reached the store.
     is_settled: bool,
     trusts_unlinked_times: bool,
+    /// The [`Retention`] that the store has for this timeline.
+    pub(super) promised_age: Option<Seconds>,
     /// The names of manifests that a heartbeat (see [`Session::commit`]) has replaced. They are
     /// removed one run later, so that a concurrent listing always shows at least one version of the
     /// restore point.
@@ -62,6 +66,7 @@ impl Session {
             previous,
             is_settled: false,
             trusts_unlinked_times: true,
+            promised_age: None,
             stale: Vec::new(),
         }
     }
@@ -95,6 +100,15 @@ impl Session {
         if newest > self.id.timeline.max(*seen_while_alive).max(*seen_on_return) {
             *(if is_alive { seen_while_alive } else { seen_on_return }) = newest;
         }
+    }
+
+    /// Records this timeline's retention, so that no other log expires its restore points sooner.
+    pub(super) fn promise(&mut self, client: Client<'_>, age: Seconds) -> Result<()> {
+        if self.promised_age != Some(age) {
+            Retention { timeline: self.id.timeline, epoch: self.id.epoch, age }.write(client)?;
+            self.promised_age = Some(age);
+        }
+        Ok(())
     }
 
     fn own_head(&self) -> Option<&Manifest> {
@@ -144,8 +158,8 @@ impl Session {
     }
 
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
-    /// previous manifest with a later `until`.
-    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<()> {
+    /// previous manifest with a later `until`. Returns the gap before a new restore point, if any.
+    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<Option<Gap>> {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
@@ -162,7 +176,7 @@ impl Session {
                 && head.contents.current().eq(draft.contents.current())
         });
         let (manifest, replaced) = match unchanged {
-            Some(head) if head.point.until_ms == draft.now_ms => return Ok(()),
+            Some(head) if head.point.until_ms == draft.now_ms => return Ok(None),
             Some(head) => {
                 let point = Point { until_ms: draft.now_ms, lease: draft.lease, ..head.point };
                 (Manifest { point, ..head.clone() }, Some(head.point.name()))
@@ -178,9 +192,12 @@ impl Session {
         self.is_settled = false;
         client.put(&manifest.point.name(), &manifest.encode())?;
         self.is_settled = true;
+        let follows_gap = replaced.is_none() && manifest.point.link == Link::Gap;
+        let before = self.previous.as_ref().filter(|previous| follows_gap && !previous.is_origin());
+        let gap = before.map(|before| Gap::between(&before.manifest.point, &manifest.point));
         self.stale.extend(replaced);
         self.previous = Some(Previous { base: manifest.point.end, manifest });
-        Ok(())
+        Ok(gap)
     }
 
     fn next_manifest(&mut self, draft: Draft) -> Manifest {

@@ -101,6 +101,9 @@ impl SlotFile {
     }
 }
 
+/// The name of a backup's superblock until the backup is finished.
+pub(crate) const UNFINISHED: &str = "superblock.tmp";
+
 /// One of the two copies of the superblock within its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Slot {
@@ -154,6 +157,10 @@ impl FoundSuperblock {
         };
         let names = names(&**disk)?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
+        // Even before its first segment, an unfinished copy must not become an empty log.
+        if has(UNFINISHED) && !has(FILE_NAME) && !has(RESERVE_FILE) {
+            return Err(damage.in_unfinished_copy().into());
+        }
         match (names.iter().any(|name| parse_file_name(name).is_some()), has(RESERVE_FILE)) {
             (false, false) => Ok(None),
             (false, true) if !has(FILE_NAME) => Err(damage.with_only_the_reserve_left().into()),
