@@ -56,7 +56,10 @@ pub struct Scenario {
 
 impl Scenario {
     pub fn draw(random: &mut Random, disabled_guard: Option<Guard>, is_unprotected: bool) -> Scenario {
-        let largest_command: u64 = random.one_of([16, 16, 16, 1000, 1000, 20_000, 20_000, 200_000, 2 << 20]);
+        let largest_command: u64 = match random.one_in(20) {
+            true => 2 << 20,
+            false => random.one_of([16, 16, 16, 16, 1000, 1000, 1000, 20_000, 20_000, 200_000]),
+        };
         Scenario {
             hosts: random.one_of([1, 2, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7]),
             groups: if random.one_in(8) { random.magnitude(4..=50) } else { random.one_of([1, 1, 1, 2, 3]) },

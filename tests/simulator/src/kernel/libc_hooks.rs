@@ -50,21 +50,10 @@ unsafe fn real_syscall(number: c_long, [a, b, c, d, e, f]: [usize; 6]) -> c_long
     unsafe { original!(c"syscall" as unsafe extern "C" fn(c_long, ...) -> c_long)(number, a, b, c, d, e, f) }
 }
 
-fn real_futex(word: &AtomicU32, operation: c_int, value: usize) {
+pub fn real_futex(word: &AtomicU32, operation: c_int, value: u32) {
     let operation = (operation | libc::FUTEX_PRIVATE_FLAG) as usize;
     // SAFETY: the word outlives the call, and there is no timeout to read.
-    unsafe { real_syscall(libc::SYS_futex, [word.as_ptr() as usize, operation, value, 0, 0, 0]) };
-}
-
-pub fn await_turn(turn: &AtomicU32) {
-    while turn.swap(0, Ordering::Acquire) == 0 {
-        real_futex(turn, libc::FUTEX_WAIT, 0);
-    }
-}
-
-pub fn give_turn(turn: &AtomicU32) {
-    turn.store(1, Ordering::Release);
-    real_futex(turn, libc::FUTEX_WAKE, 1);
+    unsafe { real_syscall(libc::SYS_futex, [word.as_ptr() as usize, operation, value as usize, 0, 0, 0]) };
 }
 
 /// Waits until a thread that has had its last turn is gone.

@@ -6,7 +6,7 @@
 //!
 //! * [`libc_hooks`] replaces the C library's clocks, random numbers, sleeps, futexes and threads.
 //! * [`scheduler`] runs one thread at a time, until it blocks. The seed picks the next thread.
-//!   When all are blocked, time jumps to the next timeout.
+//!   When all are blocked, time jumps to the next timeout. [`turn`] switches the threads.
 //! * [`heap`] counts the memory of each process, and [`arena`] gives it repeatable addresses.
 //!
 //! A process dies as a real one does: its threads never run again, and no destructor runs.
@@ -18,6 +18,7 @@ mod arena;
 mod heap;
 mod libc_hooks;
 mod scheduler;
+mod turn;
 
 use std::time::Duration;
 

@@ -3,12 +3,12 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use seawall::io::sim::Rng;
 
-use super::libc_hooks::{await_turn, give_turn, reap};
+use super::libc_hooks::reap;
+use super::turn::Turn;
 use crate::random::mix;
 
 /// The time that a reading of the clock takes. Code that polls the clock needs it to advance.
@@ -40,8 +40,7 @@ pub enum WakeReason {
 
 struct Thread {
     pid: Pid,
-    /// Nonzero when the thread may run.
-    turn: &'static AtomicU32,
+    turn: &'static Turn,
     key: Option<WaitKey>,
     deadline: Option<Duration>,
     reason: WakeReason,
@@ -67,8 +66,13 @@ pub struct Scheduler {
     waiters: BTreeMap<WaitKey, Vec<ThreadId>>,
     /// The running thread's readings of the clock since it last blocked.
     clock_reads: u32,
-    /// A thread that has passed on its turn for the last time, and is still leaving.
-    exiting: Option<libc::pthread_t>,
+    /// A thread that has passed on its turn for the last time, and has yet to leave.
+    exiting: Option<ExitingThread>,
+}
+
+struct ExitingThread {
+    handle: libc::pthread_t,
+    turn: &'static Turn,
 }
 
 /// Never contended, because only the thread whose turn it is takes it.
@@ -121,7 +125,7 @@ pub fn boot(seed: u64) {
 pub struct NewThread {
     pub id: ThreadId,
     pid: Pid,
-    turn: &'static AtomicU32,
+    turn: &'static Turn,
 }
 
 impl NewThread {
@@ -129,15 +133,16 @@ impl NewThread {
     pub fn enter(self) {
         CURRENT_THREAD.set(Some(self.id));
         CURRENT_PROCESS.set(self.pid);
-        take_turn(self.turn);
+        self.turn.await_first();
+        reap_exiting();
     }
 }
 
-fn take_turn(turn: &AtomicU32) {
-    await_turn(turn);
-    // A leaving thread frees its stack and caches, which must not overlap with the simulation.
+/// A leaving thread frees its stack and caches, which must not overlap with the simulation.
+fn reap_exiting() {
     if let Some(thread) = with_scheduler(|scheduler| scheduler.exiting.take()) {
-        reap(thread);
+        thread.turn.grant();
+        reap(thread.handle);
     }
 }
 
@@ -149,8 +154,8 @@ pub fn block(me: ThreadId, key: Option<WaitKey>, deadline: Option<Duration>) -> 
         (next != me).then(|| [scheduler.threads[me.0].turn, scheduler.threads[next.0].turn])
     });
     if let Some([own, next]) = switch {
-        give_turn(next);
-        take_turn(own);
+        own.pass_to(next);
+        reap_exiting();
     }
     with_scheduler(|scheduler| scheduler.threads[me.0].reason)
 }
@@ -175,14 +180,15 @@ pub fn read_clock(me: ThreadId) -> Duration {
 /// Passes on the calling thread's turn for good.
 pub fn exit_thread(me: ThreadId, handle: libc::pthread_t) {
     CURRENT_THREAD.set(None);
+    let turn = with_scheduler(|scheduler| scheduler.threads[me.0].turn);
     let next = with_scheduler(|scheduler| {
         scheduler.threads[me.0].has_exited = true;
-        scheduler.exiting = Some(handle);
+        scheduler.exiting = Some(ExitingThread { handle, turn });
         scheduler.wake(WaitKey::Exit(me), usize::MAX);
         let next = scheduler.pick_next();
         scheduler.threads[next.0].turn
     });
-    give_turn(next);
+    turn.pass_to(next);
 }
 
 impl Scheduler {
@@ -225,7 +231,7 @@ impl Scheduler {
 
     pub fn add_thread(&mut self, pid: Pid) -> NewThread {
         let id = ThreadId(self.threads.len());
-        let turn = Box::leak(Box::new(AtomicU32::new(0)));
+        let turn = Box::leak(Box::new(if id.0 == 0 { Turn::first() } else { Turn::default() }));
         let reason = WakeReason::Woken;
         self.threads.push(Thread { pid, turn, key: None, deadline: None, reason, has_exited: false });
         self.ready.push(id);
