@@ -138,6 +138,10 @@ impl Archiver {
     /// the archive must not fill the log's disk. The limit holds across restarts.
     /// [`Saved::last_gap`] reports the resulting gap.
     ///
+    /// The log retains the backlog only while this archiver exists. Call this right after opening
+    /// the log, before anything writes to it or frees space: a `release`, `purge` or `trim` before
+    /// this call, or after the archiver has stopped, frees records that are not yet archived.
+    ///
     /// # Errors
     /// [`Error::Log`].
     pub fn keep_until_saved(mut self, most_bytes: u64) -> Result<Archiver> {

@@ -31,6 +31,39 @@ fn the_backlog_limit_holds_across_restarts() {
 }
 
 #[test]
+fn a_backlog_survives_a_restart_if_the_archiver_is_created_before_the_first_release() {
+    for archiver_first in [true, false] {
+        let world = World::new();
+        let wal = world.open("log");
+        let mut archiver = world.archiver(&wal).keep_until_saved(1 << 20).unwrap();
+        world.run(&wal, &mut archiver, [1]);
+        world.store.set(|_, _, _| Err(io::Error::other("away")));
+        for second in 2..40 {
+            wal.release(world.write(&wal, second)).unwrap();
+        }
+        archiver.save().unwrap_err();
+        drop(archiver);
+        wal.close().unwrap();
+
+        let wal = world.open("log");
+        if !archiver_first {
+            wal.release(wal.durable_lsn()).unwrap();
+        }
+        let mut archiver = world.archiver(&wal).keep_until_saved(1 << 20).unwrap();
+        wal.release(wal.durable_lsn()).unwrap();
+        world.store.reset();
+        let gap = archiver.save().unwrap().last_gap;
+        if archiver_first {
+            assert_eq!(gap, None);
+            assert_eq!(world.as_of(20).unwrap(), all(1..=20));
+        } else {
+            assert!(gap.is_some());
+            assert!(matches!(world.as_of(20), Err(Error::Gap { .. })));
+        }
+    }
+}
+
+#[test]
 fn a_log_on_its_standby_is_archived_on_the_same_timeline() {
     let world = World::new();
     let open = |primary: &SimDisk, standby: &SimDisk| {
