@@ -30,6 +30,8 @@ pub struct Scenario {
     pub learners: usize,
     pub latency: Duration,
     pub sync_time: Duration,
+    /// The least time that a fault lasts, in milliseconds. Long faults overlap more often.
+    pub shortest_fault: u64,
     pub segment_size: u64,
     pub largest_command: u64,
     /// The most bytes of commands that a state machine retains.
@@ -67,6 +69,7 @@ impl Scenario {
             learners: random.one_of([0, 0, 0, 0, 1, 3]),
             latency: Duration::from_millis(random.one_of([0, 0, 1, 1, 5, 20, 40, 100])),
             sync_time: Duration::from_micros(random.one_of([100, 1000, 1000, 10_000])),
+            shortest_fault: random.one_of([20, 20, 4000]),
             segment_size: (4 * largest_command).next_power_of_two().max(random.one_of([64 << 10, 256 << 10])),
             largest_command,
             state_bytes: random.one_of([0, 0, 10_000, 600_000]),

@@ -8,8 +8,8 @@ use super::registry::Timeline;
 pub(crate) struct Announcement {
     /// `None` if the replica has no registry.
     pub(crate) timeline: Option<Timeline>,
-    /// The last index of the backup that the replica was restored from, or of entries that are older
-    /// than its group's cluster id.
+    /// The last index of the backup that the replica was restored from, or of entries that are
+    /// older than its group's cluster id.
     pub(crate) restored_index: Option<u64>,
 }
 

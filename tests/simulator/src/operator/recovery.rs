@@ -126,7 +126,7 @@ fn keep_broken(world: &'static World, server: &'static Server, random: &mut Rand
     let fault = random.one_of(["dead", "dead", "paused", "deaf", "mute", "isolated", "stalled", "hanging"]);
     note(format_args!("{} is {fault}", server.site));
     match fault {
-        // With an outdated address it would be cut off from only one member, and could go on leading.
+        // With an outdated address it would miss only one member, and could go on leading.
         _ if server.process().is_some_and(|it| !is_configured(world, it, server)) => server.stop(Death::Kill),
         "paused" => server.process().into_iter().for_each(|process| kernel::pause(process.pid)),
         "deaf" => network::change_faults(|faults| faults.blocked.extend(inbound)),

@@ -24,9 +24,9 @@
 //! * An announcement, and the leader's proposal that follows from it, are one step.
 //! * Every write is durable at once, and one process at a time runs for each member.
 //!
-//! The model leaves out liveness, reads, learners, sole voters, forced recovery, other clusters, the
-//! roster of protocol 2, and copies that include the identity files, which only the count of starts
-//! detects.
+//! The model leaves out liveness, reads, learners, sole voters, forced recovery, other clusters,
+//! the roster of protocol 2, and copies that include the identity files, which only the count of
+//! starts detects.
 //!
 //! The larger bounds run with
 //! `cargo test -p seawall-replica --lib identity::model -- --ignored --nocapture`.

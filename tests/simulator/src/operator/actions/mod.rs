@@ -60,6 +60,8 @@ pub enum Action {
     PowerFailure,
     PowerFailureAtWrite,
     Blackout,
+    /// A leader loses power at the moment when all other hosts return.
+    SwapOutage,
     ShortLives,
     Shutdown,
     DropHost,
@@ -172,6 +174,7 @@ impl Action {
             Action::PowerFailure => step.power_failure().await,
             Action::PowerFailureAtWrite => step.power_failure_at_write().await,
             Action::Blackout => step.blackout().await,
+            Action::SwapOutage => step.swap_outage().await,
             Action::ShortLives => step.short_lives().await,
             Action::Shutdown => step.shutdown().await,
             Action::DropHost => step.drop_host().await,
@@ -230,7 +233,7 @@ impl Step {
     async fn fault_lasts(&mut self) {
         match self.random.one_in(12) {
             true => std::future::pending().await,
-            false => sleep(self.random.millis(20..=20_000)).await,
+            false => sleep(self.random.millis(self.world.scenario.shortest_fault..=20_000)).await,
         }
     }
 

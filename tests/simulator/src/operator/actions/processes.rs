@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::Step;
+use super::{Step, remount};
 use crate::application::clients::expect_apply_time;
 use crate::environment::network::{self, Death};
 use crate::kernel;
@@ -56,6 +56,22 @@ impl Step {
             self.world.start_server(server);
         }
         Some(())
+    }
+
+    /// The quorums before and after then have as few hosts in common as possible.
+    pub(super) async fn swap_outage(&mut self) -> Option<()> {
+        let world = self.world;
+        let leader = world.server(world.leader_of(world.pick_group(&mut self.random)?)?);
+        self.begin(leader.site);
+        leader.stop(Death::PowerFailure);
+        for server in world.servers.iter().filter(|server| server.id != leader.id) {
+            if self.random.one_in(2) {
+                server.stop(Death::PowerFailure);
+            }
+            remount(server);
+            world.start_server(server);
+        }
+        self.return_later(leader).await
     }
 
     pub(super) async fn short_lives(&mut self) -> Option<()> {
