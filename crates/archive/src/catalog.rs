@@ -4,7 +4,7 @@
 //! therefore has a *sentinel*: an object whose name sorts last. A listing that lacks its sentinel,
 //! although the sentinel can be read, is incomplete and is never used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
@@ -32,6 +32,13 @@ pub(crate) enum Reading {
     OnePerFileSet,
 }
 
+/// The writer of `witness` has found `timeline` while it held its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Sighting {
+    timeline: u32,
+    witness: u32,
+}
+
 pub(crate) struct Catalog<'a> {
     client: Client<'a>,
     /// `None` for an empty archive, and if the identity object is missing or corrupt.
@@ -43,7 +50,7 @@ pub(crate) struct Catalog<'a> {
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
-    seen_before_return: BTreeMap<u32, u32>,
+    sightings: BTreeSet<Sighting>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
     /// Sorted.
@@ -122,7 +129,7 @@ impl<'a> Catalog<'a> {
             points,
             superseded,
             heads: BTreeMap::new(),
-            seen_before_return: BTreeMap::new(),
+            sightings: BTreeSet::new(),
             claims,
             promotion,
             retentions,
@@ -148,9 +155,16 @@ impl<'a> Catalog<'a> {
             }
         }
         self.heads = heads;
-        for timeline in self.timelines() {
-            let seen = self.read_seen_before_return(timeline)?;
-            self.seen_before_return.insert(timeline, seen);
+        self.sightings.clear();
+        let timelines = self.timelines();
+        for &witness in &timelines {
+            let seen = witness.saturating_add(1)..=self.lineage(witness).seen_while_alive;
+            for &timeline in timelines.iter().filter(|timeline| seen.contains(timeline)) {
+                let sighting = Sighting { timeline, witness };
+                if self.read_sighting(sighting)? {
+                    self.sightings.insert(sighting);
+                }
+            }
         }
         Ok(all_exist)
     }
@@ -236,32 +250,28 @@ impl<'a> Catalog<'a> {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
     }
 
-    /// The highest timeline that this timeline's writer had found while it held its lease, before
-    /// it found [`Lineage::seen_on_return`]. 0 if that is not known.
-    pub(crate) fn seen_before_return(&self, timeline: u32) -> u32 {
-        self.seen_before_return.get(&timeline).copied().unwrap_or_default()
+    /// Whether the writer of `witness` held its lease when it discovered `timeline`.
+    pub(crate) fn was_seen_alive(&self, timeline: u32, witness: u32) -> bool {
+        self.sightings.contains(&Sighting { timeline, witness })
     }
 
-    /// Finds [`Catalog::seen_before_return`]. If a later timeline has overwritten that mark,
-    /// earlier manifests still have it. Marks never decrease, so a binary search finds the last of
-    /// those.
-    fn read_seen_before_return(&self, timeline: u32) -> Result<u32> {
-        let Lineage { seen_while_alive, seen_on_return, .. } = self.lineage(timeline);
-        if seen_while_alive < seen_on_return {
-            return Ok(seen_while_alive);
-        }
-        let mut seen = 0;
-        let mut points = if seen_on_return == 0 { &[] } else { self.timeline(timeline) };
+    /// Finds [`Catalog::was_seen_alive`]. A writer's two marks give only the highest timeline that
+    /// it has found in each way, so later timelines hide how it found this one. The first manifest
+    /// that covers the timeline still shows it, and marks never decrease.
+    fn read_sighting(&self, Sighting { timeline, witness }: Sighting) -> Result<bool> {
+        let mut first = self.lineage(witness);
+        let is_hidden = timeline <= first.seen_while_alive && timeline < first.seen_on_return;
+        let mut points = if is_hidden { self.timeline(witness) } else { &[] };
         while let (earlier, [middle, later @ ..]) = points.split_at(points.len() / 2) {
-            match tolerate_damage(self.manifest(middle))?.map(|manifest| manifest.lineage.seen_while_alive) {
-                Ok(mark) if mark < seen_on_return => {
-                    seen = mark;
-                    points = later;
+            match tolerate_damage(self.manifest(middle))?.map(|manifest| manifest.lineage) {
+                Ok(marks) if timeline <= marks.seen_while_alive.max(marks.seen_on_return) => {
+                    first = marks;
+                    points = earlier;
                 }
-                _ => points = earlier,
+                _ => points = later,
             }
         }
-        Ok(seen)
+        Ok(first.seen_on_return < timeline && timeline <= first.seen_while_alive)
     }
 
     /// The index of `point` in this catalog's sorted list of restore points.

@@ -104,19 +104,13 @@ impl Succession {
     }
 }
 
-/// Whether the writer of `other` held its lease when it discovered `timeline`.
-///
-/// Its two marks give only the highest timeline that it found in each way. A timeline below both
-/// was found alive if the mark from before the writer's return says so, or if it has stopped and so
-/// is no candidate anyway.
+/// Whether the writer of `other` held its lease when it discovered `timeline`. If its manifests no
+/// longer show that, a timeline that has stopped is no candidate anyway.
 fn began_beside(catalog: &Catalog<'_>, timeline: u32, other: u32) -> bool {
     let Lineage { seen_while_alive, seen_on_return, .. } = catalog.lineage(other);
-    if timeline > seen_while_alive || timeline == seen_on_return {
-        return false;
-    }
-    timeline > seen_on_return
-        || (timeline <= catalog.seen_before_return(other) && catalog.latest(seen_on_return).is_some())
-        || catalog.latest(timeline).is_some_and(Point::has_stopped)
+    let is_possible = timeline <= seen_while_alive && timeline != seen_on_return;
+    catalog.was_seen_alive(timeline, other)
+        || (is_possible && catalog.latest(timeline).is_some_and(Point::has_stopped))
 }
 
 /// Whether the writer of `old` had stopped, or was silent for a whole lease of `new`'s time.

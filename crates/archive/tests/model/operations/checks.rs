@@ -130,6 +130,15 @@ impl Operations<'_> {
             && self.machines.iter().any(|machine| machine.wal.now() < side.end.1)
     }
 
+    pub(super) fn print_roles(&self) {
+        if self.is_store_healthy()
+            && let Ok(status) = status(&*self.store)
+        {
+            let roles: Vec<_> = status.timelines.iter().map(|it| (it.number, it.role)).collect();
+            println!("    {roles:?}");
+        }
+    }
+
     pub(super) fn check_ended_sides(&mut self) -> Outcome {
         if self.ended_sides.is_empty() || self.has_damage() || !self.is_store_healthy() {
             return Ok(());

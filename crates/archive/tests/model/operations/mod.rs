@@ -90,6 +90,9 @@ impl<'a> Operations<'a> {
             }
             self.history.push(action);
             self.act(action, machine)?;
+            if std::env::var_os("SEAWALL_TRACE").is_some() {
+                self.print_roles();
+            }
             self.check_ended_sides()?;
             let seconds = [0, 1, 60, 900][self.pick(4)];
             self.tick(seconds);
