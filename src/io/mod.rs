@@ -96,7 +96,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// [`io::ErrorKind::InvalidInput`] when it is not a regular file; any OS error.
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>>;
 
-    /// Renames a file, atomically replacing a file that has the new name.
+    /// Renames a file, atomically replacing a file that has the new name. When a corrupt log is set
+    /// aside, both names may begin with subdirectories, as in `snapshots/name`.
     ///
     /// # Errors
     /// Any OS error.

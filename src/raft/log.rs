@@ -398,7 +398,7 @@ impl RaftOptions {
     /// A missing or corrupt snapshot does not fail the open. It is reported by the call that reads
     /// it, such as [`GroupStorage::snapshot_data`], and does not affect other groups.
     pub fn open(self, dir: impl AsRef<Path>) -> Result<RaftLog> {
-        let disk = self.below()?.disk(dir.as_ref())?;
+        let disk = self.disk(dir.as_ref())?;
         self.open_on(disk)
     }
 

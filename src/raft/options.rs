@@ -71,6 +71,23 @@ impl RaftOptions {
         self
     }
 
+    /// Overrides [`Options::create_if_missing`], for a log that replaces a corrupt one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn create_if_missing(self) -> Self {
+        let below = self.groups.below().clone();
+        self.wal(below.create_if_missing(true))
+    }
+
+    /// Like [`Options::disk`].
+    ///
+    /// # Errors
+    /// [`Error::InvalidNodeId`]; [`Error::Log`].
+    #[doc(hidden)]
+    pub fn disk(&self, dir: &std::path::Path) -> Result<Arc<dyn crate::io::Disk>> {
+        Ok(self.below()?.disk(dir)?)
+    }
+
     /// Makes [`SnapshotPolicy::OnDemand`] the policy for new groups, for state machines with their
     /// own durable storage. `provider` creates their snapshots, and also those of existing groups
     /// with that policy.

@@ -293,7 +293,7 @@ fn tear(old: &[u8; SECTOR], new: &[u8; SECTOR], mask: u8) -> Sector {
 impl NameChange {
     /// Applies one directory change. Each change survives or not independently, and a rename is
     /// atomic.
-    fn apply(&self, names: &mut Names) {
+    pub(super) fn apply(&self, names: &mut Names) {
         match self {
             NameChange::Set { name, inode } => {
                 names.insert(Arc::clone(name), *inode);

@@ -66,7 +66,14 @@ impl World {
         let before = state.pending.len();
         state.pending.retain(|c| match c {
             NameChange::Set { name, .. } | NameChange::Remove { name } => !in_dir(name, prefix),
-            NameChange::Rename { from, .. } => !in_dir(from, prefix),
+            NameChange::Rename { from, to, .. } if in_dir(from, prefix) == in_dir(to, prefix) => {
+                !in_dir(from, prefix)
+            }
+            // A move between directories is atomic, so a sync of either settles both.
+            NameChange::Rename { .. } => {
+                c.apply(Arc::make_mut(&mut state.durable_names));
+                false
+            }
         });
         if state.pending.len() < before {
             let durable = Arc::make_mut(&mut state.durable_names);
